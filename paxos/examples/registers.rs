@@ -10,22 +10,22 @@ use std::hash::{BuildHasher as _, Hasher as _};
 use std::time::Instant;
 
 use synod_node::{Control, Handle, Options};
-use synod_paxos::registers::{Change, News, Registers, Value};
+use synod_paxos::registers::{Change, Command, News, Registers, Value};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::net::MemNetwork;
-use synod_transport::quorum::{Majority, Members, NodeSet};
+use synod_transport::quorum::{Members, Static};
 use synod_transport::store::{LogStore as _, MemLogStore};
 
 /// A node, which runs until the handle is dropped.
 struct Node {
     handle: Handle<()>,
-    control: Control<Registers<Majority>>,
+    control: Control<Registers>,
 }
 
 impl Node {
     async fn change(&self, key: &'static str, change: Change) -> Result<News, Box<dyn Error>> {
-        Ok(self.control.command((key.into(), change)).await?)
+        Ok(self.control.command(Command::Register(key.into(), change)).await?)
     }
 }
 
@@ -41,8 +41,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut nodes = Vec::new();
     for id in ids {
         let seed = RandomState::new().build_hasher().finish();
-        let (store, majority) = (MemLogStore::new(), Majority::new(NodeSet::first(3)));
-        let registers = Registers::new(id, Members::new(ids)?, majority, seed, &store.summary());
+        let store = MemLogStore::new();
+        let registers = Registers::new(id, Static::new(Members::new(ids)?), seed, &store.summary());
         let host = Host::with_cells(registers.ok_or("the id is too large")?, store, LogIndex::ZERO);
         let endpoint = network.endpoint(id).ok_or("no such node")?;
         let (handle, driver) = synod_node::start(host, endpoint, (), Options::default());

@@ -103,6 +103,22 @@ NothingReturns ==
     \A one, other \in Chosen :
         (one[1] \in Deletes /\ one[1] < other[1]) => \A i \in 1..Len(other[2]) : other[2][i] > one[1]
 
+(* Without deletions, the first change that takes effect is a consensus of its own, and so is the second. *)
+Change(i) == {one[2][i] : one \in {other \in Chosen : Len(other[2]) >= i}}
+First == INSTANCE Consensus WITH Values <- Ballots, chosen <- Change(1)
+Second == INSTANCE Consensus WITH Values <- Ballots, chosen <- Change(2)
+Refines == First!Spec /\ Second!Spec
+
+(* One proposer has the highest ballot, and nobody disturbs it. It and all acceptors continue. *)
+Last == CHOOSE b \in Ballots : \A other \in Ballots : other <= b
+FairSpec ==
+    /\ Spec /\ WF_vars(Prepare(Last)) /\ WF_vars(Propose(Last))
+    /\ \A a \in Acceptors : WF_vars(Promise(a, Last)) /\ WF_vars(Accept(a, Last))
+LastIsChosen == <>(\E one \in Chosen : one[1] = Last)
+
+(* This looks like an invariant, but isn't one: a change can build on a value that only a minority has accepted. *)
+BuildsOnChosen == \A one \in Chosen : Len(one[2]) > 1 => \E other \in Chosen : Append(other[2], one[1]) = one[2]
+
 Symmetry == Permutations(Acceptors)
 (* Which ballots belong to the same proposer: the first and the third, or none. *)
 FirstAndThird == [b \in Ballots |-> IF b = 1 THEN 3 ELSE 0]

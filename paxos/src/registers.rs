@@ -10,7 +10,8 @@
 //! 2. It applies the [`Change`] to this value, and asks all acceptors to accept the result.
 //! 3. An acceptor that accepts also promises the node's next ballot. So the next change by the same node needs only one round trip.
 //!
-//! Reads don't write anything as long as a quorum has the same value.
+//! Reads don't write anything as long as a quorum has the same value. The members can change while registers are in use: see
+//! [`Command::Reconfigure`].
 //!
 //! [`Registers`] is a [`Machine`]: run it with `synod-node`, and a store that has [cells](synod_transport::store::CellStore), such as
 //! `synod-redb`. There can be more registers than fit in memory.
@@ -19,24 +20,27 @@
 
 mod change;
 mod explorable;
+mod members;
 mod message;
 mod round;
+mod view;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_transport::ids::{Ballot, NodeId, Tag, WriteId};
+use synod_transport::ids::{Ballot, NodeId, Tag, Term, WriteId};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
-use synod_transport::quorum::{Members, NodeSet, QuorumSystem};
+use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem as _, Static};
 use synod_transport::rng::Rng;
 use synod_transport::store::{Cell, LogSummary, Write};
 use synod_transport::time::Instant;
 
-pub use change::{Change, News, Value};
+pub use change::{Change, Command, News, Value};
 pub use message::{Kind, Message};
-use message::{load, load_floor, save, save_floor};
+use message::{hard_state, load, numbers, save};
 use round::{Next, Round};
+use view::{NEXT_VIEW, PREFIX, Reconfiguration, VIEW, View};
 
 use crate::single::{Acceptor, Proposal};
 
@@ -51,16 +55,22 @@ const TICK: Duration = Duration::from_millis(25);
 /// How long a node tries to complete a command.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// No node begins this many rounds at once. A ballot that is further ahead comes from a broken node.
-const MAX_ROUNDS_AHEAD: u64 = 1 << 32;
+const MAX_ROUNDS_AHEAD: u64 = 1 << 40;
+
+type EffectsOf<H> = Effects<Message, News<<H as ConfigurationHistory>::Configuration>>;
 
 /// A node that stores registers and changes them for its callers.
 ///
 /// It handles one command at a time for each register, and refuses others as [`Refusal::Busy`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Registers<Q> {
+pub struct Registers<H = Static> {
     id: NodeId,
-    members: Members,
-    quorums: Q,
+    view: View<H>,
+    /// The version on disk at the start. The node does nothing until it has loaded that view.
+    stored_version: u64,
+    /// The write that stores the view.
+    view_write: WriteId,
+    reconfiguration: Option<Reconfiguration<H>>,
     last_write: WriteId,
     durable: WriteId,
     rounds: BTreeMap<Bytes, Round>,
@@ -76,39 +86,90 @@ pub struct Registers<Q> {
     seed: u64,
 }
 
-impl<Q: QuorumSystem> Registers<Q> {
-    /// Creates a node of a cluster. Its quorums refer to the slots of `members`. `seed` must be a new random number after each
-    /// restart, because answers to earlier questions may still arrive. `stored` is what the node's store contains.
+impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
+    /// Creates a node. `members` are those that the cluster was founded with: [`Static`] ones, or a `History` of `synod-membership` if they can
+    /// change. A node that is added later starts with `History::joining`. `seed` must be a new random number after each restart, because answers to
+    /// earlier questions may still arrive. `stored` is what the node's store contains.
     ///
-    /// Returns `None` if the node isn't a member, or if an id is above 65535.
-    pub fn new(id: NodeId, members: Members, quorums: Q, seed: u64, stored: &LogSummary) -> Option<Self> {
-        let can_propose = |id: &NodeId| Ballot::ZERO.next(*id).is_some();
-        if members.slot(id).is_none() || !members.ids().iter().all(can_propose) {
-            return None;
-        }
-        let (rounds, ready, next_tick) = (BTreeMap::new(), BTreeMap::new(), Instant::MAX);
-        let (last_write, durable) = (WriteId::ZERO, WriteId::ZERO);
-        let (started, seed) = (0, Rng::new(seed).next_u64());
-        let (deleted, floor) = (BTreeMap::new(), load_floor(stored));
+    /// Returns `None` if the node isn't one of `members`, or if an id is above 65535.
+    pub fn new(id: NodeId, members: H, seed: u64, stored: &LogSummary) -> Option<Self> {
+        members.members().slot(id)?;
+        let is_founder = !members.quorum().voters().is_empty();
+        let [floor, stored_version] = numbers(&stored.hard_state.unwrap_or_default());
         Some(Self {
             id,
-            members,
-            quorums,
-            last_write,
-            durable,
-            rounds,
-            ready,
-            deleted,
-            floor,
-            next_tick,
-            started,
-            seed,
+            view: View::new(is_founder.into(), id, members, None)?,
+            stored_version,
+            view_write: WriteId::ZERO,
+            reconfiguration: None,
+            last_write: WriteId::ZERO,
+            durable: WriteId::ZERO,
+            rounds: BTreeMap::new(),
+            ready: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+            floor: Term::new(floor).into(),
+            next_tick: Instant::MAX,
+            started: 0,
+            seed: Rng::new(seed).next_u64(),
         })
     }
 
+    fn on_command(
+        &mut self,
+        now: Instant,
+        tag: Tag,
+        command: Command<H::Configuration>,
+        out: &mut EffectsOf<H>,
+    ) {
+        let is_member = self.view.version > 0 && self.view.members.slot(self.id).is_some();
+        match command {
+            _ if !is_member => {
+                // Either side may have missed the end of a change.
+                self.view.members.ids().iter().for_each(|id| self.send_view(*id, out));
+                out.report(Some(tag), News::NotMember);
+            }
+            Command::Register(key, change) => {
+                self.start(now, Some(tag), [PREFIX, &key].concat().into(), change, out);
+            }
+            Command::Members => match self.view.news() {
+                Some(news) => out.report(Some(tag), news),
+                None => out.events.push(Event::Refused { tag, reason: Refusal::Unsupported }),
+            },
+            Command::Reconfigure { based_on, goal } if based_on == self.view.version => {
+                self.reconfigure(now, tag, self.view.interpret(goal), out);
+            }
+            Command::Reconfigure { .. } => out.report(Some(tag), News::Unknown),
+        }
+        self.next_tick = self.next_tick.min(now.plus(TICK));
+    }
+
+    fn on_message(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        message: Message,
+        cell: &Cell,
+        out: &mut EffectsOf<H>,
+    ) {
+        match message.kind {
+            Kind::View if message.version > self.view.version => {
+                self.install(now, message.version, message.value.unwrap_or_default(), out);
+            }
+            _ if message.version != self.view.version => self.send_view(from, out),
+            Kind::List => {
+                let value = (!cell.is_empty()).then(|| cell.key.clone());
+                self.reply(from, Message { kind: Kind::Listed, value, ..message }, out);
+            }
+            Kind::Listed => self.on_listed(now, from, message, out),
+            _ if self.view.members.slot(from).is_none() || message.key == VIEW => {}
+            Kind::Look | Kind::Prepare | Kind::Accept | Kind::Forget => self.answer(from, message, cell, out),
+            _ => self.on_answer(now, from, &message, out),
+        }
+    }
+
     /// Answers another node, or this one.
-    fn answer(&mut self, from: NodeId, asked: Message, cell: &Cell, out: &mut Effects<Message, News>) {
-        let mut acceptor = load(cell, self.floor);
+    fn answer(&mut self, from: NodeId, asked: Message, cell: &Cell, out: &mut EffectsOf<H>) {
+        let (mut acceptor, accepted_in) = load(cell, self.floor);
         let before = acceptor.last_write();
         let is_own = from == self.id && asked.ballot == Ballot::ZERO;
         let highest = asked.ballot.max(asked.accepted).round();
@@ -147,58 +208,64 @@ impl<Q: QuorumSystem> Registers<Q> {
             Ok(_) => current.map_or(Ballot::ZERO, |current| current.ballot),
         };
         let value = if kind == Kind::Accepted { None } else { current.and_then(|it| it.value.clone()) };
-        let reply = Message { kind, key: asked.key.clone(), ballot, accepted, value };
+        let accepted_in = if kind == Kind::Accepted { asked.version } else { accepted_in };
+        let reply = Message { kind, key: asked.key.clone(), ballot, accepted, accepted_in, value, ..asked };
         if acceptor.last_write() == before {
             // The host still waits until the cell is durable.
-            out.send(from, reply);
-            return;
+            return self.reply(from, reply, out);
         }
-        if from != self.id {
-            self.ready.remove(&asked.key);
+        self.ready.remove(&asked.key);
+        let write = self.write(save(asked.key, &acceptor, accepted_in), out);
+        out.send_after(write, from, reply);
+    }
+
+    /// Every answer promises to ignore earlier versions, so the view must be durable first.
+    fn reply(&self, to: NodeId, message: Message, out: &mut EffectsOf<H>) {
+        if self.view_write > self.durable {
+            out.send_after(self.view_write, to, message);
+        } else {
+            out.send(to, message);
         }
+    }
+
+    fn write(&mut self, cell: Cell, out: &mut EffectsOf<H>) -> WriteId {
         self.last_write = self.last_write.next();
-        out.write = Some(Write::new(self.last_write));
-        out.cells.push(save(asked.key, &acceptor));
-        out.send_after(self.last_write, from, reply);
+        let state = hard_state([Term::from(self.floor).get(), self.view.version]);
+        let hard_state = (cell.is_empty() || cell.key == VIEW).then_some(state);
+        out.write = Some(Write { hard_state, ..Write::new(self.last_write) });
+        out.cells.push(cell);
+        self.last_write
     }
 
     /// Frees the space of a register that no node has a value for. The promise stays: otherwise, a message that is still on its way could bring back an
     /// old value.
-    fn forget(&mut self, asked: Message, acceptor: &Acceptor<Value>, out: &mut Effects<Message, News>) {
+    fn forget(&mut self, asked: Message, acceptor: &Acceptor<Value>, out: &mut EffectsOf<H>) {
         if acceptor.accepted() == Some(&Proposal { ballot: asked.ballot, value: None }) {
             self.floor = self.floor.max(acceptor.promised());
             // The floor may be above the next ballot now.
             self.ready.remove(&asked.key);
-            self.last_write = self.last_write.next();
-            out.write =
-                Some(Write { hard_state: Some(save_floor(self.floor)), ..Write::new(self.last_write) });
-            out.cells.push(Cell::empty(asked.key));
+            self.write(Cell::empty(asked.key), out);
         }
     }
 
     /// A node may have accepted a deletion. Once all nodes have, they can forget the register.
-    fn on_deleted(&mut self, slot: usize, answer: &Message, out: &mut Effects<Message, News>) {
+    fn on_deleted(&mut self, slot: usize, answer: &Message, out: &mut EffectsOf<H>) {
         let Some((ballot, votes)) = self.deleted.get_mut(&answer.key) else { return };
         if answer.kind == Kind::Accepted && answer.ballot == *ballot {
             votes.insert(slot);
-            if votes.len() == self.members.len() {
+            if votes.len() == self.view.members.len() {
                 let forget = Message { kind: Kind::Forget, value: None, ..answer.clone() };
                 self.deleted.remove(&answer.key);
-                self.members.ids().iter().for_each(|peer| out.send(*peer, forget.clone()));
+                self.view.members.ids().iter().for_each(|peer| out.send(*peer, forget.clone()));
             }
         }
     }
 
-    fn start(
-        &mut self,
-        now: Instant,
-        tag: Tag,
-        key: Bytes,
-        change: Change,
-        out: &mut Effects<Message, News>,
-    ) {
-        if self.rounds.len() >= MAX_ROUNDS || self.rounds.contains_key(&key) {
-            out.events.push(Event::Refused { tag, reason: Refusal::Busy });
+    fn start(&mut self, now: Instant, tag: Option<Tag>, key: Bytes, change: Change, out: &mut EffectsOf<H>) {
+        // A caller's round may replace a copy, because it copies the register, too.
+        let is_taken = self.rounds.get(&key).is_some_and(|round| round.tag.is_some() || tag.is_none());
+        if is_taken || self.rounds.len() >= MAX_ROUNDS {
+            out.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
             return;
         }
         let is_read = change == Change::Read;
@@ -211,27 +278,29 @@ impl<Q: QuorumSystem> Registers<Q> {
         }
         self.send(&key, &round, out);
         self.rounds.insert(key, round);
-        self.next_tick = self.next_tick.min(now.plus(TICK));
     }
 
     /// Sends the current request of a round to all acceptors that haven't answered it.
-    fn send(&self, key: &Bytes, round: &Round, out: &mut Effects<Message, News>) {
-        let message = round.request(self.id, key);
+    fn send(&self, key: &Bytes, round: &Round, out: &mut EffectsOf<H>) {
+        let message = round.request(self.id, self.view.version, key);
         let is_first = message.kind == Kind::Prepare && message.ballot == Ballot::ZERO;
-        for (slot, peer) in self.members.ids().iter().enumerate() {
+        for (slot, peer) in self.view.members.ids().iter().enumerate() {
             if !round.has_answer(slot) && (!is_first || *peer == self.id) {
                 out.send(*peer, message.clone());
             }
         }
     }
 
-    fn on_answer(&mut self, from: NodeId, answer: &Message, out: &mut Effects<Message, News>) {
-        let (Some(slot), Some(own)) = (self.members.slot(from), self.members.slot(self.id)) else { return };
+    fn on_answer(&mut self, now: Instant, from: NodeId, answer: &Message, out: &mut EffectsOf<H>) {
+        let [Some(slot), Some(own)] = [from, self.id].map(|id| self.view.members.slot(id)) else { return };
         self.on_deleted(slot, answer, out);
         let Some(mut round) = self.rounds.remove(&answer.key) else { return };
-        match round.on_answer(slot, own, answer, &self.quorums) {
+        match round.on_answer(slot, own, answer, &self.view) {
             Next::Wait => {}
             Next::Ask => self.send(&answer.key, &round, out),
+            Next::Done { value: Some(view), .. } if answer.key == NEXT_VIEW => {
+                return self.install(now, self.view.version.saturating_add(1), view, out);
+            }
             Next::Done { value, changed, ready, deleted } => {
                 if self.ready.len() >= MAX_READY {
                     self.ready.clear();
@@ -246,41 +315,35 @@ impl<Q: QuorumSystem> Registers<Q> {
                 if let Some(ballot) = ready.filter(|_| is_short) {
                     self.ready.insert(answer.key.clone(), (ballot, value.clone()));
                 }
-                out.report(Some(round.tag), News::Done { value, changed });
-                return;
+                round.report(News::Done { value, changed }, out);
+                return self.on_copied(now, &answer.key, out);
             }
-            Next::GiveUp => {
-                out.report(Some(round.tag), News::Unknown);
-                return;
-            }
+            Next::GiveUp => return round.report(News::Unknown, out),
         }
         self.rounds.insert(answer.key.clone(), round);
     }
 
-    fn on_tick(&mut self, now: Instant, out: &mut Effects<Message, News>) {
-        self.rounds.retain(|_, round| {
-            let is_late = now >= round.deadline;
-            if is_late {
-                out.report(Some(round.tag), News::Unknown);
+    fn on_tick(&mut self, now: Instant, out: &mut EffectsOf<H>) {
+        for (key, mut round) in core::mem::take(&mut self.rounds) {
+            if now >= round.deadline {
+                round.report(News::Unknown, out);
+                continue;
             }
-            !is_late
-        });
-        let mut rounds = core::mem::take(&mut self.rounds);
-        for (key, round) in &mut rounds {
             if round.on_tick() {
-                self.send(key, round, out);
+                self.send(&key, &round, out);
             }
+            self.rounds.insert(key, round);
         }
-        self.rounds = rounds;
-        self.next_tick = if self.rounds.is_empty() { Instant::MAX } else { now.plus(TICK) };
+        self.retry_reconfiguration(now, out);
+        let is_idle = self.rounds.is_empty() && self.reconfiguration.is_none();
+        self.next_tick = if is_idle { Instant::MAX } else { now.plus(TICK) };
     }
 }
 
-impl<Q: QuorumSystem> Machine for Registers<Q> {
+impl<H: ConfigurationHistory + Clone + Eq> Machine for Registers<H> {
     type Message = Message;
-    /// A register, and what to do with it.
-    type Command = (Bytes, Change);
-    type News = News;
+    type Command = Command<H::Configuration>;
+    type News = News<H::Configuration>;
     const CELLS: bool = true;
 
     fn id(&self) -> NodeId {
@@ -290,20 +353,23 @@ impl<Q: QuorumSystem> Machine for Registers<Q> {
     fn step(
         &mut self,
         now: Instant,
-        input: Input<'_, Message, (Bytes, Change)>,
-        out: &mut Effects<Message, News>,
+        input: Input<'_, Message, Self::Command>,
+        out: &mut EffectsOf<H>,
     ) -> Result<(), Fatal> {
+        let is_loading = self.view.version < self.stored_version;
         match input {
-            Input::Command { tag, command: (key, change) } => self.start(now, tag, key, change, out),
-            Input::Message { from, .. } if self.members.slot(from).is_none() => {}
-            Input::Message { from, message, cell: Some(cell), .. } => match message.kind {
-                Kind::Look | Kind::Prepare | Kind::Accept | Kind::Forget => {
-                    self.answer(from, message, cell, out);
-                }
-                Kind::Seen | Kind::Promise | Kind::Accepted | Kind::Rejected => {
-                    self.on_answer(from, &message, out);
-                }
-            },
+            // Only messages come with a cell.
+            Input::Wake if is_loading => self.send_view(self.id, out),
+            Input::Message { cell: Some(cell), .. } if is_loading && cell.key == VIEW => {
+                let stored = self.view.decode(self.stored_version, cell.body.clone());
+                self.view = stored.ok_or(Fatal("the stored members can be read"))?;
+                self.view.news().into_iter().for_each(|news| out.report(None, news));
+            }
+            _ if is_loading => return Err(Fatal("a node is woken before any other input")),
+            Input::Command { tag, command } => self.on_command(now, tag, command, out),
+            Input::Message { from, message, cell: Some(cell), .. } => {
+                self.on_message(now, from, message, cell, out)
+            }
             Input::Persisted(receipt) => self.durable = receipt.through(),
             Input::Propose { tag, .. } | Input::Read { tag } => {
                 out.events.push(Event::Refused { tag, reason: Refusal::Unsupported });

@@ -1,20 +1,47 @@
-//! Registers of three nodes whose messages a test controls. `paxos/check` simulates clusters with faults.
+//! Registers whose messages a test controls. `paxos/check` simulates clusters with faults.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use synod_paxos::registers::{Change, Kind, Message, News, Registers};
-use synod_transport::ids::{Ballot, NodeId, Tag, Term, WriteId};
-use synod_transport::machine::{Effects, Event, Input, Machine};
-use synod_transport::quorum::{Majority, Members, NodeSet};
+use synod_membership::configuration::{Configuration, History, Member, StoreId};
+use synod_paxos::registers::{self, Change, Command, Kind, Message, Registers};
+use synod_transport::ids::{Ballot, NodeId, Position, Tag, Term, WriteId};
+use synod_transport::machine::{Effects, Event, Input, Machine, Message as _};
 use synod_transport::store::{Cell, LogSummary, Receipt};
 use synod_transport::time::Instant;
 
-/// Nodes are numbered from 0, and their ids are one higher.
+type News = registers::News<Configuration>;
+
+const NODES: usize = 6;
+/// The cell of the register "k".
+const K: Bytes = Bytes::from_static(b"\x02k");
+
+fn member(at: usize) -> (NodeId, Member) {
+    (NodeId::new(at as u64 + 1), Member::voter(StoreId(at as u64), ([127, 0, 0, 1], 1).into()))
+}
+
+fn voters(nodes: &[usize]) -> Configuration {
+    Configuration::new(nodes.iter().copied().map(member)).unwrap()
+}
+
+fn node(at: usize, is_founder: bool, stored: &LogSummary) -> Registers<History> {
+    let (id, member) = member(at);
+    let members = if is_founder {
+        History::new(Position::ZERO, voters(&[0, 1, 2]))
+    } else {
+        History::joining(id, member)
+    };
+    Registers::new(id, members, id.get(), stored).unwrap()
+}
+
+/// Nodes are numbered from 0, and their ids are one higher. The first three found the cluster.
 struct Cluster {
-    nodes: Vec<Registers<Majority>>,
+    nodes: Vec<Registers<History>>,
+    stored: Vec<LogSummary>,
+    /// Whether a message to this node gets lost.
+    loses: fn(usize, &Message) -> bool,
     cells: Vec<BTreeMap<Bytes, Cell>>,
     /// This node hears nothing.
     down: Option<usize>,
@@ -27,14 +54,11 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let members = Members::new([1, 2, 3].map(NodeId::new)).unwrap();
-        let quorums = Majority::new(NodeSet::first(3));
-        let node = |id| {
-            Registers::new(NodeId::new(id), members.clone(), quorums, id, &LogSummary::default()).unwrap()
-        };
         Self {
-            nodes: [1, 2, 3].map(node).into(),
-            cells: vec![BTreeMap::new(); 3],
+            nodes: (0..NODES).map(|at| node(at, at < 3, &LogSummary::default())).collect(),
+            stored: vec![LogSummary::default(); NODES],
+            loses: |_, _| false,
+            cells: vec![BTreeMap::new(); NODES],
             down: None,
             slow: None,
             queue: VecDeque::new(),
@@ -43,10 +67,12 @@ impl Cluster {
         }
     }
 
-    fn step(&mut self, at: usize, input: Input<'_, Message, (Bytes, Change)>) {
+    fn step(&mut self, at: usize, input: Input<'_, Message, Command<Configuration>>) {
         let mut out = Effects::default();
         self.nodes[at].step(self.now, input, &mut out).unwrap();
         self.cells[at].extend(out.cells.into_iter().map(|cell| (cell.key.clone(), cell)));
+        self.cells[at].retain(|_, cell| !cell.is_empty());
+        self.stored[at].hard_state = out.write.and_then(|it| it.hard_state).or(self.stored[at].hard_state);
         // Every write is durable at once.
         let receipt = Receipt::attest(WriteId::new(u64::MAX));
         let sealed = out.sealed.into_iter().map(|message| message.open(&receipt).unwrap());
@@ -55,7 +81,7 @@ impl Cluster {
             self.queue.push_back((at as u64 + 1, to, outgoing.message));
         }
         for event in out.events {
-            if let Event::News { news, .. } = event {
+            if let Event::News { news, answers: Some(_) } = event {
                 self.answers.push(news);
             }
         }
@@ -67,11 +93,13 @@ impl Cluster {
         while !self.queue.is_empty() {
             let next = self.queue.iter().position(|(_, to, _)| Some(*to) != self.slow).unwrap_or(0);
             let (from, to, message) = self.queue.remove(next).unwrap();
-            if Some(to) == self.down {
+            if Some(to) == self.down || (self.loses)(to, &message) {
                 continue;
             }
             kinds.push(message.kind);
-            let cell = self.cells[to].get(&message.key).cloned().unwrap_or_default();
+            let mut from_key = self.cells[to].range(message.key.clone()..).map(|(_, cell)| cell).take(2);
+            let cell = from_key.find(|cell| (cell.key > message.key) == message.wants_next_cell());
+            let cell = cell.cloned().unwrap_or_default();
             self.step(to, Input::Message { from: NodeId::new(from), message, bytes: 0, cell: Some(&cell) });
         }
         kinds
@@ -82,14 +110,40 @@ impl Cluster {
         self.run_key(at, "k", change)
     }
 
-    fn run_key(&mut self, at: usize, key: &'static str, change: Change) -> (News, Vec<Kind>, u32) {
-        self.step(at, Input::Command { tag: Tag::ZERO, command: (key.into(), change) });
+    fn run_key(&mut self, at: usize, key: impl Into<Bytes>, change: Change) -> (News, Vec<Kind>, u32) {
+        self.command(at, Command::Register(key.into(), change))
+    }
+
+    fn reconfigure(&mut self, at: usize, goal: &[usize]) -> News {
+        let based_on = self.version(at).unwrap();
+        self.command(at, Command::Reconfigure { based_on, goal: voters(goal) }).0
+    }
+
+    /// `None` if the node isn't a member.
+    fn version(&mut self, at: usize) -> Option<u64> {
+        let News::Members { version, .. } = self.command(at, Command::Members).0 else { return None };
+        Some(version)
+    }
+
+    fn restart(&mut self, at: usize) {
+        self.nodes[at] = node(at, at < 3, &self.stored[at]);
+        self.step(at, Input::Wake);
+    }
+
+    fn write_to_first_node_only(&mut self, value: &'static str) {
+        self.loses = |to, message| to != 0 && message.kind == Kind::Accept;
+        assert_eq!(self.run(0, Change::Write(Some(value.into()))).0, News::Unknown);
+        self.loses = |_, _| false;
+    }
+
+    fn command(&mut self, at: usize, command: Command<Configuration>) -> (News, Vec<Kind>, u32) {
+        self.step(at, Input::Command { tag: Tag::ZERO, command });
         let mut kinds = self.deliver();
         let mut ticks = 0;
         while self.answers.is_empty() {
             ticks += 1;
             self.now = self.now.plus(Duration::from_millis(25));
-            (0..3)
+            (0..NODES)
                 .filter(|at| Some(*at) != self.down)
                 .collect::<Vec<_>>()
                 .into_iter()
@@ -112,7 +166,7 @@ fn done(value: &'static str) -> News {
 }
 
 #[test]
-fn the_next_change_by_the_same_node_takes_one_round_trip() {
+fn paxos_s22_the_next_change_by_the_same_node_takes_one_round_trip() {
     let mut cluster = Cluster::new();
     assert!(cluster.write(0, "a").contains(&Kind::Prepare));
     assert!(!cluster.write(0, "b").contains(&Kind::Prepare));
@@ -128,17 +182,17 @@ pub(crate) fn a_node_without_its_own_vote_prepares_again() {
     assert!(cluster.write(0, "c").contains(&Kind::Prepare));
 }
 
-/// S23: nodes forget a deleted register once all of them know about it, but not their promise.
+/// Nodes forget a deleted register once all of them know about it, but not their promise.
 #[test]
-fn a_deleted_register_takes_no_space() {
+fn paxos_s23_a_deleted_register_takes_no_space() {
     let mut cluster = Cluster::new();
     cluster.write(0, "a");
     cluster.down = Some(2);
     cluster.run(0, Change::Write(None));
-    assert!(cluster.cells.iter().all(|cells| !cells[&b"k"[..]].is_empty()), "node 3 still has a value");
+    assert!(cluster.cells[..3].iter().all(|cells| cells.contains_key(&K)), "node 3 still has a value");
     cluster.down = None;
     cluster.run(0, Change::Write(None));
-    assert!(cluster.cells.iter().all(|cells| cells[&b"k"[..]].is_empty()));
+    assert!(cluster.cells.iter().all(BTreeMap::is_empty));
     assert_eq!(cluster.run(1, Change::Read).0, News::Done { value: None, changed: true });
     cluster.write(1, "b");
     assert_eq!(cluster.run(0, Change::Read).0, done("b"));
@@ -170,7 +224,7 @@ fn a_read_writes_nothing_if_a_quorum_agrees() {
 fn a_read_over_a_slow_network_writes_nothing() {
     let mut cluster = Cluster::new();
     cluster.write(0, "a");
-    cluster.step(2, Input::Command { tag: Tag::ZERO, command: ("k".into(), Change::Read) });
+    cluster.step(2, Input::Command { tag: Tag::ZERO, command: Command::Register("k".into(), Change::Read) });
     let late: VecDeque<_> = cluster.queue.iter().filter(|(_, to, _)| *to != 2).cloned().collect();
     cluster.queue.retain(|(_, to, _)| *to == 2);
     let mut kinds = cluster.deliver();
@@ -216,7 +270,7 @@ fn impossible_messages_are_ignored() {
         for (from, ballot) in
             [(99, highest), (3, highest), (3, Ballot::ZERO), (3, Ballot::ZERO.next(NodeId::new(2)).unwrap())]
         {
-            let message = Message { kind, key: "k".into(), ballot, accepted: highest, value: None };
+            let message = Message { ballot, accepted: highest, ..Message::new(kind, 1, K) };
             (0..3).for_each(|to| cluster.queue.push_back((from, to, message.clone())));
         }
     }
@@ -224,4 +278,197 @@ fn impossible_messages_are_ignored() {
     let (answer, ..) = cluster.run(0, claim);
     assert_eq!(answer, News::Done { value: Some("a".into()), changed: false });
     cluster.write(2, "c");
+}
+
+#[test]
+fn paxos_s07_answers_from_before_a_restart_are_ignored() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    cluster.restart(0);
+    let ballot = Ballot::ZERO.next(NodeId::new(1)).unwrap();
+    for kind in [Kind::Promise, Kind::Accepted, Kind::Rejected, Kind::Seen, Kind::Listed] {
+        cluster.queue.extend([2, 3].map(|from| (from, 0, Message { ballot, ..Message::new(kind, 1, K) })));
+    }
+    assert_eq!(cluster.deliver().len(), 10, "the node sends nothing");
+    assert_eq!(cluster.answers, []);
+    assert_eq!(cluster.run(0, Change::Read).0, done("a"));
+}
+
+#[test]
+fn paxos_s20_what_a_read_or_a_failed_comparison_returns_stays() {
+    for (change, changed) in
+        [(Change::Read, true), (Change::CompareAndSet { expect: None, new: None }, false)]
+    {
+        let mut cluster = Cluster::new();
+        cluster.write(0, "a");
+        cluster.write_to_first_node_only("b");
+        cluster.down = Some(0);
+        assert_eq!(cluster.run(1, Change::Read).0, done("a"));
+        cluster.down = Some(2);
+        assert_eq!(cluster.run(1, change).0, News::Done { value: Some("b".into()), changed });
+        cluster.down = Some(0);
+        assert_eq!(cluster.run(2, Change::Read).0, done("b"));
+    }
+}
+
+#[test]
+fn paxos_s21_s26_a_change_with_an_unknown_outcome_can_be_the_base_of_the_next() {
+    let mut cluster = Cluster::new();
+    cluster.write_to_first_node_only("a");
+    cluster.down = Some(2);
+    let next = Change::CompareAndSet { expect: Some("a".into()), new: Some("b".into()) };
+    assert_eq!(cluster.run(1, next).0, done("b"));
+}
+
+/// No node has all registers, and there are more than are copied at once.
+#[test]
+pub(crate) fn paxos_s18_registers_move_to_the_new_members() {
+    let mut cluster = Cluster::new();
+    for key in 0..300 {
+        cluster.down = Some(key % 3);
+        cluster.run_key((key + 1) % 3, key.to_string(), Change::Write(Some("a".into())));
+    }
+    cluster.slow = Some(1);
+    assert_eq!(cluster.reconfigure(0, &[3, 4, 5]), News::Reconfigured);
+    assert_eq!(cluster.run(0, Change::Read).0, News::NotMember);
+    cluster.loses = |to, _| to < 4;
+    cluster.restart(4);
+    cluster.deliver();
+    (0..300).for_each(|key| assert_eq!(cluster.run_key(4, key.to_string(), Change::Read).0, done("a")));
+}
+
+#[test]
+pub(crate) fn paxos_s24_old_members_stay_until_every_register_is_copied() {
+    // Another node continues the change, undoes it, or shrinks the cluster instead.
+    for goal in [&[3, 4, 5][..], &[0, 1, 2], &[2]] {
+        let mut cluster = Cluster::new();
+        cluster.write(0, "a");
+        cluster.loses = |to, message| to > 2 && message.kind == Kind::Accept;
+        assert_eq!(cluster.reconfigure(0, &[3, 4, 5]), News::Unknown);
+        cluster.down = Some(0);
+        if goal[0] == 3 {
+            cluster.loses = |_, _| false;
+        }
+        assert_eq!(cluster.reconfigure(1, goal), News::Reconfigured);
+        assert_eq!(cluster.run(goal[goal.len() - 1], Change::Read).0, done("a"));
+    }
+}
+
+#[test]
+pub(crate) fn paxos_s05_a_member_without_its_disk_stays_out() {
+    let mut cluster = Cluster::new();
+    cluster.down = Some(2);
+    cluster.write(0, "a");
+    (cluster.nodes[1], cluster.cells[1]) = (node(1, false, &LogSummary::default()), BTreeMap::new());
+    cluster.down = Some(0);
+    assert_eq!(cluster.run(2, Change::Read).0, News::Unknown);
+    cluster.down = None;
+    assert_eq!(cluster.reconfigure(2, &[0, 2, 3]), News::Reconfigured);
+    cluster.down = Some(0);
+    assert_eq!(cluster.run(2, Change::Read).0, done("a"));
+}
+
+#[test]
+pub(crate) fn a_node_that_missed_its_removal_cannot_write() {
+    let mut cluster = Cluster::new();
+    cluster.down = Some(2);
+    assert_eq!(cluster.reconfigure(0, &[0]), News::Reconfigured);
+    cluster.down = None;
+    assert_eq!(cluster.run(2, Change::Write(Some("a".into()))).0, News::Unknown);
+    assert_eq!(cluster.version(2), None);
+}
+
+/// The old value is on one node only, so it isn't copied, and the new members start with low ballots.
+#[test]
+pub(crate) fn a_later_version_wins_over_a_higher_ballot() {
+    let mut cluster = Cluster::new();
+    let ballot = Ballot::from(Term::new(100 << 16 | 1));
+    let old =
+        Message { ballot, accepted: ballot, value: Some("old".into()), ..Message::new(Kind::Accept, 1, K) };
+    cluster.queue.push_back((1, 0, old));
+    cluster.deliver();
+    cluster.down = Some(0);
+    assert_eq!(cluster.reconfigure(1, &[0, 3, 4]), News::Reconfigured);
+    cluster.write(3, "new");
+    cluster.down = Some(4);
+    assert_eq!(cluster.run(0, Change::Read).0, done("new"));
+}
+
+#[test]
+pub(crate) fn the_first_read_in_a_version_writes_the_value_again() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    assert_eq!(cluster.reconfigure(0, &[0, 1]), News::Reconfigured);
+    assert!(cluster.run(0, Change::Read).1.contains(&Kind::Accept));
+    assert!(!cluster.run(0, Change::Read).1.contains(&Kind::Accept));
+}
+
+/// Otherwise a node could say that it has no more keys, crash, and then accept a write of the earlier version.
+#[test]
+pub(crate) fn answers_wait_until_the_view_is_durable() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.reconfigure(0, &[0, 1]), News::Reconfigured);
+    // These nodes never get a receipt.
+    let (mut out, message, cell) = (Effects::default(), Message::new(Kind::List, 3, K), Cell::default());
+    let input = Input::Message { from: NodeId::new(1), message, bytes: 0, cell: Some(&cell) };
+    cluster.nodes[1].step(cluster.now, input, &mut out).unwrap();
+    assert_eq!((out.send.len(), out.sealed.len()), (0, 1));
+}
+
+#[test]
+pub(crate) fn a_goal_must_be_valid_and_reachable() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.reconfigure(0, &[0, 1]), News::Reconfigured);
+    assert_eq!(cluster.reconfigure(0, &[0, 1, 2]), News::InvalidGoal);
+    assert_eq!(cluster.reconfigure(0, &[0, 1, 65_535]), News::InvalidGoal);
+    assert_eq!(cluster.command(0, Command::Reconfigure { based_on: 1, goal: voters(&[0]) }).0, News::Unknown);
+    cluster.down = Some(3);
+    assert_eq!(cluster.reconfigure(0, &[0, 1, 3]), News::Unknown);
+    assert_eq!(cluster.version(0), Some(3), "none of these has changed anything");
+}
+
+#[test]
+fn only_one_of_two_rival_changes_succeeds() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    let change = |to| Command::Reconfigure { based_on: 1, goal: voters(&[to]) };
+    cluster.step(0, Input::Command { tag: Tag::ZERO, command: change(3) });
+    assert_eq!(cluster.command(1, change(4)).0, News::Unknown);
+    let values = [3, 4].map(|at| {
+        cluster.answers.clear();
+        cluster.run(at, Change::Read).0
+    });
+    assert!(values.contains(&done("a")) && values.contains(&News::NotMember), "{values:?}");
+}
+
+/// The other change was chosen, but only its proposer knows that.
+#[test]
+fn a_change_that_was_undone_does_not_come_back() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    cluster.loses = |_, message| message.version > 1;
+    assert_eq!(cluster.reconfigure(0, &[3, 4, 5]), News::Unknown);
+    cluster.down = Some(0);
+    cluster.loses = |to, _| to > 2;
+    assert_eq!(cluster.reconfigure(1, &[0, 1, 2]), News::Unknown);
+    assert_eq!(cluster.reconfigure(1, &[0, 1, 2]), News::Reconfigured);
+    cluster.down = None;
+    assert_eq!(cluster.run(0, Change::Read).0, done("a"));
+}
+
+#[test]
+fn a_cluster_without_registers_does_not_hand_over_to_failed_nodes() {
+    let mut cluster = Cluster::new();
+    cluster.loses = |to, message| to > 2 && message.version > 1;
+    assert_eq!(cluster.reconfigure(0, &[3, 4, 5]), News::Unknown);
+    assert_eq!(cluster.version(0), Some(2));
+}
+
+#[test]
+fn a_removed_node_still_tells_the_others_how_the_change_ended() {
+    let mut cluster = Cluster::new();
+    cluster.loses = |_, message| message.version == 3;
+    assert_eq!(cluster.reconfigure(0, &[3]), News::Unknown);
+    cluster.loses = |_, _| false;
+    assert_eq!([3, 0, 3].map(|at| cluster.version(at)), [Some(2), None, Some(3)]);
 }

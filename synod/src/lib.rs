@@ -29,7 +29,7 @@ pub use node::{
     Overview, Place, Protocol, Recovered, Start, StartError, UnknownProtocol, connect,
 };
 #[cfg(feature = "registers")]
-pub use registers::{ChangeError, Registers, RegistersError};
+pub use registers::{ChangeError, NodesError, Registers, RegistersError};
 #[cfg(feature = "clock")]
 pub use synod_clock as clock;
 #[cfg(feature = "idgen")]

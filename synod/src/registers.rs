@@ -2,43 +2,45 @@
 
 mod error;
 mod folder;
+mod nodes;
+mod peers;
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher as _};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_membership::configuration::{Configuration, History};
 use synod_node::{CommandError, Control, Handle};
-use synod_paxos::registers::{Change, News, Registers as Machine, Value};
+use synod_paxos::registers::{Change, Command, News, Registers as Machine, Value};
 use synod_redb::RedbStore;
 use synod_tcp::{ConnectionError, Peers, Refusal, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
-use synod_transport::ids::{ClusterId, LogIndex, NodeId};
+use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
 use synod_transport::machine;
-use synod_transport::quorum::{Majority, Members, NodeSet};
 use synod_transport::store::{LogStore as _, StoreError};
 use tokio::sync::{Mutex, watch};
-use tokio::time::sleep;
 
-pub use error::{ChangeError, RegistersError};
+pub use error::{ChangeError, NodesError, RegistersError};
 use folder::Folder;
+use peers::{member, resolve};
 
 /// The number of queues for changes. Changes to the same register share a queue. With this many, changes to different registers rarely do.
 const LINES: usize = 256;
 /// The most bytes of a message besides the key and the value.
 const OVERHEAD: usize = 256;
-/// How often a node looks for peers that it has never seen.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Small values that several nodes share. Each node can read and change them, as long as it reaches a majority. There is no leader, so nobody waits for an
 /// election after a crash.
 ///
-/// All nodes must start with the same list of addresses. If a node loses its disk, it forgets its promises. The others notice this, and refuse the node from then
-/// on. Never restore a folder from a backup: the others can't notice this, and changes get lost.
+/// All nodes must start with the same list of addresses: that of the nodes that founded the cluster. Others can [`join`](Self::join) later.
+///
+/// If a node loses its disk, it forgets its promises. Every node that has met it before refuses it from then on, so [replace](Self::replace_node) it.
+/// Never restore a folder from a backup: the others can't notice this, and changes get lost.
 ///
 /// ```no_run
 /// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
@@ -51,10 +53,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// ```
 pub struct Registers {
     node: Handle<()>,
-    control: Control<Machine<Majority>>,
+    control: Control<Machine<History>>,
     lines: Vec<Mutex<()>>,
     hasher: RandomState,
     address: SocketAddr,
+    /// The id of this node, and that of its folder.
+    own: (NodeId, u64),
     peers: Peers,
     /// The most bytes of a key and its value.
     largest: usize,
@@ -66,11 +70,14 @@ impl Registers {
     /// Starts a node, and waits until it reaches a majority. `number` says which address in the list is its own, counting from 1. Call this inside a
     /// tokio runtime.
     ///
+    /// With an empty folder, this founds the cluster. So if a majority of the listed nodes lose their disks, they found a second, empty one. That
+    /// matters most if the list has a single node. To rule it out, use [`join`](Self::join) for all later starts.
+    ///
     /// All addresses must be on this computer, because there is no encryption yet. [`open_with`](Self::open_with) can allow others.
     ///
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
-    pub async fn open<A: ToSocketAddrs>(
+    pub async fn open<A: ToString>(
         folder: impl Into<PathBuf>,
         number: u64,
         nodes: impl IntoIterator<Item = A>,
@@ -83,57 +90,16 @@ impl Registers {
     ///
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
-    pub async fn open_with<A: ToSocketAddrs>(
+    pub async fn open_with<A: ToString>(
         folder: impl Into<PathBuf>,
         number: u64,
         nodes: impl IntoIterator<Item = A>,
         options: impl FnOnce(&mut TcpOptions),
     ) -> Result<Self, RegistersError> {
-        let first = |address: A| address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound.into());
-        let addresses: Vec<SocketAddr> = nodes.into_iter().map(first).collect::<Result<_, io::Error>>()?;
-        let ids = (1..).take(addresses.len()).map(NodeId::new);
-        let (members, id) = (Members::new(ids.clone())?, NodeId::new(number));
-        let own =
-            members.slot(id).and_then(|slot| addresses.get(slot)).ok_or(RegistersError::Number(number))?;
-        let folder = Folder::open(folder.into(), members.len())?;
-
-        // Nodes whose lists differ in length must not talk to each other.
-        let cluster = ClusterId(u128::from_be_bytes(*b"synod registers\0") | addresses.len() as u128);
-        let mut tcp = TcpOptions::new(cluster, id, folder.incarnation(), *own);
-        tcp.store = folder.store();
-        tcp.peers = ids.zip(addresses.iter().copied()).filter(|(other, _)| *other != id).collect();
-        options(&mut tcp);
-        let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD);
-        let network = TcpTransport::bind(tcp).await?;
-        let (peers, address) = (network.peers(), network.local_addr());
-        folder.check(&peers);
-        peers.pin_stores();
-
-        let file = folder.path().join("registers.redb");
-        let store = tokio::task::spawn_blocking(move || open_store(&file));
-        let (store, syncing) = store.await.map_err(io::Error::other)??;
-        let majority = Majority::new(NodeSet::first(members.len()));
-        let seed = RandomState::new().build_hasher().finish();
-        let machine = Machine::new(id, members, majority, seed, &store.summary())
-            .ok_or(RegistersError::Number(number))?;
-        let host = Host::with_cells(machine, store, LogIndex::ZERO);
-        let (node, driver) = synod_node::start(host, network, (), synod_node::Options::default());
-        let control = driver.control();
-        let (known, (ended, running)) = (peers.clone(), watch::channel(()));
-        tokio::spawn(async move {
-            tokio::select! {
-                // The driver logs errors, and the next command fails.
-                _ = driver.run() => {}
-                () = watch_peers(folder, known) => {}
-            }
-            // The store's thread may still be writing the last changes.
-            let _ = tokio::task::spawn_blocking(move || syncing.join()).await;
-            drop(ended);
-        });
-        let lines = std::iter::repeat_with(Mutex::default).take(LINES).collect();
-        let hasher = RandomState::new();
-        let registers =
-            Self { node, control, lines, hasher, address, peers: peers.clone(), largest, running };
+        let nodes: Vec<_> = nodes.into_iter().map(|node| node.to_string()).collect();
+        let (_, own) =
+            (1..).zip(&nodes).find(|(at, _)| *at == number).ok_or(RegistersError::Number(number))?;
+        let registers = Self::start(folder.into(), true, number, resolve(own)?, &nodes, options).await?;
         if let Err(refused) = registers.wait_for_others().await {
             registers.stop().await;
             return Err(refused);
@@ -141,12 +107,131 @@ impl Registers {
         Ok(registers)
     }
 
+    /// Starts a node that isn't one of the founders. It needs a `number` above those of all earlier nodes, and listens at `address`. `nodes` is the
+    /// list that the founders were opened with, even if some of them are gone. Start the node in the same way after a restart.
+    ///
+    /// A founder can also restart in this way, with its own number. It then fails with [`RegistersError::Lost`] if its folder is empty.
+    ///
+    /// This returns at once. Until another node calls [`add_node`](Self::add_node) or [`replace_node`](Self::replace_node), all calls on this one
+    /// fail with [`ChangeError::NotMember`].
+    ///
+    /// # Errors
+    /// See [`RegistersError`]. After an error, nothing keeps running.
+    pub async fn join<A: ToString>(
+        folder: impl Into<PathBuf>,
+        number: u64,
+        address: impl ToSocketAddrs,
+        nodes: impl IntoIterator<Item = A>,
+    ) -> Result<Self, RegistersError> {
+        Self::join_with(folder, number, address, nodes, |_| ()).await
+    }
+
+    /// Like [`join`](Self::join), with other options for the network: see [`open_with`](Self::open_with).
+    ///
+    /// # Errors
+    /// See [`RegistersError`]. After an error, nothing keeps running.
+    pub async fn join_with<A: ToString>(
+        folder: impl Into<PathBuf>,
+        number: u64,
+        address: impl ToSocketAddrs,
+        nodes: impl IntoIterator<Item = A>,
+        options: impl FnOnce(&mut TcpOptions),
+    ) -> Result<Self, RegistersError> {
+        if !(1..=u16::MAX.into()).contains(&number) {
+            return Err(RegistersError::NewNumber(number));
+        }
+        let nodes: Vec<_> = nodes.into_iter().map(|node| node.to_string()).collect();
+        let is_added = number > nodes.len() as u64;
+        Self::start(folder.into(), is_added, number, resolve(address)?, &nodes, options).await
+    }
+
+    async fn start(
+        folder: PathBuf,
+        may_create: bool,
+        number: u64,
+        own: SocketAddr,
+        nodes: &[String],
+        options: impl FnOnce(&mut TcpOptions),
+    ) -> Result<Self, RegistersError> {
+        let (id, count, founders) = (NodeId::new(number), nodes.len(), founders(nodes)?);
+        let opened =
+            tokio::task::spawn_blocking(move || open_store(Folder::open(folder, id, count, may_create)?));
+        let (folder, store, syncing) = opened.await.map_err(io::Error::other)??;
+
+        let mut tcp = TcpOptions::new(cluster_id(nodes), id, folder.incarnation(), own);
+        tcp.store = folder.store();
+        tcp.peers =
+            founders.iter().filter(|(other, _)| *other != id).map(|(id, it)| (id, it.address)).collect();
+        options(&mut tcp);
+        // A message that lists registers contains two keys.
+        let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
+        let network = match TcpTransport::bind(tcp).await {
+            Ok(network) => network,
+            Err(error) => {
+                drop(store);
+                finish(syncing).await;
+                return Err(error.into());
+            }
+        };
+        let (peers, address) = (network.peers(), network.local_addr());
+        folder.check(&peers);
+        peers.pin_stores();
+
+        let first_added = founders.next_id();
+        let members = if id < first_added {
+            History::new(Position::ZERO, founders)
+        } else {
+            History::joining(id, member(id, own))
+        };
+        let seed = RandomState::new().build_hasher().finish();
+        let machine =
+            Machine::new(id, members, seed, &store.summary()).ok_or(RegistersError::Number(id.get()))?;
+        let host = Host::with_cells(machine, store, LogIndex::ZERO);
+        let (node, driver) = synod_node::start(host, network, (), synod_node::Options::default());
+        let control = driver.control();
+        let own = (id, folder.store());
+        let following = peers::follow(folder, peers.clone(), control.news(), id, first_added);
+        let (ended, running) = watch::channel(());
+        tokio::spawn(async move {
+            let (mut following, mut is_following) = (std::pin::pin!(following), true);
+            tokio::select! {
+                // The driver logs errors, and the next command fails.
+                _ = driver.run() => {}
+                () = &mut following => is_following = false,
+            }
+            // It may still be writing to the folder.
+            if is_following {
+                following.await;
+            }
+            finish(syncing).await;
+            drop(ended);
+        });
+        let lines = std::iter::repeat_with(Mutex::default).take(LINES).collect();
+        let hasher = RandomState::new();
+        Ok(Self { node, control, lines, hasher, address, own, peers, largest, running })
+    }
+
     /// Waits until a majority answers. Fails if another node refuses this one.
     async fn wait_for_others(&self) -> Result<(), RegistersError> {
         loop {
-            let is_alone = self.get("").await == Err(ChangeError::Unknown);
-            for peer in self.peers.list().into_keys() {
+            let is_alone = self.get("").await.is_err();
+            let members = match self.members().await {
+                Ok(members) => members,
+                Err(ChangeError::NotMember) => {
+                    // This node may be the only one that knows how the last change ended. Each command tells the others.
+                    for _ in 0..10 {
+                        tokio::time::sleep(Duration::from_millis(200)).await;
+                        let _ = self.members().await;
+                    }
+                    return Err(RegistersError::Removed);
+                }
+                Err(_) => return Err(RegistersError::Stopped),
+            };
+            for (peer, _) in members.current.iter() {
                 match self.peers.last_error(peer) {
+                    Some(ConnectionError::RefusedByPeer(Refusal::Sender)) if is_alone => {
+                        return Err(RegistersError::Removed);
+                    }
                     Some(ConnectionError::RefusedByPeer(Refusal::Cluster)) => {
                         return Err(RegistersError::OtherList);
                     }
@@ -227,36 +312,57 @@ impl Registers {
             Some(line) => Some(line.lock().await),
             None => None,
         };
-        match self.control.command((key, change)).await {
-            Ok(News::Done { value, changed }) => Ok((value, changed)),
-            Ok(News::Unknown) => Err(ChangeError::Unknown),
+        match self.command(Command::Register(key, change)).await? {
+            News::Done { value, changed } => Ok((value, changed)),
+            _ => Err(ChangeError::Unknown),
+        }
+    }
+
+    async fn command(&self, command: Command<Configuration>) -> Result<News<Configuration>, ChangeError> {
+        match self.control.command(command).await {
+            Ok(News::NotMember) => Err(ChangeError::NotMember),
+            Ok(news) => Ok(news),
             Err(CommandError::Refused(machine::Refusal::Busy)) => Err(ChangeError::Busy),
             Err(_) => Err(ChangeError::Stopped),
         }
     }
 }
 
-/// Also returns the store's thread, which ends when the store is dropped.
-fn open_store(file: &Path) -> Result<(RedbStore, JoinHandle<()>), RegistersError> {
-    let mut thread = None;
-    let spawn = |work| thread = Some(std::thread::spawn(work));
-    let store = RedbStore::open(file, &synod_redb::Options::default(), spawn)?;
-    Ok((store, thread.ok_or(StoreError::Misuse("the store started no thread"))?))
+/// The name of a founder that is gone may no longer exist. If that node does connect, it says where it is.
+fn founders(nodes: &[String]) -> Result<Configuration, RegistersError> {
+    let mut members = Vec::new();
+    for (id, node) in (1..).map(NodeId::new).zip(nodes) {
+        let address = match resolve(node) {
+            Err(error) if error.kind() != io::ErrorKind::InvalidInput => {
+                tracing::warn!(%error, node, "cannot resolve the address of a node");
+                SocketAddr::from(([127, 0, 0, 1], 0))
+            }
+            other => other?,
+        };
+        members.push((id, member(id, address)));
+    }
+    Ok(Configuration::new(members)?)
 }
 
-/// Remembers the data folder of every peer, so that this node notices if a peer has lost it.
-async fn watch_peers(mut folder: Folder, peers: Peers) {
-    loop {
-        sleep(LOOK_EVERY).await;
-        let seen = peers.stores();
-        if folder.is_new(&seen) {
-            let learned = tokio::task::spawn_blocking(move || (folder.learn(&seen), folder)).await;
-            let Ok((result, same)) = learned else { return };
-            folder = same;
-            if let Err(error) = result {
-                tracing::warn!(%error, "cannot remember a peer");
-            }
-        }
+/// Nodes with different lists must not talk to each other. This hash (FNV-1a) is the same in every release.
+fn cluster_id(nodes: &[String]) -> ClusterId {
+    let mix = |hash: u128, byte| (hash ^ u128::from(byte)).wrapping_mul((1 << 88) + 0x13b);
+    ClusterId(nodes.join(",").bytes().fold(u128::from_be_bytes(*b"synod registers\0"), mix))
+}
+
+/// Also returns the store's thread, which ends when the store is dropped.
+fn open_store(mut folder: Folder) -> Result<(Folder, RedbStore, JoinHandle<()>), RegistersError> {
+    let mut thread = None;
+    let spawn = |work| thread = Some(std::thread::spawn(work));
+    let store = RedbStore::open(folder.database(), &synod_redb::Options::default(), spawn)?;
+    folder.save()?;
+    Ok((folder, store, thread.ok_or(StoreError::Misuse("the store started no thread"))?))
+}
+
+/// Waits for the thread of a dropped store, which may still be writing the last changes.
+async fn finish(syncing: JoinHandle<()>) {
+    if !matches!(tokio::task::spawn_blocking(move || syncing.join()).await, Ok(Ok(()))) {
+        tracing::warn!("the thread of the store did not end normally");
     }
 }
 

@@ -1,12 +1,12 @@
 //! Registers on real sockets and disks.
 #![cfg(feature = "registers")]
-#![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
 use bytes::Bytes;
-use synod::{ChangeError, Registers, RegistersError};
+use synod::{ChangeError, NodesError, Registers, RegistersError};
 
 fn addresses() -> Vec<SocketAddr> {
     // All are in use at the same time, so they are different.
@@ -53,4 +53,81 @@ async fn every_node_changes_registers_and_a_node_without_its_disk_is_refused() {
     let two = Registers::open(data.path().join("2"), 2, &nodes).await;
     assert!(matches!(two, Err(RegistersError::Lost)), "{two:?}");
     assert_eq!(one.get("greeting").await, Ok(None));
+}
+
+#[tokio::test]
+async fn registers_survive_when_every_node_is_replaced() {
+    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let join =
+        |number: u64, address| Registers::join(data.path().join(number.to_string()), number, address, &nodes);
+    let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
+    // Node 3 never starts.
+    let (one, two) = tokio::join!(open(data.path(), 1, &nodes), open(data.path(), 2, &nodes));
+    for key in 0..20 {
+        one.set(key.to_string(), "kept").await.unwrap();
+    }
+    assert!(matches!(join(3, anywhere).await, Err(RegistersError::Lost)), "joining never founds a cluster");
+    let (four, five) = (join(4, anywhere).await.unwrap(), join(5, anywhere).await.unwrap());
+    assert_eq!(four.get("0").await, Err(ChangeError::NotMember));
+    one.replace_node(3, 4, four.address()).await.unwrap();
+    two.replace_node(3, 4, four.address()).await.unwrap(); // repeating it is harmless
+    assert!(matches!(one.add_node(3, five.address()).await, Err(NodesError::NewNumber(5))));
+    assert!(matches!(one.add_node(2, five.address()).await, Err(NodesError::NewNumber(5))));
+    assert!(matches!(one.remove_node(9).await, Err(NodesError::NoSuchNode(9))));
+    four.add_node(5, five.address()).await.unwrap();
+    one.remove_node(1).await.unwrap();
+    five.remove_node(2).await.unwrap();
+    let left = [(4, four.address()), (5, five.address())];
+    assert_eq!(five.nodes().await.unwrap(), left.into());
+
+    for node in [one, two, four, five] {
+        node.stop().await;
+    }
+    let (four, _five) = (join(4, left[0].1).await.unwrap(), join(5, left[1].1).await.unwrap());
+    for key in 0..20 {
+        assert_eq!(four.get(key.to_string()).await, Ok(Some(Bytes::from("kept"))));
+    }
+    let one = Registers::open(data.path().join("1"), 1, &nodes).await;
+    assert!(matches!(one, Err(RegistersError::Removed)), "{one:?}");
+    let other = Registers::open(data.path().join("1"), 2, &nodes).await;
+    assert!(matches!(other, Err(RegistersError::OtherNode(1))), "{other:?}");
+}
+
+#[tokio::test]
+async fn a_failed_first_start_does_not_spoil_the_folder() {
+    let (data, taken) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let failed = Registers::open(data.path(), 1, [taken.local_addr().unwrap()]).await;
+    assert!(matches!(failed, Err(RegistersError::Network(_))), "{failed:?}");
+    let node = Registers::open(data.path(), 1, ["127.0.0.1:0"]).await.unwrap();
+    assert_eq!(node.set("key", "value").await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_node_of_another_cluster_is_not_added() {
+    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let foreign = Registers::join(data.path().join("2"), 2, "127.0.0.1:0", ["gone.invalid:1"]).await.unwrap();
+    let one = open(data.path(), 1, &nodes[..1]).await;
+    let error = one.add_node(2, foreign.address()).await.unwrap_err().to_string();
+    assert!(error.contains("belongs to another cluster"), "{error}");
+}
+
+#[tokio::test]
+async fn a_new_node_refuses_a_wiped_one_that_it_has_never_met() {
+    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let start = |number| open(data.path(), number, &nodes);
+    let (one, two) = tokio::join!(start(1), start(2));
+    // Every change of the members makes a node store whom it has met.
+    one.cancel_node_change().await.unwrap();
+    two.stop().await;
+    one.stop().await;
+    let (one, three) = tokio::join!(start(1), start(3));
+    let four = Registers::join(data.path().join("4"), 4, "127.0.0.1:0", &nodes).await.unwrap();
+    one.replace_node(3, 4, four.address()).await.unwrap();
+    three.stop().await;
+    one.stop().await;
+    std::fs::remove_dir_all(data.path().join("2")).unwrap();
+    tokio::select! {
+        two = Registers::open(data.path().join("2"), 2, &nodes) => assert!(two.is_err(), "{two:?}"),
+        value = four.get("key") => assert_eq!(value, Err(ChangeError::Unknown)),
+    }
 }

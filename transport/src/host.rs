@@ -86,15 +86,22 @@ impl<M: Machine + core::fmt::Debug, S> core::fmt::Debug for Host<M, S> {
 /// The functions of a [`CellStore`], for hosts whose other stores need none.
 struct Cells<S> {
     load: LoadCell<S>,
+    load_next: LoadCell<S>,
     submit: fn(&mut S, Batch<'_>, &mut Vec<Cell>) -> Result<(), StoreError>,
 }
 
 type LoadCell<S> = fn(&S, &Bytes) -> Result<(Cell, WriteId), StoreError>;
 
+fn next_cell<S: CellStore>(store: &S, after: &Bytes) -> Result<(Cell, WriteId), StoreError> {
+    let mut found = Vec::new();
+    store.list_cells(Some(after), 1, &mut found)?;
+    Ok((found.pop().unwrap_or_default(), WriteId::ZERO))
+}
+
 impl<M: Machine, S: CellStore> Host<M, S> {
     /// Like [`Host::new`], for any machine, with or without cells.
     pub fn with_cells(machine: M, store: S, applied: LogIndex) -> Self {
-        let cells = Cells { load: S::cell, submit: S::submit_cells };
+        let cells = Cells { load: S::cell, load_next: next_cell, submit: S::submit_cells };
         Self { cells: Some(cells), ..Self::connect(machine, store, applied) }
     }
 }
@@ -456,7 +463,8 @@ impl<M: Machine, S: LogStore> Host<M, S> {
         self.effects.store_chunk = false;
         let mut loaded = None;
         if let Some((key, cells)) = message.cell().filter(|_| M::CELLS).zip(self.cells.as_ref()) {
-            loaded = Some((cells.load)(&self.store, key).map_err(|error| self.fail(error.into()))?);
+            let load = if message.wants_next_cell() { cells.load_next } else { cells.load };
+            loaded = Some(load(&self.store, key).map_err(|error| self.fail(error.into()))?);
         }
         let (cell, written) = loaded.as_ref().map_or((None, WriteId::ZERO), |(cell, id)| (Some(cell), *id));
         self.take(now, Input::Message { from, message, bytes, cell }, written, offered)

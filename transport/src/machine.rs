@@ -49,6 +49,12 @@ pub trait Message: Clone + core::fmt::Debug + Send + Sized {
         None
     }
 
+    /// Whether the receiver needs the first cell *after* the key in [`Message::cell`] instead. It gets an empty cell if there is none. This is how
+    /// a protocol lists its keys. Answers don't wait for the disk, so the cell may not be durable yet.
+    fn wants_next_cell(&self) -> bool {
+        false
+    }
+
     /// Encodes all fields.
     fn encode(&self, out: &mut Writer);
 

@@ -5,13 +5,13 @@ use synod_sim::explorer::cluster::{Bounds, Cluster, Local, Monitor, Step, Violat
 use synod_transport::explorable::Renaming;
 use synod_transport::ids::NodeId;
 use synod_transport::machine::Event;
-use synod_transport::quorum::{Majority, Members, NodeSet};
+use synod_transport::quorum::{Members, NodeSet, Static};
 use synod_transport::store::LogSummary;
 
 use crate::Fault;
 use crate::registers::{News, Registers};
 
-type Node = Registers<Majority>;
+type Node = Registers;
 
 /// Remembers whether somebody was successful.
 struct OneOwner;
@@ -47,8 +47,7 @@ impl Monitor<Node> for OneOwner {
 pub fn explore(crashes: u32, fault: Option<Fault>) -> Result<u64, String> {
     let start = |id, stored: &LogSummary| {
         let members = Members::new([1, 2, 3].map(NodeId::new)).map_err(|error| error.to_string())?;
-        Registers::new(id, members, Majority::new(NodeSet::first(3)), 0, stored)
-            .ok_or_else(|| "not a member".to_owned())
+        Registers::new(id, Static::new(members), 0, stored).ok_or_else(|| "not a member".to_owned())
     };
     let campaigners = NodeSet::first(2);
     let bounds = Bounds { max_term: 1, campaigners, duplicates: 0, crashes, ..Bounds::default() };

@@ -70,7 +70,51 @@ synod_plant::faults! {
 
     /// Nodes forget a deleted register although one of them may still have a value.
     ForgetEarly = "forget-early" breaks "registers are linearizable"
-        edit("registers::on_deleted", "votes.len() == self.members.len()", "votes.len() >= 2");
+        edit("registers::on_deleted", "votes.len() == self.view.members.len()", "votes.len() >= 2");
+
+    /// The members change, but the registers aren't copied.
+    NoCopy = "no-copy" breaks "registers are linearizable"
+        edit("registers::members::advance", "work.cursor.is_some()", "false");
+
+    /// The change of the members ends while registers are still being copied.
+    SwitchEarly = "switch-early" breaks "registers are linearizable"
+        edit("registers::members::advance", "!work.copying.is_empty()", "false");
+
+    /// Writes don't need the new members until the change is complete.
+    AcceptLate = "accept-late" breaks "registers are linearizable"
+        edit("registers::view::verdict", "phase == Phase::Two && *key != NEXT_VIEW", "false");
+
+    /// Only the keys of a single node are copied.
+    ListAlone = "list-alone" breaks "registers are linearizable"
+        edit("registers::members::copy_next", "work.has_quorum(&self.view.current, Phase::One)", "!work.listed.is_empty()");
+
+    /// Requests of earlier versions are answered.
+    OldVersion = "old-version" breaks "registers are linearizable"
+        edit("registers::on_message", "message.version != self.view.version", "message.version > self.view.version");
+
+    /// Ballots of different versions are compared.
+    BallotsOnly = "ballots-only" breaks "registers are linearizable"
+        edit("registers::round::on_answer", "promises.iter_mut().for_each(|(_, promise)| promise.accepted = None);", "");
+
+    /// A read trusts a value that was accepted with other quorums.
+    ReadOldVersion = "read-old-version" breaks "registers are linearizable"
+        edit("registers::round::on_answer", "(1..view.version).contains(&answer.accepted_in)", "false");
+
+    /// A node answers before its view is durable.
+    ViewNotDurable = "view-not-durable" breaks "registers are linearizable"
+        edit("registers::reply", "self.view_write > self.durable", "false");
+
+    /// A node forgets its view in a crash.
+    ForgetView = "forget-view" breaks "registers are linearizable"
+        edit("registers::step", "self.view.version < self.stored_version", "false");
+
+    /// A member that has lost its disk takes part again.
+    WipedAcceptor = "wiped-acceptor" breaks "registers are linearizable"
+        edit("registers::members::install", "self.id <= view.highest", "false");
+
+    /// A removed node is added again, with its old values.
+    ReuseId = "reuse-id" breaks "registers are linearizable"
+        edit("registers::members::reconfigure", "goal.members().ids().iter().all(is_allowed)", "true");
 
     // The log.
 

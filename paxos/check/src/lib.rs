@@ -16,6 +16,8 @@ pub mod log_cluster;
 #[cfg(test)]
 #[path = "../../tests/paper.rs"]
 mod paper;
+#[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
+pub mod register_states;
 #[cfg(test)]
 #[path = "../../tests/registers.rs"]
 mod registers_alone;

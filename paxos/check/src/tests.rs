@@ -3,6 +3,8 @@
 use synod_raft_check::leases;
 use synod_sim::linear;
 use synod_sim::options::{self as sim, DriverFault, Options, Rate};
+use synod_transport::ids::LogIndex;
+use synod_transport::quorum::{Majority, NodeSet, Phase, QuorumError, QuorumSystem, Verdict};
 
 use crate::explore::{System, explore};
 use crate::log::MultiPaxos;
@@ -23,7 +25,19 @@ fn test(fault: Fault) {
         Fault::CountOldPromises => paper::a_proposer_waits_for_a_quorum_of_its_own_ballot,
         Fault::MixVotes => paper::a_value_is_chosen_by_votes_for_one_proposal,
         Fault::ForgetBallot => registers_alone::a_node_without_its_own_vote_prepares_again,
+        Fault::SwitchEarly | Fault::AcceptLate => {
+            registers_alone::paxos_s24_old_members_stay_until_every_register_is_copied
+        }
+        Fault::ListAlone => registers_alone::paxos_s18_registers_move_to_the_new_members,
+        Fault::OldVersion => registers_alone::a_node_that_missed_its_removal_cannot_write,
+        Fault::BallotsOnly => registers_alone::a_later_version_wins_over_a_higher_ballot,
+        Fault::ReadOldVersion => registers_alone::the_first_read_in_a_version_writes_the_value_again,
+        Fault::ViewNotDurable => registers_alone::answers_wait_until_the_view_is_durable,
+        Fault::WipedAcceptor => registers_alone::paxos_s05_a_member_without_its_disk_stays_out,
+        Fault::ReuseId => registers_alone::a_goal_must_be_valid_and_reachable,
         Fault::ReadAnything
+        | Fault::NoCopy
+        | Fault::ForgetView
         | Fault::OldReads
         | Fault::RepeatChange
         | Fault::NextWithoutPromise
@@ -126,7 +140,8 @@ fn faults_let_two_values_be_chosen() {
 #[test]
 fn registers_are_linearizable_in_two_hundred_simulations() {
     let seen = simulate_all(0..200, None).unwrap();
-    assert!(seen.get("answered operations") > Some(&5000), "{seen:?}");
+    assert!(seen.get("registers: answered operations") > Some(&5000), "{seen:?}");
+    assert!(seen.values().all(|count| *count > 0), "{seen:?}");
 }
 
 #[test]
@@ -138,6 +153,41 @@ fn a_disk_that_lies_about_its_syncs_is_found_within_ten_seeds() {
         .with(sim::Fault::CrashAll, Rate::Fixed(30_000))
         .with(sim::Fault::Loss, Rate::Fixed(0))
         .with(sim::Fault::Partition, Rate::Fixed(0));
-    let is_found = |seed| linear::check(&simulate(seed, &options).1).is_err();
+    let is_found =
+        |seed| linear::check(&simulate(seed, &options, Majority::new(NodeSet::first(3))).1).is_err();
     assert!((0..10).any(is_found));
+}
+
+#[test]
+fn registers_reach_as_many_states_as_their_specification() {
+    assert_eq!(crate::register_states::explore(None), Ok(26_037));
+    for fault in [Fault::IgnoreValue, Fault::NextWithoutPromise, Fault::ForgetWithPromise] {
+        assert!(crate::register_states::explore(Some(fault)).is_err(), "{fault:?}");
+    }
+}
+
+#[test]
+fn paxos_s25_the_checker_rejects_a_cluster_in_which_any_node_is_a_quorum() {
+    #[derive(Clone, PartialEq, Eq)]
+    struct Anybody;
+
+    impl QuorumSystem for Anybody {
+        fn voters(&self) -> NodeSet {
+            NodeSet::first(3)
+        }
+        fn verdict(&self, _: Phase, yes: NodeSet, _: NodeSet) -> Verdict {
+            if yes.is_empty() { Verdict::Pending } else { Verdict::Won }
+        }
+        fn committed(&self, _: &[LogIndex]) -> LogIndex {
+            LogIndex::ZERO
+        }
+        fn election_safe(&self) -> bool {
+            false
+        }
+        fn check(&self) -> Result<(), QuorumError> {
+            Ok(())
+        }
+    }
+
+    assert!((0..10).any(|seed| linear::check(&simulate(seed, &Options::new(3), Anybody).1).is_err()));
 }

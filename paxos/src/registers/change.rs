@@ -1,9 +1,29 @@
 //! What callers ask for, and what they hear.
 
+use core::convert::Infallible;
+
 use bytes::Bytes;
+use synod_transport::ids::NodeId;
 
 /// The value of a register. `None` if it was never set, or deleted.
 pub type Value = Option<Bytes>;
+
+/// What a caller asks for. `C` is the type of configurations.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Command<C = Infallible> {
+    /// Read or change the register with this key. The answer is [`News::Done`].
+    Register(Bytes, Change),
+    /// Ask for the [`News::Members`] that this node knows.
+    Members,
+    /// Move all registers to other members. The answer is [`News::Reconfigured`]. After [`News::Unknown`], any member can continue with the
+    /// same goal. Another goal undoes the unfinished change first.
+    Reconfigure {
+        /// The version in [`News::Members`] that the goal is based on. If it is outdated, the answer is [`News::Unknown`].
+        based_on: u64,
+        /// The new configuration. Its new members must be running.
+        goal: C,
+    },
+}
 
 /// What to do with a register.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -33,9 +53,9 @@ impl Change {
     }
 }
 
-/// The answer to a [`Change`].
+/// The answer to a [`Command`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum News {
+pub enum News<C = Infallible> {
     /// It is complete.
     Done {
         /// The value now.
@@ -46,4 +66,21 @@ pub enum News {
     /// There was no quorum in time, or another node was faster. A change may have taken effect, or may still do so: read the register
     /// before you repeat it.
     Unknown,
+    /// This node hasn't been added yet, or it was removed. Nothing was done.
+    NotMember,
+    /// The members. A node also reports them whenever they change, so that you can update its network.
+    Members {
+        /// Grows with every change.
+        version: u64,
+        /// The members that have all registers.
+        current: C,
+        /// The goal of an unfinished change.
+        target: Option<C>,
+        /// New members need a higher id than this.
+        highest: NodeId,
+    },
+    /// The goal is reached. You can switch off the nodes that were removed.
+    Reconfigured,
+    /// The goal reuses an id, has an id above 65535 or invalid quorums, or needs more than 64 old and new members. Nothing was done.
+    InvalidGoal,
 }

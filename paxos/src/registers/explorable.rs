@@ -7,15 +7,15 @@ use bytes::Bytes;
 use synod_transport::explorable::{Explorable, Renaming};
 use synod_transport::ids::{Term, WriteId};
 use synod_transport::machine::{Fatal, Role};
-use synod_transport::quorum::QuorumSystem;
+use synod_transport::quorum::{QuorumSystem, Static};
 use synod_transport::store::HardState;
 
-use super::{Change, Registers};
+use super::{Change, Command, Registers};
 
-impl<Q: QuorumSystem + Clone + Eq + Hash + Debug + Send + Sync> Explorable for Registers<Q> {
+impl<Q: QuorumSystem + Clone + Eq + Hash + Debug + Send + Sync> Explorable for Registers<Static<Q>> {
     /// Claims a register. Only one node can be successful.
-    fn campaign() -> (Bytes, Change) {
-        (Bytes::new(), Change::CompareAndSet { expect: None, new: Some(Bytes::new()) })
+    fn campaign() -> Command {
+        Command::Register(Bytes::new(), Change::CompareAndSet { expect: None, new: Some(Bytes::new()) })
     }
 
     fn role(&self) -> Role {

@@ -2,17 +2,20 @@
 
 use bytes::Bytes;
 use synod_transport::ids::{Ballot, NodeId, Tag, Term};
-use synod_transport::quorum::{NodeSet, Phase, QuorumSystem, Verdict};
+use synod_transport::machine::Effects;
+use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase, Verdict};
 use synod_transport::rng::Rng;
 use synod_transport::time::Instant;
 
 use super::change::{Change, Value};
 use super::message::{Kind, Message};
+use super::view::View;
 use crate::single::{Choice, Promise, Proposal, choose};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Round {
-    pub(super) tag: Tag,
+    /// `None` if the round is part of a change of the members.
+    pub(super) tag: Option<Tag>,
     pub(super) deadline: Instant,
     change: Change,
     /// Zero until this node has promised it to itself.
@@ -35,7 +38,8 @@ pub(super) struct Round {
 enum Step {
     /// Asks whether a quorum has the same value. The ballot is only a number that identifies the question.
     Look(Vec<(usize, Ballot, Value)>),
-    Prepare(Vec<(usize, Promise<Value>)>),
+    /// The promises, and the latest version in which one of their values was accepted.
+    Prepare(Vec<(usize, Promise<Value>)>, u64),
     Accept {
         value: Value,
         changed: bool,
@@ -61,10 +65,10 @@ pub(super) enum Next {
 
 impl Round {
     /// `number` tells the answers to a read from those to earlier ones.
-    pub(super) fn new(tag: Tag, change: Change, deadline: Instant, number: u64) -> Self {
+    pub(super) fn new(tag: Option<Tag>, change: Change, deadline: Instant, number: u64) -> Self {
         let (step, ballot) = match change {
             Change::Read => (Step::Look(Vec::new()), Ballot::from(Term::new(number))),
-            _ => (Step::Prepare(Vec::new()), Ballot::ZERO),
+            _ => (Step::Prepare(Vec::new(), 0), Ballot::ZERO),
         };
         let (rejected, highest) = (NodeSet::EMPTY, Ballot::ZERO);
         Self {
@@ -92,20 +96,27 @@ impl Round {
     pub(super) fn has_answer(&self, slot: usize) -> bool {
         match &self.step {
             Step::Look(seen) => seen.iter().any(|(known, ..)| *known == slot),
-            Step::Prepare(promises) => promises.iter().any(|(known, _)| *known == slot),
+            Step::Prepare(promises, _) => promises.iter().any(|(known, _)| *known == slot),
             Step::Accept { votes, .. } => votes.contains(slot),
         }
     }
 
     /// The request that this round waits for.
-    pub(super) fn request(&self, id: NodeId, key: &Bytes) -> Message {
+    pub(super) fn request(&self, id: NodeId, version: u64, key: &Bytes) -> Message {
         let (key, ballot) = (key.clone(), self.ballot);
         let (kind, accepted, value) = match &self.step {
             Step::Look(_) => (Kind::Look, Ballot::ZERO, None),
-            Step::Prepare(_) => (Kind::Prepare, self.highest, None),
+            Step::Prepare(..) => (Kind::Prepare, self.highest, None),
             Step::Accept { value, .. } => (Kind::Accept, ballot.next(id).unwrap_or(ballot), value.clone()),
         };
-        Message { kind, key, ballot, accepted, value }
+        Message { ballot, accepted, value, ..Message::new(kind, version, key) }
+    }
+
+    /// Answers the caller, if there is one.
+    pub(super) fn report<N>(&self, news: N, out: &mut Effects<Message, N>) {
+        if self.tag.is_some() {
+            out.report(self.tag, news);
+        }
     }
 
     /// Takes the answer of the acceptor in this slot. `own` is the slot of this node.
@@ -114,13 +125,15 @@ impl Round {
         slot: usize,
         own: usize,
         answer: &Message,
-        quorums: &impl QuorumSystem,
+        view: &View<impl ConfigurationHistory + Clone>,
     ) -> Next {
+        let is_quorum = |phase, yes| view.verdict(&answer.key, phase, yes, NodeSet::EMPTY) == Verdict::Won;
         if answer.kind == Kind::Rejected {
-            return self.on_rejected(slot, answer, quorums);
+            let is_lost = |phase, no| view.verdict(&answer.key, phase, NodeSet::EMPTY, no) == Verdict::Lost;
+            return self.on_rejected(slot, answer, is_lost);
         }
         // The first promise of this node brings the ballot.
-        let begins = matches!(self.step, Step::Prepare(_)) && self.ballot == Ballot::ZERO && slot == own;
+        let begins = matches!(self.step, Step::Prepare(..)) && self.ballot == Ballot::ZERO && slot == own;
         if begins && answer.kind == Kind::Promise {
             self.ballot = answer.ballot;
         }
@@ -129,14 +142,25 @@ impl Round {
         }
         let (accepted, value) = (answer.accepted, answer.value.clone());
         match (&mut self.step, answer.kind) {
+            // Other quorums applied when this value was accepted, so it has to be written again.
+            (Step::Look(_), Kind::Seen) if (1..view.version).contains(&answer.accepted_in) => {
+                self.begin();
+                Next::Ask
+            }
             (Step::Look(seen), Kind::Seen) => {
                 seen.push((slot, accepted, value));
-                self.compare(quorums)
+                self.compare(is_quorum)
             }
-            (Step::Prepare(promises), Kind::Promise) => {
-                let accepted = (accepted > Ballot::ZERO).then_some(Proposal { ballot: accepted, value });
+            (Step::Prepare(promises, latest), Kind::Promise) => {
+                // New members haven't heard of earlier ballots. So a later version wins, even with a lower ballot.
+                if answer.accepted_in > *latest {
+                    *latest = answer.accepted_in;
+                    promises.iter_mut().for_each(|(_, promise)| promise.accepted = None);
+                }
+                let counts = accepted > Ballot::ZERO && answer.accepted_in == *latest;
+                let accepted = counts.then_some(Proposal { ballot: accepted, value });
                 promises.push((slot, Promise { ballot: answer.ballot, accepted }));
-                let current = match choose(quorums, promises) {
+                let current = match choose(view.current.quorum(), promises) {
                     Choice::Pending if begins => return Next::Ask,
                     Choice::Pending => return Next::Wait,
                     Choice::Free => None,
@@ -147,12 +171,11 @@ impl Round {
             }
             (Step::Accept { value, changed, votes }, Kind::Accepted) => {
                 votes.insert(slot);
-                if quorums.verdict(Phase::Two, *votes, NodeSet::EMPTY) != Verdict::Won {
+                if !is_quorum(Phase::Two, *votes) {
                     return Next::Wait;
                 }
                 // Without its own promise, this node could use the same ballot again.
-                let is_ready = votes.contains(own)
-                    && quorums.verdict(Phase::One, *votes, NodeSet::EMPTY) == Verdict::Won;
+                let is_ready = votes.contains(own) && is_quorum(Phase::One, *votes);
                 let ready = self.ballot.next(self.ballot.node()).filter(|_| is_ready);
                 let deleted = value.is_none().then_some((self.ballot, *votes));
                 Next::Done { value: value.clone(), changed: *changed, ready, deleted }
@@ -162,7 +185,7 @@ impl Round {
     }
 
     /// A read is complete if a quorum has accepted the same proposal, and no later one can have been chosen.
-    fn compare(&mut self, quorums: &impl QuorumSystem) -> Next {
+    fn compare(&mut self, is_quorum: impl Fn(Phase, NodeSet) -> bool) -> Next {
         let Step::Look(seen) = &self.step else { return Next::Wait };
         let Some((_, latest, value)) = seen.iter().max_by_key(|(_, ballot, _)| *ballot) else {
             return Next::Wait;
@@ -170,7 +193,6 @@ impl Round {
         let same = seen.iter().filter(|(_, ballot, _)| ballot == latest);
         let same = same.fold(NodeSet::EMPTY, |same, (slot, ..)| same.with(*slot));
         let all = seen.iter().fold(NodeSet::EMPTY, |all, (slot, ..)| all.with(*slot));
-        let is_quorum = |phase, yes| quorums.verdict(phase, yes, NodeSet::EMPTY) == Verdict::Won;
         if is_quorum(Phase::One, same) && is_quorum(Phase::Two, same) {
             return Next::Done { value: value.clone(), changed: true, ready: None, deleted: None };
         }
@@ -183,14 +205,19 @@ impl Round {
         Next::Ask
     }
 
-    fn on_rejected(&mut self, slot: usize, answer: &Message, quorums: &impl QuorumSystem) -> Next {
+    fn on_rejected(
+        &mut self,
+        slot: usize,
+        answer: &Message,
+        is_lost: impl Fn(Phase, NodeSet) -> bool,
+    ) -> Next {
         if answer.ballot != self.ballot || self.ballot == Ballot::ZERO {
             return Next::Wait;
         }
         self.highest = self.highest.max(answer.accepted);
         self.rejected.insert(slot);
         let phase = if matches!(self.step, Step::Accept { .. }) { Phase::Two } else { Phase::One };
-        if quorums.verdict(phase, NodeSet::EMPTY, self.rejected) != Verdict::Lost {
+        if !is_lost(phase, self.rejected) {
             return Next::Wait;
         }
         if self.may_have_changed() {
@@ -204,14 +231,14 @@ impl Round {
     }
 
     /// Another node may have found our value and kept it. Then repeating the change could apply it twice.
-    fn may_have_changed(&self) -> bool {
+    pub(super) fn may_have_changed(&self) -> bool {
         matches!(self.step, Step::Accept { changed: true, .. }) && self.change != Change::Read
     }
 
     /// Starts with a new ballot.
-    fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         (self.ballot, self.rejected, self.ticks) = (Ballot::ZERO, NodeSet::EMPTY, 0);
-        self.step = Step::Prepare(Vec::new());
+        self.step = Step::Prepare(Vec::new(), 0);
     }
 
     /// Returns whether to send the request again.
@@ -227,7 +254,7 @@ impl Round {
             return true;
         }
         // This node hears its own first request, and would begin another ballot.
-        let is_first = self.ballot == Ballot::ZERO && matches!(self.step, Step::Prepare(_));
+        let is_first = self.ballot == Ballot::ZERO && matches!(self.step, Step::Prepare(..));
         !is_first && self.ticks.is_power_of_two()
     }
 }

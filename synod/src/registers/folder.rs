@@ -1,7 +1,7 @@
 //! What a node knows about itself and the others after a restart.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use synod_tcp::Peers;
 use synod_transport::ids::{Incarnation, NodeId};
@@ -12,6 +12,7 @@ use synod_wal::FileStateStore;
 use super::error::RegistersError;
 
 const NAME: &str = "node";
+const DATABASE: &str = "registers.redb";
 
 /// The folder of a node. While it is open, no other process can use it.
 pub(super) struct Folder {
@@ -24,22 +25,32 @@ struct Known {
     /// A random number that was created with the folder.
     store: u64,
     incarnation: Incarnation,
+    id: NodeId,
+    /// How many nodes founded the cluster.
     nodes: usize,
     /// The folders of the others.
     peers: BTreeMap<NodeId, u64>,
 }
 
 impl Folder {
-    pub(super) fn open(path: PathBuf, nodes: usize) -> Result<Self, RegistersError> {
+    /// [`save`](Self::save) it once the database exists, and before the node connects to others.
+    pub(super) fn open(
+        path: PathBuf,
+        id: NodeId,
+        nodes: usize,
+        may_create: bool,
+    ) -> Result<Self, RegistersError> {
         let state =
             FileStateStore::open(path.join("identity")).map_err(|it| StoreError::Fatal(it.to_string()))?;
         let mut known = match state.get(NAME)? {
+            None if !may_create => return Err(RegistersError::Lost),
             None => {
                 let store = getrandom::u64().map_err(std::io::Error::other)?;
-                Known { store, incarnation: Incarnation::default(), nodes, peers: BTreeMap::new() }
+                Known { store, incarnation: Incarnation::default(), id, nodes, peers: BTreeMap::new() }
             }
             Some(stored) => {
-                if !path.join("registers.redb").exists() {
+                // An empty file would become a new database.
+                if !path.join(DATABASE).metadata().is_ok_and(|file| file.len() > 0) {
                     return Err(RegistersError::Lost);
                 }
                 Known::decode(Reader::new(stored))
@@ -49,14 +60,15 @@ impl Folder {
         if known.nodes != nodes {
             return Err(RegistersError::Length(known.nodes));
         }
+        if known.id != id {
+            return Err(RegistersError::OtherNode(known.id.get()));
+        }
         known.incarnation = known.incarnation.next();
-        let mut folder = Self { path, state, known };
-        folder.save()?;
-        Ok(folder)
+        Ok(Self { path, state, known })
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
+    pub(super) fn database(&self) -> PathBuf {
+        self.path.join(DATABASE)
     }
 
     pub(super) fn store(&self) -> u64 {
@@ -78,16 +90,19 @@ impl Folder {
     }
 
     pub(super) fn learn(&mut self, seen: &BTreeMap<NodeId, u64>) -> Result<(), StoreError> {
+        let before = self.known.peers.clone();
         for (id, store) in seen {
             self.known.peers.entry(*id).or_insert(*store);
         }
-        self.save()
+        // What wasn't stored stays new, so the caller tries again.
+        self.save().inspect_err(|_| self.known.peers = before)
     }
 
-    fn save(&mut self) -> Result<(), StoreError> {
+    pub(super) fn save(&mut self) -> Result<(), StoreError> {
         let mut out = Writer::default();
         out.u64(self.known.store);
         out.u64(self.known.incarnation.get());
+        out.u64(self.known.id.get());
         out.u64(self.known.nodes as u64);
         out.u64(self.known.peers.len() as u64);
         for (id, store) in &self.known.peers {
@@ -101,10 +116,11 @@ impl Folder {
 impl Known {
     fn decode(mut from: Reader) -> Result<Self, WireError> {
         let (store, incarnation) = (from.u64()?, Incarnation::new(from.u64()?));
+        let id = from.node()?;
         let nodes = usize::try_from(from.u64()?).unwrap_or(usize::MAX);
         let peers =
             (0..from.u64()?).map(|_| Ok((from.node()?, from.u64()?))).collect::<Result<_, WireError>>()?;
         from.finish()?;
-        Ok(Self { store, incarnation, nodes, peers })
+        Ok(Self { store, incarnation, id, nodes, peers })
     }
 }

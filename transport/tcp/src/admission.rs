@@ -153,9 +153,9 @@ impl<C: Connection, S> Admission<C, S> {
         state.peers.iter().filter_map(|(id, peer)| Some((*id, peer.addresses()?[0]))).collect()
     }
 
-    /// The data folders of the peers that have connected.
+    /// The data folders of the peers that are expected or have connected.
     pub(crate) fn stores(&self) -> BTreeMap<NodeId, u64> {
-        self.lock().peers.iter().filter_map(|(id, peer)| Some((*id, peer.seen?))).collect()
+        self.lock().peers.iter().filter_map(|(id, peer)| Some((*id, peer.store.or(peer.seen)?))).collect()
     }
 
     /// Uses what sends frames to this peer. Returns `None` if the peer is unknown.

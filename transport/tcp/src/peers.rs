@@ -39,7 +39,7 @@ impl Peers {
         self.admission.pin_stores();
     }
 
-    /// The data folder of each peer that has connected to this node.
+    /// The data folder of each peer, if it is known: the expected one, or else the one with which the peer has connected.
     pub fn stores(&self) -> BTreeMap<NodeId, u64> {
         self.admission.stores()
     }

@@ -97,6 +97,12 @@ impl<M: Explorable> Local<M> {
         (cell.cloned().unwrap_or_else(|| Cell::empty(key.clone())), after)
     }
 
+    /// The first cell after this key. Answers don't wait for it.
+    fn next_cell(&self, key: &Bytes) -> (Cell, usize) {
+        let next = self.cells.last().and_then(|cells| cells.values().find(|cell| cell.key > *key));
+        (next.cloned().unwrap_or_default(), 0)
+    }
+
     /// Exchanges node ids. `packet` does the same for messages.
     #[must_use]
     pub(crate) fn renamed(&self, names: &Renaming, packet: impl Fn(u32) -> u32) -> Self {
@@ -202,7 +208,9 @@ impl<'a, M: Explorable> Reacting<'a, M> {
 
     /// Like a host, this loads the cell that the message refers to, and holds the answers until the cell is durable.
     fn deliver(&mut self, from: NodeId, message: MessageOf<M>) -> Result<(), Stuck> {
-        let loaded = message.cell().filter(|_| M::CELLS).map(|key| self.local.cell(key));
+        let load =
+            |key| if message.wants_next_cell() { self.local.next_cell(key) } else { self.local.cell(key) };
+        let loaded = message.cell().filter(|_| M::CELLS).map(load);
         let cell = loaded.as_ref().map(|(cell, _)| cell);
         let (first, sealed, own) = (self.sends.len(), self.local.seals.len(), self.own.len());
         self.step(Instant::ZERO, Input::Message { from, message, bytes: 0, cell })?;

@@ -1,0 +1,76 @@
+//! Keeps the network up to date when the members change.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use synod_membership::configuration::{Configuration, Member, StoreId};
+use synod_paxos::registers::News;
+use synod_tcp::Peers;
+use synod_transport::ids::NodeId;
+use tokio::sync::broadcast::{Receiver, error::RecvError};
+use tokio::time::{Instant, timeout};
+
+use super::folder::Folder;
+
+/// How often a node looks for peers that it has never seen.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How long a removed node stays connected, so that it hears of its removal.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// A member whose data folder isn't known yet. Its id takes the place of that number.
+pub(super) fn member(id: NodeId, address: SocketAddr) -> Member {
+    Member::voter(StoreId(id.get()), address)
+}
+
+pub(super) fn resolve(address: impl ToSocketAddrs) -> io::Result<SocketAddr> {
+    address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound.into())
+}
+
+/// Connects to new members and disconnects from removed ones. Also remembers the data folder of every peer, so that this node notices if a peer
+/// has lost it. Ends when the driver has stopped, or if this node has lost its own folder.
+pub(super) async fn follow(
+    mut folder: Folder,
+    peers: Peers,
+    mut news: Receiver<News<Configuration>>,
+    own: NodeId,
+    first_added: NodeId,
+) {
+    let (mut removed, mut changed_at) = (Vec::new(), Instant::now());
+    loop {
+        match timeout(LOOK_EVERY, news.recv()).await {
+            Ok(Ok(News::Members { current, target, highest, .. })) => {
+                let members = || current.iter().chain(target.iter().flat_map(Configuration::iter));
+                if members().any(|(id, it)| id == own && ![id.get(), folder.store()].contains(&it.store.0)) {
+                    tracing::error!("the cluster knows this node with another data folder; replace the node");
+                    return;
+                }
+                for (id, member) in members().filter(|(id, _)| *id != own) {
+                    // The addresses of founders come from the list, so that you can change them there.
+                    if let Some(Err(error)) = (id >= first_added).then(|| peers.set(id, member.address)) {
+                        tracing::warn!(%error, %id, "cannot connect to a member");
+                    }
+                    if member.store.0 != id.get() {
+                        peers.expect_store(id, member.store.0);
+                    }
+                }
+                folder.check(&peers);
+                let is_removed = |id: &NodeId| *id <= highest && members().all(|(member, _)| member != *id);
+                (removed, changed_at) =
+                    (peers.list().into_keys().filter(is_removed).collect(), Instant::now());
+            }
+            Ok(Err(RecvError::Closed)) => return,
+            _ if changed_at.elapsed() >= GRACE => removed.drain(..).for_each(|id| peers.remove(id)),
+            _ => {}
+        }
+        let seen = peers.stores();
+        if folder.is_new(&seen) {
+            let learned = tokio::task::spawn_blocking(move || (folder.learn(&seen), folder)).await;
+            let Ok((result, same)) = learned else { return };
+            folder = same;
+            if let Err(error) = result {
+                tracing::warn!(%error, "cannot remember a peer");
+            }
+        }
+    }
+}
