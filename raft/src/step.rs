@@ -109,7 +109,11 @@ impl<H: ConfigurationHistory> Raft<H> {
         } else {
             self.give_up_reads(self.now, effects);
             if self.election_deadline.is_some_and(|deadline| self.now >= deadline) {
-                self.campaign(effects)?;
+                if self.config.auto_campaign {
+                    return self.campaign(effects);
+                }
+                self.leader = None;
+                self.reset_election_deadline(self.now);
             }
         }
         Ok(())

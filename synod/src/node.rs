@@ -127,6 +127,7 @@ impl<V: Service + Send + 'static> Node<V> {
 
         let mut config = options.consensus.clone();
         config.id = place.id;
+        config.auto_campaign = true;
         config.seed = store.0 ^ incarnation.get();
         let lonely_after = 5 * config.election_timeout;
         let address = options.advertise.unwrap_or(network.local_addr());

@@ -118,7 +118,12 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         match &self.state {
             State::Leading(leader) if self.now >= leader.heartbeat_at => self.on_leader_wake(effects),
             State::Leading(_) => {}
-            _ if self.deadline.is_some_and(|deadline| self.now >= deadline) => self.campaign(effects)?,
+            _ if self.deadline.is_some_and(|deadline| self.now >= deadline) => {
+                if self.config.auto_campaign {
+                    return self.campaign(effects);
+                }
+                self.step_down(None, effects);
+            }
             State::Preparing(preparing) if self.now >= preparing.retry_at => self.retry_preparing(effects),
             _ => {}
         }

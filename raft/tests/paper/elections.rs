@@ -255,3 +255,20 @@ fn a_node_without_others_leads_at_once() {
     assert_eq!(alone.role(), Role::Leader);
     assert_eq!(node(1).of(2).start().role(), Role::Follower);
 }
+
+/// Not in the paper: the caller can decide who starts an election.
+#[test]
+fn without_the_timer_only_the_caller_starts_elections() {
+    let mut node = node(1).ballot(1, None).config(|config| config.auto_campaign = false).start();
+    node.deliver(2, heartbeat(1, 0, 0));
+    assert!(node.raft.leader().is_some());
+    for _ in 0..3 {
+        assert_eq!(node.time_out().send, []);
+        assert_eq!((node.role(), node.raft.leader()), (Role::Follower, None));
+        assert!(!node.wait().is_zero());
+    }
+    assert_eq!(node.campaign().send.len(), 2);
+    assert!(node.time_out().is_silent(), "an election that fails is not repeated");
+    node.elect();
+    assert_eq!(node.role(), Role::Leader);
+}

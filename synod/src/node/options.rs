@@ -92,6 +92,7 @@ pub struct NodeOptions {
     /// How the nodes agree. Use the same on all nodes, and never change it for a folder that exists. Default Raft.
     pub protocol: Protocol,
     /// Settings of the protocol, such as the election timeout. The id and the seed are ignored, because the folder determines them.
+    /// So is `auto_campaign`: these nodes always start their own elections.
     pub consensus: Config,
     /// Settings of the driver, such as its limits, and when to take a snapshot.
     pub driver: synod_node::Options,

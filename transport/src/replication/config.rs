@@ -44,6 +44,9 @@ pub struct Config {
     /// How much longer this node waits before it starts an election. Give it to nodes that should only lead if the others
     /// can't. Default zero.
     pub election_delay: Duration,
+    /// Start an election when the leader is silent. If this is false, the node only reports that it has no leader, and you decide
+    /// who starts an election, with [`Command::Campaign`](super::Command::Campaign). A leader can still hand over to it. Default true.
+    pub auto_campaign: bool,
     /// Answer reads without asking the other nodes, as long as they have promised not to elect another leader. This is only safe if
     /// no clock is faster or slower than real time by more than this many parts per million. Use the same value on all nodes. It
     /// needs check-quorum. Default `None`: the leader asks a quorum before it answers.
@@ -73,6 +76,7 @@ impl Config {
             pre_vote: true,
             check_quorum: true,
             election_delay: Duration::ZERO,
+            auto_campaign: true,
             lease_drift_ppm: None,
             seed: id.get(),
         }
