@@ -19,7 +19,7 @@ use crate::single::{Acceptor, Choice, Learner, Promise, Proposal, choose};
 pub enum System {
     /// Two of three.
     Majority,
-    /// Two rows and two columns: a row promises, and a column accepts.
+    /// Two rows of two. A row accepts. A row and a node of the other row promise.
     Grid,
     /// Three of four promise, and two accept.
     Thresholds,

@@ -8,6 +8,8 @@ extern crate self as synod_paxos;
 pub mod claims;
 #[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
 pub mod explore;
+#[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
+pub mod explore_log;
 mod fault;
 #[cfg(test)]
 #[path = "../../tests/log.rs"]

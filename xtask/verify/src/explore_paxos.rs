@@ -3,27 +3,34 @@
 
 use std::time::Instant;
 
+use anyhow::{Context as _, Result, anyhow, ensure};
 use synod_paxos_check::explore::{System, explore};
-use synod_paxos_check::{claims, log_cluster};
+use synod_paxos_check::{claims, explore_log, log_cluster};
 use xtask::Verdict;
 
-/// Quorums, and the number of ballots. The last one takes a few minutes.
-const MODELS: [(System, usize); 4] =
-    [(System::Majority, 2), (System::Thresholds, 2), (System::Grid, 2), (System::Majority, 3)];
+/// Explores the real code. Returns the number of states, or the way to a violation.
+type Explore = fn() -> Result<u64, String>;
+
+/// A model in `paxos/spec`, whether `--bounds ci` includes it, and the exploration that must reach as many states.
+const MODELS: &[(&str, bool, Explore)] = &[
+    ("paxos-refines-voting", true, || explore(System::Majority, 2, None)),
+    ("paxos-states-thresholds", true, || explore(System::Thresholds, 2, None)),
+    ("paxos-states-grid", false, || explore(System::Grid, 2, None)),
+    ("paxos-states-three-ballots", false, || explore(System::Majority, 3, None)),
+    ("log-states-two-leaders", true, || explore_log::explore(explore_log::TWO_LEADERS, None)),
+    ("log-states-three-leaders", false, || explore_log::explore(explore_log::THREE_LEADERS, None)),
+];
 
 pub(crate) fn run(few: bool) -> Verdict {
-    let models = if few { MODELS.get(..2) } else { MODELS.get(..) };
-    for (system, ballots) in models.unwrap_or_default() {
+    for (model, _, explore) in MODELS.iter().filter(|(_, in_ci, _)| *in_ci || !few) {
         let begun = Instant::now();
-        match explore(*system, *ballots, None) {
+        match compare(model, *explore) {
             Ok(states) => {
                 let seconds = begun.elapsed().as_secs_f64();
-                println!(
-                    "{system:?} with {ballots} ballots: {states} states, {seconds:.1} s, at most one value is chosen"
-                );
+                println!("{model}: {states} states as in the specification, {seconds:.1} s, no violation");
             }
-            Err(path) => {
-                println!("{system:?} with {ballots} ballots: two values are chosen\n{path}");
+            Err(error) => {
+                println!("{model}: {error:#}");
                 return Verdict::Broken;
             }
         }
@@ -51,6 +58,35 @@ pub(crate) fn run(few: bool) -> Verdict {
         Err(path) => {
             println!("two nodes claim the same register\n{path}");
             Verdict::Broken
+        }
+    }
+}
+
+/// Returns the number of states if the code and the specification agree on it.
+fn compare(model: &str, explore: Explore) -> Result<u64> {
+    let expected = expected_states(model)?;
+    let states = explore().map_err(|path| anyhow!("a property is violated\n{path}"))?;
+    ensure!(states == expected, "the code has {states} states, but the specification has {expected}");
+    Ok(states)
+}
+
+/// The number that `cargo xtask spec` compares with TLC's.
+fn expected_states(model: &str) -> Result<u64> {
+    let path = xtask::workspace_root()?.join(format!("paxos/spec/{model}.cfg"));
+    let cfg = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let states = cfg.lines().find_map(|line| line.strip_prefix("\\* expect: states "));
+    Ok(states.context("the model expects no number of states")?.trim().parse()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_number_of_states_is_a_failure() {
+        for (model, ..) in MODELS {
+            let error = compare(model, || Ok(1)).expect_err("too few states").to_string();
+            assert!(error.starts_with("the code has 1 states"), "{model}: {error}");
         }
     }
 }
