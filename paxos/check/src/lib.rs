@@ -6,6 +6,7 @@
 extern crate self as synod_paxos;
 
 pub mod claims;
+pub mod connectivity;
 #[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
 pub mod explore;
 #[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
@@ -44,6 +45,9 @@ pub fn simulate_all(
     fault: Option<&Fault>,
 ) -> Result<std::collections::BTreeMap<&'static str, u64>, String> {
     let mut seen = simulate::simulate_all(seeds.clone(), fault)?;
+    if fault.is_none() {
+        seen.extend(connectivity::simulate_all(seeds.clone())?);
+    }
     for (event, count) in log_cluster::simulate_all(seeds, fault)? {
         *seen.entry(event).or_default() += count;
     }
