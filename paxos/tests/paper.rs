@@ -2,9 +2,10 @@
 //! faults, too.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
+use synod_membership::quorum::{Expression, Flexible};
 use synod_paxos::single::{Acceptor, Choice, Learner, Promise, Proposal, Proposer, Rejected, choose};
 use synod_transport::ids::{Ballot, NodeId};
-use synod_transport::quorum::{Majority, NodeSet};
+use synod_transport::quorum::{Majority, NodeSet, QuorumSystem};
 use synod_transport::store::{Receipt, Sealed};
 
 const THREE: Majority = Majority::new(NodeSet::first(3));
@@ -131,4 +132,56 @@ pub(crate) fn a_value_is_chosen_by_votes_for_one_proposal() {
     for round in 3..200 {
         assert_eq!(learner.on_accepted(0, proposal(round, 'y')), None);
     }
+}
+
+/// S6: one acceptor rejects a ballot, but the other two are enough to choose its value.
+#[test]
+fn one_rejection_does_not_end_an_attempt() {
+    let (mut proposer, mut learner) = (Proposer::new(THREE, ballot(1, 1), 'x'), Learner::new(THREE));
+    let mut acceptors =
+        [Ballot::ZERO, ballot(2, 2), Ballot::ZERO].map(|promised| Acceptor::restore(promised, None));
+    let proposed = [0, 1, 2].map(|at| {
+        let answer = acceptors[at].prepare(ballot(1, 1))?;
+        Ok(proposer.on_promise(at, store(&acceptors[at], answer)).cloned())
+    });
+    assert_eq!(proposed, [Ok(None), Err(Rejected { promised: ballot(2, 2) }), Ok(Some(proposal(1, 'x')))]);
+    assert_eq!(offer(&mut acceptors, &proposal(1, 'x'), &mut learner), Some('x'));
+}
+
+/// S9: if one row could promise while the other one accepts, they would choose two values. Rows and columns always meet.
+#[test]
+fn quorums_without_a_common_acceptor_are_refused() {
+    let any_of = |sets: [[usize; 2]; 2]| Expression::any(sets.map(Expression::all));
+    let (rows, columns) = (any_of([[0, 1], [2, 3]]), any_of([[0, 2], [1, 3]]));
+    assert!(Flexible::new(rows.clone(), rows.clone()).is_err());
+    assert!(Flexible::new(rows, columns).is_ok());
+}
+
+/// S10: one of two acceptors promises, and both accept. So two proposers can win the same round. That would break Raft, but ballots also
+/// contain the node.
+#[test]
+fn two_winners_of_a_round_choose_one_value() {
+    let quorums = Flexible::threshold(0..2, 1, 2).unwrap();
+    let mut acceptors = [Acceptor::default(), Acceptor::default()];
+    let proposals = [(0, ballot(1, 1), 'x'), (1, ballot(1, 2), 'y')].map(|(at, ballot, wish)| {
+        let answer = acceptors[at].prepare(ballot).unwrap();
+        Proposer::new(quorums.clone(), ballot, wish)
+            .on_promise(at, store(&acceptors[at], answer))
+            .cloned()
+            .unwrap()
+    });
+    let mut learner = Learner::new(quorums);
+    assert_eq!(proposals.map(|proposal| offer(&mut acceptors, &proposal, &mut learner)), [None, Some('y')]);
+}
+
+/// Sends a proposal to all acceptors, and returns what is chosen.
+fn offer(
+    acceptors: &mut [Acceptor<char>],
+    proposal: &Proposal<char>,
+    learner: &mut Learner<char, impl QuorumSystem>,
+) -> Option<char> {
+    acceptors.iter_mut().enumerate().find_map(|(at, acceptor)| {
+        let answer = acceptor.accept(proposal.clone()).ok()?;
+        learner.on_accepted(at, store(acceptor, answer))
+    })
 }
