@@ -13,7 +13,9 @@ pub enum RegistersError {
     #[error("cannot use an address: {0}")]
     Address(#[from] io::Error),
     /// The list has no node with this number.
-    #[error("the list has no node with the number {0}; the first one is 1")]
+    #[error(
+        "the list has no node with the number {0}; the first one is 1, and later nodes start with `join`"
+    )]
     Number(u64),
     /// The number of a node that joins is zero or too high.
     #[error("a new node can't have the number {0}; take one that no node has had, up to 65535")]
@@ -34,7 +36,9 @@ pub enum RegistersError {
     #[error("another node was started with another list of nodes")]
     OtherList,
     /// This folder was used with a list of a different length.
-    #[error("this folder belongs to a cluster of {0} nodes, and the list has another length")]
+    #[error(
+        "this folder belongs to a cluster of {0} nodes, and the list has another length; if this node never took part, delete the folder"
+    )]
     Length(usize),
     /// This node has lost its data, and with it what it has promised to the others. They refuse it, so
     /// [replace](crate::Registers::replace_node) it.
@@ -81,7 +85,9 @@ pub enum ChangeError {
 pub enum NodesError {
     /// The change made no progress for five seconds, or another change came first. No value is lost. Repeat the call, on any node. To give up
     /// instead, call [`cancel_node_change`](crate::Registers::cancel_node_change).
-    #[error("the change is unfinished; check that the new node and most others are running, and repeat it")]
+    #[error(
+        "the change is unfinished; check that most of the old and most of the new nodes are running, and repeat it"
+    )]
     Unfinished,
     /// The new node didn't answer for five seconds. Check its address, its number and its list of nodes. Nothing was done.
     #[error("cannot reach the new node: {0}")]

@@ -40,6 +40,10 @@ pub(super) async fn follow(
     loop {
         match timeout(LOOK_EVERY, news.recv()).await {
             Ok(Ok(News::Members { current, target, highest, .. })) => {
+                match &target {
+                    Some(target) => tracing::info!(from = %current, to = %target, "copying all registers"),
+                    None => tracing::info!(members = %current, "the members are settled"),
+                }
                 let members = || current.iter().chain(target.iter().flat_map(Configuration::iter));
                 if members().any(|(id, it)| id == own && ![id.get(), folder.store()].contains(&it.store.0)) {
                     tracing::error!("the cluster knows this node with another data folder; replace the node");

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use synod_paxos_check::explore::{System, explore};
-use synod_paxos_check::{claims, explore_log, log_cluster};
+use synod_paxos_check::{claims, explore_log, log_cluster, register_states};
 use xtask::Verdict;
 
 /// Explores the real code. Returns the number of states, or the way to a violation.
@@ -19,6 +19,7 @@ const MODELS: &[(&str, bool, Explore)] = &[
     ("paxos-states-three-ballots", false, || explore(System::Majority, 3, None)),
     ("log-states-two-leaders", true, || explore_log::explore(explore_log::TWO_LEADERS, None)),
     ("log-states-three-leaders", false, || explore_log::explore(explore_log::THREE_LEADERS, None)),
+    ("registers-counted", false, || register_states::explore(None)),
 ];
 
 pub(crate) fn run(few: bool) -> Verdict {
