@@ -368,9 +368,14 @@ impl<H: ConfigurationHistory + Clone + Eq> Machine for Registers<H> {
             _ if is_loading => return Err(Fatal("a node is woken before any other input")),
             Input::Command { tag, command } => self.on_command(now, tag, command, out),
             Input::Message { from, message, cell: Some(cell), .. } => {
-                self.on_message(now, from, message, cell, out)
+                self.on_message(now, from, message, cell, out);
             }
-            Input::Persisted(receipt) => self.durable = receipt.through(),
+            Input::Persisted(receipt) => {
+                if self.durable < self.view_write && self.view_write <= receipt.through() {
+                    self.view.news().into_iter().for_each(|news| out.report(None, news));
+                }
+                self.durable = receipt.through();
+            }
             Input::Propose { tag, .. } | Input::Read { tag } => {
                 out.events.push(Event::Refused { tag, reason: Refusal::Unsupported });
             }

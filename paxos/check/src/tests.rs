@@ -191,3 +191,9 @@ fn paxos_s25_the_checker_rejects_a_cluster_in_which_any_node_is_a_quorum() {
 
     assert!((0..10).any(|seed| linear::check(&simulate(seed, &Options::new(3), Anybody).1).is_err()));
 }
+
+/// A node reported new members and then lost them in a crash. Changes that were based on that report never succeeded.
+#[test]
+fn members_are_reported_only_when_they_are_durable() {
+    assert_eq!(simulate_all(1924..1925, None).map(drop), Ok(()));
+}

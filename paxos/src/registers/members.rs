@@ -141,7 +141,6 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         let before = core::mem::replace(&mut self.view, view);
         self.view_write = self.write(Cell { body: encoded.clone(), ..Cell::empty(VIEW) }, out);
         out.cells.push(Cell::empty(NEXT_VIEW));
-        self.view.news().into_iter().for_each(|news| out.report(None, news));
         let removed = before.members.ids().iter().filter(|id| self.view.members.slot(**id).is_none());
         removed.chain(self.view.members.ids()).for_each(|id| self.send_view(*id, out));
         self.restart_rounds(out);
