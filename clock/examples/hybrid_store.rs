@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_clock::hybrid::{HybridClock, HybridError, NodeTimestamp, Seam, Timestamp};
-use synod_transport::time::{ManualTime, WallTime};
+use synod_clock::hybrid::{HybridClock, HybridError, NodeTimestamp, Timestamp};
+use synod_transport::time::ManualTime;
 
 /// The stamp of a write and its replica: a total order of all writes.
 type Version = NodeTimestamp<u64>;
@@ -25,15 +25,15 @@ struct Write {
 /// A replica with its clock and all versions of every key.
 struct Replica {
     node: u64,
-    clock: HybridClock<Seam<ManualTime>>,
+    clock: HybridClock<ManualTime>,
     versions: BTreeMap<&'static str, BTreeMap<Version, String>>,
 }
 
 impl Replica {
     fn new(node: u64, wall: Duration) -> Self {
         let time = ManualTime::default();
-        time.set_wall(WallTime(u64::try_from(wall.as_nanos()).unwrap_or_default()));
-        Self { node, clock: HybridClock::new(Seam(time)), versions: BTreeMap::new() }
+        time.set_wall(Duration::from_nanos(u64::try_from(wall.as_nanos()).unwrap_or_default()));
+        Self { node, clock: HybridClock::new(time), versions: BTreeMap::new() }
     }
 
     /// Writes a value here. Returns the message for the other replicas.

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_clock::hybrid::{
-    HybridError, JumpPolicy, Jumps, Keeper, KeeperError, KeeperOptions, Micros, Options, Seam, Timestamp,
+    HybridError, JumpPolicy, Jumps, Keeper, KeeperError, KeeperOptions, Micros, Options, Timestamp,
 };
-use synod_transport::time::{ManualTime, WallTime};
+use synod_transport::time::ManualTime;
 use synod_wal::FileStateStore;
 
-/// The example sets the wall clock by hand. A service would use `Seam(SystemTime::new())`.
-type Process = Keeper<Seam<ManualTime>, FileStateStore, Micros>;
+/// The example sets the wall clock by hand. A service would use `SystemTime::new()`.
+type Process = Keeper<ManualTime, FileStateStore, Micros>;
 
 const NOON: u64 = 1_704_110_400_000_000_000;
 const SECOND: u64 = 1_000_000_000;
@@ -24,17 +24,17 @@ const HOUR: u64 = 3_600 * SECOND;
 
 fn start(folder: &Path, wall_ns: u64) -> Result<Process, Box<dyn Error>> {
     let time = ManualTime::default();
-    time.set_wall(WallTime(wall_ns));
+    time.set_wall(Duration::from_nanos(wall_ns));
     let limits =
         Options { jumps: Jumps { policy: JumpPolicy::Refuse, ..Jumps::default() }, ..Options::default() };
     let store = FileStateStore::open(folder)?;
-    let process = Keeper::start(Seam(time), limits, store, KeeperOptions::default())?;
+    let process = Keeper::start(time, limits, store, KeeperOptions::default())?;
     Ok(process)
 }
 
 /// Lets time pass.
 fn pass(process: &Process, span: Duration) {
-    process.clock().source().0.advance(span);
+    process.clock().source().advance(span);
 }
 
 /// Stamps an event every 100 ms, and extends the bound when necessary.
@@ -76,7 +76,7 @@ fn run(folder: &Path) -> Result<(), Box<dyn Error>> {
     // The wall clock is wrong by a week. This affects neither a stamp nor the file.
     let good = second.clock().wall();
     let set = |wall: Duration| -> Result<(), Box<dyn Error>> {
-        second.clock().source().0.set_wall(WallTime(u64::try_from(wall.as_nanos())?));
+        second.clock().source().set_wall(Duration::from_nanos(u64::try_from(wall.as_nanos())?));
         Ok(())
     };
     set(good + Duration::from_secs(7 * 24 * 3_600))?;

@@ -16,10 +16,10 @@
 //! Madappa, Avva and Leone, *Logical Physical Clocks and Consistent Snapshots in Globally Distributed Databases*
 //! (2014). The paper lists several cases, which become a single line on packed numbers.
 //!
-//! This module needs 64-bit atomics, but no operating system and no standard library. Only `Keeper` and `Seam` need the
+//! This module needs 64-bit atomics, but no operating system and no standard library. Only `Keeper` needs the
 //! feature `std`.
 //!
-//! In reading order: [`Layout`] and [`Timestamp`] define a stamp; [`Physical`] is the source of readings; [`Options`]
+//! In reading order: [`Resolution`] and [`Timestamp`] define a stamp; [`TimeSource`] is the source of readings; [`Options`]
 //! and [`HybridClock`]; `Keeper` makes restarts safe; [`NodeTimestamp`] gives a total order.
 
 mod civil;
@@ -30,7 +30,6 @@ mod keeper;
 mod layout;
 mod node;
 mod options;
-mod physical;
 #[cfg(feature = "serde")]
 mod serialize;
 mod statistics;
@@ -43,12 +42,10 @@ pub use clock::{HybridClock, Observed};
 pub use error::{Direction, HybridError};
 #[cfg(feature = "std")]
 pub use keeper::{Keeper, KeeperError, KeeperOptions, overrule};
-pub use layout::{Layout, Micros, Millis42, Millis48, Ntp64};
+pub use layout::{Micros, Millis42, Millis48, Ntp64, Resolution};
 pub use node::NodeTimestamp;
 pub use options::{JumpPolicy, Jumps, OffsetPolicy, Options};
-#[cfg(feature = "std")]
-pub use physical::Seam;
-pub use physical::{FromFn, Physical, from_fn};
 pub use statistics::Statistics;
+pub use synod_transport::time::{TimeSource, from_fn};
 pub use text::ParseError;
 pub use timestamp::Timestamp;

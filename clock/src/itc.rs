@@ -46,7 +46,7 @@
 //! # }
 //! ```
 //!
-//! # Layout
+//! # Resolution
 //!
 //! The paper uses two trees, one for the identity and one for the history. We store each as a flat list of its leaves,
 //! with their depths and absolute heights. Comparing and merging are then a single pass over two sorted lists, as with

@@ -23,6 +23,6 @@ mod system;
 pub use clamped::Clamped;
 pub use simulated::SimulatedClock;
 pub use stopwatch::{Elapsed, Stopwatch};
-pub use synod_transport::time::ManualTime;
+pub use synod_transport::time::{Coarse, ManualTime, System};
 #[cfg(target_os = "linux")]
-pub use system::{Coarse, System, boot_ns, monotonic_ns, raw_ns, realtime, realtime_coarse};
+pub use system::{boot_ns, monotonic_ns, raw_ns, realtime, realtime_coarse};

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use synod_idgen::generator::GeneratorError;
 use synod_idgen::layout::Twitter;
-use synod_idgen::machine::{GrantOptions, Granted, GrantedError, MemGrants, Monotonic};
-use synod_idgen::wall::Wall;
+use synod_idgen::machine::{GrantOptions, Granted, GrantedError, MemGrants};
+use synod_idgen::wall::TimeSource;
+use synod_transport::time::Instant;
 
 const TERM: Duration = Duration::from_secs(10);
 const NOON: Duration = Duration::from_secs(1_767_268_800); // 2026-01-01 12:00
 
-/// A clock that is set by hand. A real service uses `wall::System` and `machine::Uptime`. Clones are the same clock.
+/// A clock that is set by hand. A real service uses `wall::System`. Clones are the same clock.
 #[derive(Clone, Default)]
 struct Hands(Rc<Cell<Duration>>);
 
@@ -32,15 +33,12 @@ impl Hands {
     }
 }
 
-impl Wall for Hands {
-    fn now(&self) -> Duration {
+impl TimeSource for Hands {
+    fn wall(&self) -> Duration {
         self.0.get()
     }
-}
-
-impl Monotonic for Hands {
-    fn now(&self) -> Duration {
-        self.0.get()
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO.plus(self.wall())
     }
 }
 

@@ -14,7 +14,8 @@ use synod_idgen::generator::Generator;
 use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions, inspect, overrule};
 use synod_idgen::layout::{Id, Position, Twitter};
 use synod_idgen::node::NodeId;
-use synod_idgen::wall::Wall;
+use synod_idgen::wall::TimeSource;
+use synod_transport::time::Instant;
 use synod_wal::FileStateStore;
 
 const NOON: Duration = Duration::from_secs(1_767_268_800); // 2026-01-01 12:00
@@ -29,9 +30,12 @@ impl Hands {
     }
 }
 
-impl Wall for Hands {
-    fn now(&self) -> Duration {
+impl TimeSource for Hands {
+    fn wall(&self) -> Duration {
         self.0.get()
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 
@@ -47,7 +51,7 @@ fn start(folder: &Path, wall: Duration) -> Result<Process, Box<dyn Error>> {
 fn work(process: &mut Process, count: u32) -> Result<Id<Twitter>, Box<dyn Error>> {
     let mut last = process.generator().next()?;
     for _ in 0..count {
-        process.generator().wall().advance(SECOND / 10);
+        process.generator().clock().advance(SECOND / 10);
         // A real service has a task that sleeps for as long as `due_in` says.
         if process.is_due() {
             process.extend()?;

@@ -15,7 +15,8 @@ use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions};
 use synod_idgen::layout::{Id, Snowflake};
 use synod_idgen::machine::from_environment;
 use synod_idgen::node::NodeId;
-use synod_idgen::wall::{System, Wall};
+use synod_idgen::wall::{System, TimeSource};
+use synod_transport::time::Instant;
 use synod_wal::FileStateStore;
 
 /// Milliseconds count from November 2023, until 2093.
@@ -29,9 +30,12 @@ const ORDERS: usize = 500;
 #[derive(Clone, Copy)]
 struct SetBack(Duration);
 
-impl Wall for SetBack {
-    fn now(&self) -> Duration {
-        System.now().saturating_sub(self.0)
+impl TimeSource for SetBack {
+    fn wall(&self) -> Duration {
+        System.wall().saturating_sub(self.0)
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 

@@ -7,7 +7,7 @@
 //! Threads share a generator by reference. There are no locks and no background threads.
 //!
 //! A generator can't know two things by itself: which ids an earlier run of the same node made (see
-//! [`Builder::resume`]), and whether another process uses the same node (see [`Hold`]).
+//! [`Builder::resume`]), and whether another process uses the same node (see [`Ownership`]).
 
 mod block;
 mod builder;
@@ -26,24 +26,24 @@ use core::time::Duration;
 pub use block::Block;
 pub use builder::Builder;
 pub use error::{BuildError, GeneratorError};
-pub use lane::Lane;
+pub use lane::Buffered;
 pub use policy::{Backward, Exhausted, Options, Start};
 use slot::{Limits, Refusal, Slot};
 pub use wait::Timer;
 
 use crate::layout::{Fields, Id, Layout, Position, time_left};
-use crate::node::{Always, Hold, NodeId};
+use crate::node::{Always, NodeId, Ownership};
 use crate::process::Process;
 use crate::sync::{AtomicU64, Ordering};
 #[cfg(feature = "std")]
 use crate::wall::System;
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 /// Makes the ids of one node. See the [module](self).
 ///
 /// * *One id*: [`try_next`](Self::try_next); [`next`](Self::next) and [`next_async`](Self::next_async) wait if
 ///   necessary.
-/// * *Many ids*: [`reserve`](Self::reserve) a block, or give each thread a [`lane`](Self::lane).
+/// * *Many ids*: [`reserve`](Self::reserve) a block, or give each thread a [`lane`](Self::buffered).
 /// * *Its state*: [`high_water`](Self::high_water), [`marks`](Self::marks), [`time_left`](Self::time_left).
 /// * *Changes*: [`raise_ceiling`](Self::raise_ceiling), [`adopt`](Self::adopt).
 ///
@@ -91,7 +91,7 @@ struct Shared<L: Layout> {
     spares: Box<[Slot<L>]>,
 }
 
-impl<L: Layout, W: Wall> Generator<L, W> {
+impl<L: Layout, W: TimeSource> Generator<L, W> {
     /// A generator with default options, for a node that has made no ids yet and that is never taken away.
     ///
     /// # Errors
@@ -108,7 +108,7 @@ impl<L: Layout> Generator<L, ()> {
     }
 }
 
-impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
+impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// The next id. It is greater than all earlier ids of its node. Never waits. Costs a reading of the clock and a
     /// compare-and-swap, plus another one whenever a different thread is faster.
     ///
@@ -117,7 +117,7 @@ impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
     #[inline]
     pub fn try_next(&self) -> Result<Id<L>, GeneratorError> {
         self.check()?;
-        let now = self.wall.now();
+        let now = self.wall.wall();
         if self.shared.current.load(Ordering::Relaxed) == 0 {
             let first = &self.shared.first;
             if let Some(position) = first.take_one(L::ticks_of(now), &self.limits, &self.shared.ceiling) {
@@ -145,7 +145,7 @@ impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
     pub fn reserve(&self, count: u32) -> Result<Block<L>, GeneratorError> {
         self.check()?;
         let count = self.check_length(count)?;
-        self.take(count, self.wall.now())
+        self.take(count, self.wall.wall())
             .map(|(first, node)| Block::new(first, count, node, self.process.clone()))
     }
 
@@ -161,9 +161,9 @@ impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
     }
 
     /// A handle for one thread. It reserves `length` ids at a time and hands them out without touching shared memory.
-    /// [`Lane`] explains how old its ids may be.
-    pub fn lane(&self, length: u32) -> Lane<'_, L, W, H> {
-        Lane::new(self, length)
+    /// [`Buffered`] explains how old its ids may be.
+    pub fn buffered(&self, length: u32) -> Buffered<'_, L, W, H> {
+        Buffered::new(self, length)
     }
 
     /// All ids so far are below this position, including reserved ones, on every node. Store a
@@ -196,7 +196,7 @@ impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
 
     /// How much of the layout's time is left, counted from the clock or the newest id, whichever is later.
     pub fn time_left(&self) -> Duration {
-        time_left::<L>(self.wall.now().max(self.high_water().time()))
+        time_left::<L>(self.wall.wall().max(self.high_water().time()))
     }
 
     /// Makes a generator usable in a forked child. `node` must belong to this process alone, and all its earlier ids
@@ -221,12 +221,12 @@ impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
     }
 
     /// Its clock.
-    pub fn wall(&self) -> &W {
+    pub fn clock(&self) -> &W {
         &self.wall
     }
 
     /// What tells whether the node is held.
-    pub fn hold(&self) -> &H {
+    pub fn ownership(&self) -> &H {
         &self.hold
     }
 
@@ -255,7 +255,7 @@ impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
     /// thread may just have used a later one. So the clock is read again before the step is believed.
     #[inline(never)]
     fn take(&self, count: u64, now: Duration) -> Result<(u64, NodeId<L>), GeneratorError> {
-        self.take_by(count, now, || Some(self.wall.now()))
+        self.take_by(count, now, || Some(self.wall.wall()))
     }
 
     fn take_at(&self, count: u64, now: Duration) -> Result<(u64, NodeId<L>), GeneratorError> {

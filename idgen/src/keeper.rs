@@ -46,9 +46,9 @@ use synod_transport::store::{StateStore, StoreError};
 
 use crate::generator::{BuildError, Builder, Generator};
 use crate::layout::{Layout, Position};
-use crate::node::{Always, Hold, NodeId};
+use crate::node::{Always, NodeId, Ownership};
 use crate::process::Process;
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 use reach::Reach;
 pub use record::{Kept, RecordError};
 
@@ -175,7 +175,7 @@ pub enum KeeperError {
 /// }
 ///
 /// // After a restart, ids continue above the old ones, even though the clock is a second behind.
-/// let behind = wall::from_fn(|| wall::Wall::now(&wall::System) - core::time::Duration::from_secs(1));
+/// let behind = wall::from_fn(|| wall::TimeSource::wall(&wall::System) - core::time::Duration::from_secs(1));
 /// let keeper = Keeper::start(Generator::builder(node), behind, keeper.into_store(), KeeperOptions::default())?;
 /// assert!(keeper.generator().try_next()? > before);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -191,7 +191,7 @@ pub struct Keeper<L: Layout, W, S, H = Always> {
     process: Process,
 }
 
-impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
+impl<L: Layout, W: TimeSource, S: StateStore, H: Ownership> Keeper<L, W, S, H> {
     /// Creates the generator and extends its ceiling. Its ids are greater than those of all earlier runs on this
     /// store. They also start above the position that the builder [resumes](Builder::resume) from. The builder's
     /// ceiling is ignored.
@@ -214,7 +214,7 @@ impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
             Some(value) => record::decode(node, &value)?,
             None => (Position::ZERO, 0),
         };
-        let ahead = stored.time().saturating_sub(wall.now());
+        let ahead = stored.time().saturating_sub(wall.wall());
         if stored > Position::ZERO && ahead > options.max_ahead {
             return Err(KeeperError::Future { ahead, most: options.max_ahead });
         }
@@ -243,7 +243,7 @@ impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
     /// How far the next id is ahead of the clock, or zero. Right after a start, this is how long ids will have times
     /// in the future.
     pub fn ahead(&self) -> Duration {
-        self.generator.high_water().time().saturating_sub(self.generator.wall().now())
+        self.generator.high_water().time().saturating_sub(self.generator.clock().wall())
     }
 
     /// Whether the ceiling should be extended now.
@@ -255,7 +255,7 @@ impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
     /// of the clock and close to the ceiling, it is more often.
     pub fn due_in(&self) -> Duration {
         let generator = &self.generator;
-        self.reach.due_in(generator.high_water(), generator.ceiling(), generator.wall().now())
+        self.reach.due_in(generator.high_water(), generator.ceiling(), generator.clock().wall())
     }
 
     /// Stores a new ceiling and then raises the generator's. Does nothing before it is [due](Self::due_in). Blocks
@@ -266,7 +266,7 @@ impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
     /// [`KeeperError::Forked`], or [`KeeperError::Record`] if somebody else has written there. The generator's ceiling
     /// does not change.
     pub fn extend(&mut self) -> Result<Position<L>, KeeperError> {
-        let by = self.generator.wall().now().saturating_sub(self.generator.ceiling().time());
+        let by = self.generator.clock().wall().saturating_sub(self.generator.ceiling().time());
         let most = self.options.max_jump;
         if by > most {
             return Err(KeeperError::Jumped { by, most });
@@ -295,7 +295,7 @@ impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
         if self.process.is_another() {
             return Err(KeeperError::Forked);
         }
-        if !self.generator.hold().is_held() {
+        if !self.generator.ownership().is_held() {
             return Err(KeeperError::NotHeld);
         }
         Ok(())
@@ -303,7 +303,7 @@ impl<L: Layout, W: Wall, S: StateStore, H: Hold> Keeper<L, W, S, H> {
 
     /// Stores the new ceiling first, then lets the generator use it.
     fn write(&mut self) -> Result<(), KeeperError> {
-        let new = self.reach.target(self.generator.high_water(), self.generator.wall().now());
+        let new = self.reach.target(self.generator.high_water(), self.generator.clock().wall());
         let new = new.max(self.generator.ceiling());
         self.store.set(&self.options.name, &record::encode(self.node, new, self.turn))?;
         self.generator.raise_ceiling(new);

@@ -28,7 +28,7 @@ use core::time::Duration;
 
 use crate::codec::{CodecError, Text, decode_base62_160, encode_base62_160};
 use crate::random::{Random, RandomError};
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 /// The first second of a KSUID, counted from 1970.
 pub const EPOCH_SECONDS: u64 = 1_400_000_000;
@@ -63,8 +63,8 @@ impl Ksuid {
     /// # Errors
     /// Any [`KsuidError`].
     #[inline]
-    pub fn generate(wall: &impl Wall, random: &impl Random) -> Result<Self, KsuidError> {
-        Self::at(wall.now(), random.next_u128()?)
+    pub fn generate(wall: &impl TimeSource, random: &impl Random) -> Result<Self, KsuidError> {
+        Self::at(wall.wall(), random.next_u128()?)
     }
 
     /// Makes an id from a time since 1970, rounded down to seconds, and a payload.

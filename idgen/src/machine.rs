@@ -9,7 +9,7 @@
 //! | [`NodeLock`]: a folder with lock files | the kernel, for processes on one host | a keeper for each node, on the same disk |
 //! | [`Granted`]: a lease | a grantor that implements [`NodeGrants`] | the ceilings that the grantor stores |
 //!
-//! The last two are a [`Hold`](crate::node::Hold), which the generator asks before each id. Don't derive nodes from
+//! The last two are a [`Ownership`](crate::node::Ownership), which the generator asks before each id. Don't derive nodes from
 //! MAC or IP addresses: virtual machines may share the former, networks reuse the latter, and neither fits into ten
 //! bits.
 
@@ -21,14 +21,10 @@ mod memory;
 mod text;
 #[cfg(test)]
 mod threads;
-mod uptime;
 
-pub use grant::{Grant, GrantHold, NodeGrants};
+pub use grant::{Grant, GrantTimer, NodeGrants};
 pub use granted::{GrantOptions, Granted, GrantedError};
 #[cfg(unix)]
 pub use lock::{LockError, NodeLock};
 pub use memory::{MemGrants, MemGrantsError};
 pub use text::{TextError, from_environment, from_text};
-#[cfg(target_os = "linux")]
-pub use uptime::CoarseUptime;
-pub use uptime::{Monotonic, Uptime};

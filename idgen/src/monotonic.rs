@@ -24,7 +24,7 @@ use core::time::Duration;
 
 use crate::random::{Random, RandomError};
 use crate::sync::{AtomicU64, Ordering};
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 pub(crate) const COUNTER_BITS: u32 = 16;
 pub(crate) const LAST_MS: u64 = u64::MAX >> COUNTER_BITS;
@@ -181,7 +181,7 @@ pub(crate) struct Counting<W, R> {
     random: R,
 }
 
-impl<W: Wall, R: Random> Counting<W, R> {
+impl<W: TimeSource, R: Random> Counting<W, R> {
     pub(crate) fn new(wall: W, random: R, limits: Limits) -> Self {
         Self { last: Last::new(), limits, wall, random }
     }
@@ -202,7 +202,7 @@ impl<W: Wall, R: Random> Counting<W, R> {
     }
 
     pub(crate) fn now(&self) -> Duration {
-        self.wall.now()
+        self.wall.wall()
     }
 
     /// Takes a position, and 64 random bits to go with it.

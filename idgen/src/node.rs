@@ -1,7 +1,7 @@
 //! Which generator an id comes from.
 //!
 //! Two generators with the same node repeat each other's ids. So no two may use a node at the same time. If a node is
-//! leased, a [`Hold`] tells the generator whether the lease is still valid. The generator asks it before each id.
+//! leased, a [`Ownership`] tells the generator whether the lease is still valid. The generator asks it before each id.
 
 use core::fmt;
 use core::marker::PhantomData;
@@ -105,7 +105,7 @@ impl<L: Layout> fmt::Debug for NodeId<L> {
 
 /// Tells whether a node is still held. Any thread may ask before each id or block, so this must be cheap and must not
 /// block.
-pub trait Hold {
+pub trait Ownership {
     /// Whether the node is held. Once this was false, it must stay false, because somebody else may have the node by
     /// then.
     fn is_held(&self) -> bool;
@@ -115,28 +115,28 @@ pub trait Hold {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Always;
 
-impl Hold for Always {
+impl Ownership for Always {
     #[inline]
     fn is_held(&self) -> bool {
         true
     }
 }
 
-impl<H: Hold + ?Sized> Hold for &H {
+impl<H: Ownership + ?Sized> Ownership for &H {
     #[inline]
     fn is_held(&self) -> bool {
         (**self).is_held()
     }
 }
 
-impl<H: Hold + ?Sized> Hold for alloc::boxed::Box<H> {
+impl<H: Ownership + ?Sized> Ownership for alloc::boxed::Box<H> {
     #[inline]
     fn is_held(&self) -> bool {
         (**self).is_held()
     }
 }
 
-impl<H: Hold + ?Sized> Hold for alloc::sync::Arc<H> {
+impl<H: Ownership + ?Sized> Ownership for alloc::sync::Arc<H> {
     #[inline]
     fn is_held(&self) -> bool {
         (**self).is_held()

@@ -262,7 +262,7 @@ fn locks_survive_the_runtime_that_used_them_first() {
 fn machine_ids_are_unique_and_remember_the_last_ids() {
     use synod::MachineIds;
     use synod::idgen::layout::Twitter;
-    use synod::idgen::machine::{GrantOptions, Granted, Uptime};
+    use synod::idgen::machine::{GrantOptions, Granted};
     use synod::idgen::wall;
 
     let folder = tempfile::tempdir().unwrap();
@@ -270,7 +270,7 @@ fn machine_ids_are_unique_and_remember_the_last_ids() {
     let locks = Locks::local(folder.path()).unwrap();
     let start = || {
         let nodes = MachineIds::new(locks.clone(), "orders", runtime.handle().clone());
-        Granted::<Twitter, _, _, _>::start(nodes, wall::System, Uptime::default(), GrantOptions::default())
+        Granted::<Twitter, _, _, _>::start(nodes, wall::System, wall::System, GrantOptions::default())
             .unwrap()
     };
     let (mut one, other) = (start(), start());

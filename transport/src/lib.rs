@@ -7,20 +7,36 @@
 //! are the traits for networks and disks, and [`wire`] encodes messages. [`host`] connects a protocol to them, and [`trace`]
 //! records what happens. An application is a [`service`]. [`replication`] is for protocols that replicate a log.
 #![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(not(feature = "std"), no_std)]
 
+extern crate alloc;
+
+#[cfg(feature = "full")]
 pub mod explorable;
+#[cfg(feature = "full")]
 pub mod host;
+#[cfg(feature = "full")]
 pub mod ids;
+#[cfg(feature = "full")]
 pub mod log;
+#[cfg(feature = "full")]
 pub mod machine;
+#[cfg(feature = "full")]
 pub mod net;
+#[cfg(feature = "full")]
 pub mod quorum;
+#[cfg(feature = "full")]
 pub mod replication;
+#[cfg(feature = "full")]
 pub mod rng;
+#[cfg(feature = "full")]
 pub mod service;
+#[cfg(feature = "full")]
 pub mod store;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod time;
+#[cfg(feature = "full")]
 pub mod trace;
+#[cfg(feature = "full")]
 pub mod wire;

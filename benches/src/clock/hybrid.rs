@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use hlc_gen::HlcGenerator;
-use rustix::time::{ClockId, clock_gettime};
-use synod_clock::hybrid::{HybridClock, Keeper, KeeperOptions, Micros, Options, Physical, Seam, Timestamp};
+use synod_clock::hybrid::{HybridClock, Keeper, KeeperOptions, Micros, Options, TimeSource, Timestamp};
 use synod_transport::store::MemStateStore;
 use synod_transport::time::ManualTime;
+use synod_transport::time::{Coarse, System};
 
 use crate::callgrind::instructions_per_op;
 use crate::case::{Case, OPERATIONS, Repeat, in_turns, repeat};
@@ -48,7 +48,7 @@ fn all() -> Result<Vec<Case>> {
     Ok(cases)
 }
 
-fn now<P: Physical + Sync + 'static>(bench: &'static str, name: &str, source: P) -> Result<Case>
+fn now<P: TimeSource + Sync + 'static>(bench: &'static str, name: &str, source: P) -> Result<Case>
 where
     HybridClock<P, Micros>: Sync + Send,
 {
@@ -72,7 +72,7 @@ fn system() -> Result<Vec<Case>> {
     let kept = kept.clock().clone();
     Ok(vec![
         now(SYSTEM, "synod-clock", System)?,
-        now(SYSTEM, "synod-clock, TimeSource", Seam(synod_transport::time::SystemTime::new()))?,
+        now(SYSTEM, "synod-clock, TimeSource", synod_transport::time::SystemTime::new())?,
         Case::fallible(Row::new(SYSTEM, "synod-clock, kept bound"), move || kept.now().ok()),
         Case::infallible(Row::new(SYSTEM, "uhlc"), move || uhlc.new_timestamp()),
         Case::fallible(Row::new(SYSTEM, "hlc-gen"), move || hlc_gen.next_timestamp()),
@@ -94,7 +94,7 @@ fn coarse() -> Result<Vec<Case>> {
 /// Clocks whose time stands still. A reading costs nothing, so what remains is the cost of the clock itself.
 fn frozen() -> Vec<(Row, Repeat)> {
     const FROZEN: &str = "hybrid now, frozen time";
-    let clock = HybridClock::<_>::new(Seam(ManualTime::default()));
+    let clock = HybridClock::<_>::new(ManualTime::default());
     let uhlc = uhlc::HLCBuilder::new().with_clock(uhlc::zero_clock).build();
     vec![
         (Row::new(FROZEN, "synod-clock"), repeat(move || clock.now().ok())),
@@ -145,38 +145,6 @@ fn swap(last: &AtomicU64, reading: u64) -> bool {
     let seen = last.load(Ordering::Relaxed);
     let next = reading.max(seen + 1);
     last.compare_exchange(seen, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
-}
-
-/// The system's wall clock and monotonic clock.
-struct System;
-
-impl Physical for System {
-    #[inline]
-    fn wall_ns(&self) -> u64 {
-        nanos(ClockId::Realtime)
-    }
-    fn monotonic_ns(&self) -> u64 {
-        nanos(ClockId::Monotonic)
-    }
-}
-
-/// The coarse versions of the same clocks, whose readings may be a few milliseconds old.
-struct Coarse;
-
-impl Physical for Coarse {
-    #[inline]
-    fn wall_ns(&self) -> u64 {
-        nanos(ClockId::RealtimeCoarse)
-    }
-    fn monotonic_ns(&self) -> u64 {
-        nanos(ClockId::MonotonicCoarse)
-    }
-}
-
-#[inline]
-fn nanos(clock: ClockId) -> u64 {
-    let time = clock_gettime(clock);
-    u64::try_from(time.tv_sec * 1_000_000_000 + time.tv_nsec).unwrap_or_default()
 }
 
 #[cfg(test)]

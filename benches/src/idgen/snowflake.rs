@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use rustix::time::{ClockId, clock_gettime};
-use synod_idgen::wall::{Coarse, System, Wall};
+use synod_idgen::wall::{Coarse, System, TimeSource};
 
 use super::{ours, peers};
 use crate::case::{Case, Repeat, in_turns};
@@ -60,10 +60,10 @@ fn many_at_once() -> Result<Vec<Case>> {
     ])
 }
 
-fn lanes(wall: impl Wall + Sync + 'static) -> Result<Repeat> {
+fn lanes(wall: impl TimeSource + Sync + 'static) -> Result<Repeat> {
     let generator = ours::borrowing(wall)?;
     Ok(Box::new(move |count| {
-        let mut lane = generator.lane(256);
+        let mut lane = generator.buffered(256);
         (0..count).all(|_| lane.try_next().map(black_box).is_ok())
     }))
 }

@@ -30,7 +30,7 @@ fn all(duration: Duration) -> Result<Vec<Case>> {
         case(
             "synod-idgen, lanes of 256",
             Box::new(move |stop| {
-                let mut lane = lanes.lane(256);
+                let mut lane = lanes.buffered(256);
                 count(stop, || lane.next().ok())
             }),
         ),

@@ -6,14 +6,14 @@ use core::fmt;
 use core::time::Duration;
 
 use super::error::HybridError;
-use super::layout::{Derived, Layout, Micros};
+use super::layout::{Derived, Micros, Resolution};
 use super::options::{JumpPolicy, OffsetPolicy, Options};
-use super::physical::Physical;
 use super::statistics::{Counters, Statistics};
 use super::timestamp::Timestamp;
 use crate::UnixTime;
 use crate::interval::Interval;
 use crate::sync::{AtomicU64, Ordering};
+use synod_transport::time::TimeSource;
 
 /// The longest wait that [`HybridClock::remaining`] returns. The wall clock may be set in the meantime.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// assert_eq!(b.recv(message)?, stamp(105, 1)); // b is already ahead, so it continues from its own last stamp
 /// # Ok::<(), synod_clock::hybrid::HybridError>(())
 /// ```
-pub struct HybridClock<P, L: Layout = Micros> {
+pub struct HybridClock<P, L: Resolution = Micros> {
     state: State,
     counters: Counters,
     limits: Limits,
@@ -96,7 +96,7 @@ enum Verdict {
     PassOver,
 }
 
-impl<P: Physical> HybridClock<P> {
+impl<P: TimeSource> HybridClock<P> {
     /// A new clock with the default options and the layout [`Micros`]. For other options or layouts, use
     /// [`HybridClock::with_options`]. If the process may restart, use a `Keeper` or [`HybridClock::resume`].
     pub fn new(source: P) -> Self {
@@ -104,7 +104,7 @@ impl<P: Physical> HybridClock<P> {
     }
 }
 
-impl<P: Physical, L: Layout> HybridClock<P, L> {
+impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// A new clock with any layout.
     ///
     /// ```
@@ -439,7 +439,7 @@ fn unix(since_1970: Duration) -> Option<UnixTime> {
     i64::try_from(since_1970.as_nanos()).ok().map(UnixTime::from_nanos)
 }
 
-impl<P, L: Layout> fmt::Debug for HybridClock<P, L> {
+impl<P, L: Resolution> fmt::Debug for HybridClock<P, L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let last = Timestamp::<L>::from_u64(self.state.last.load(Ordering::Relaxed));
         f.debug_struct("HybridClock")

@@ -28,10 +28,10 @@ use synod_transport::store::{StateStore, StoreError};
 
 use super::clock::HybridClock;
 use super::error::HybridError;
-use super::layout::{Derived, Layout, Micros};
+use super::layout::{Derived, Micros, Resolution};
 use super::options::Options;
-use super::physical::Physical;
 use super::timestamp::Timestamp;
+use synod_transport::time::TimeSource;
 
 const MAGIC: [u8; 4] = *b"HLC1";
 /// The magic bytes, logical bits (4 bytes), ticks per second (8 bytes) and the bound (8 bytes), all big-endian.
@@ -90,7 +90,7 @@ pub enum KeeperError {
     },
     /// The stored bound belongs to a different layout. Nothing changed.
     #[error("the stored upper bound belongs to a different layout")]
-    Layout,
+    Resolution,
     /// The stored bound is so far ahead of the wall clock that the clock could give no stamps. Nothing changed.
     ///
     /// Either the wall clock is wrong now, for example because it is not set yet, or it was wrong when the bound was
@@ -118,10 +118,10 @@ pub enum KeeperError {
 /// your own in twenty lines. The example `restart` uses a file.
 ///
 /// ```
-/// use synod_clock::hybrid::{Keeper, KeeperOptions, Micros, Options, Seam};
+/// use synod_clock::hybrid::{Keeper, KeeperOptions, Micros, Options};
 /// use synod_transport::{store::MemStateStore, time::SystemTime};
 ///
-/// let source = Seam(SystemTime::new());
+/// let source = SystemTime::new();
 /// let store = MemStateStore::new(); // in a real program: synod_wal::FileStateStore::open(folder)?
 /// let mut keeper = Keeper::<_, _, Micros>::start(source, Options::default(), store, KeeperOptions::default())?;
 /// let before = keeper.clock().now()?;
@@ -135,14 +135,14 @@ pub enum KeeperError {
 /// # Ok::<(), synod_clock::hybrid::KeeperError>(())
 /// ```
 #[derive(Debug)]
-pub struct Keeper<P, S, L: Layout = Micros> {
+pub struct Keeper<P, S, L: Resolution = Micros> {
     clock: Arc<HybridClock<P, L>>,
     store: S,
     options: KeeperOptions,
     started: Timestamp<L>,
 }
 
-impl<P: Physical, S: StateStore, L: Layout> Keeper<P, S, L> {
+impl<P: TimeSource, S: StateStore, L: Resolution> Keeper<P, S, L> {
     /// Creates a clock whose stamps are greater than all stamps ever given with this store.
     ///
     /// # Errors
@@ -238,7 +238,7 @@ impl<P: Physical, S: StateStore, L: Layout> Keeper<P, S, L> {
 ///
 /// # Errors
 /// [`KeeperError::Store`].
-pub fn overrule<S: StateStore, L: Layout>(
+pub fn overrule<S: StateStore, L: Resolution>(
     store: &mut S,
     name: &str,
     bound: Timestamp<L>,
@@ -246,7 +246,7 @@ pub fn overrule<S: StateStore, L: Layout>(
     Ok(store.set(name, &encode(bound))?)
 }
 
-fn encode<L: Layout>(bound: Timestamp<L>) -> [u8; LENGTH] {
+fn encode<L: Resolution>(bound: Timestamp<L>) -> [u8; LENGTH] {
     let mut value = [0; LENGTH];
     let (magic, rest) = value.split_at_mut(4);
     let (bits, rest) = rest.split_at_mut(4);
@@ -258,14 +258,14 @@ fn encode<L: Layout>(bound: Timestamp<L>) -> [u8; LENGTH] {
     value
 }
 
-fn decode<L: Layout>(value: &[u8]) -> Result<Timestamp<L>, KeeperError> {
+fn decode<L: Resolution>(value: &[u8]) -> Result<Timestamp<L>, KeeperError> {
     let (head, stamp) = value.split_last_chunk::<8>().ok_or(KeeperError::Damaged)?;
     if value.len() != LENGTH || !head.starts_with(&MAGIC) {
         return Err(KeeperError::Damaged);
     }
     let bound = Timestamp::from_bytes(*stamp);
     // A bound with this layout has exactly this header.
-    if encode(bound).starts_with(head) { Ok(bound) } else { Err(KeeperError::Layout) }
+    if encode(bound).starts_with(head) { Ok(bound) } else { Err(KeeperError::Resolution) }
 }
 
 #[cfg(test)]
@@ -278,7 +278,7 @@ mod tests {
         let bound = Timestamp::<Millis48>::from_u64(0x0102_0304_0506_0708);
         let value = encode(bound);
         assert_eq!(decode(&value), Ok(bound));
-        assert_eq!(decode::<Millis42>(&value), Err(KeeperError::Layout));
+        assert_eq!(decode::<Millis42>(&value), Err(KeeperError::Resolution));
         assert_eq!(decode::<Millis48>(&value[1..]), Err(KeeperError::Damaged));
         assert_eq!(decode::<Millis48>(&[]), Err(KeeperError::Damaged));
         let mut other = value;

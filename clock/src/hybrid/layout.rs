@@ -15,11 +15,11 @@ const YEAR_2100: u64 = 4_102_444_800;
 /// [`wall`](super::Timestamp::wall).
 ///
 /// ```compile_fail
-/// use synod_clock::hybrid::{Layout, Timestamp};
+/// use synod_clock::hybrid::{Resolution, Timestamp};
 ///
 /// #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 /// struct Nanos; // ends after 2^44 ns, which is five hours
-/// impl Layout for Nanos {
+/// impl Resolution for Nanos {
 ///     const LOGICAL_BITS: u32 = 20;
 ///     const TICKS_PER_SECOND: u64 = 1_000_000_000;
 /// }
@@ -27,17 +27,17 @@ const YEAR_2100: u64 = 4_102_444_800;
 /// ```
 ///
 /// ```compile_fail
-/// use synod_clock::hybrid::{Layout, Timestamp};
+/// use synod_clock::hybrid::{Resolution, Timestamp};
 ///
 /// #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 /// struct Fine; // a tick is 0.93 ns, so two ticks can have the same time in nanoseconds
-/// impl Layout for Fine {
+/// impl Resolution for Fine {
 ///     const LOGICAL_BITS: u32 = 1;
 ///     const TICKS_PER_SECOND: u64 = 1 << 30;
 /// }
 /// assert_eq!(Timestamp::<Fine>::from_u64(1).logical(), 1);
 /// ```
-pub trait Layout: Copy + Ord + Hash + Debug + Send + Sync + 'static {
+pub trait Resolution: Copy + Ord + Hash + Debug + Send + Sync + 'static {
     /// The width of the logical part, 1 to 32 bits.
     const LOGICAL_BITS: u32;
     /// The ticks of the physical part per second, at most 10⁹.
@@ -48,7 +48,7 @@ pub trait Layout: Copy + Ord + Hash + Debug + Send + Sync + 'static {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Micros;
 
-impl Layout for Micros {
+impl Resolution for Micros {
     const LOGICAL_BITS: u32 = 12;
     const TICKS_PER_SECOND: u64 = 1_000_000;
 }
@@ -57,7 +57,7 @@ impl Layout for Micros {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Millis48;
 
-impl Layout for Millis48 {
+impl Resolution for Millis48 {
     const LOGICAL_BITS: u32 = 16;
     const TICKS_PER_SECOND: u64 = 1_000;
 }
@@ -66,7 +66,7 @@ impl Layout for Millis48 {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Millis42;
 
-impl Layout for Millis42 {
+impl Resolution for Millis42 {
     const LOGICAL_BITS: u32 = 22;
     const TICKS_PER_SECOND: u64 = 1_000;
 }
@@ -76,13 +76,13 @@ impl Layout for Millis42 {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ntp64;
 
-impl Layout for Ntp64 {
+impl Resolution for Ntp64 {
     const LOGICAL_BITS: u32 = 4;
     const TICKS_PER_SECOND: u64 = 1 << 28;
 }
 
 /// Values derived from a layout.
-pub(super) trait Derived: Layout {
+pub(super) trait Derived: Resolution {
     /// The mask of the logical part. Using it checks the layout at compile time.
     const LOGICAL_MASK: u64 = {
         assert!(Self::LOGICAL_BITS >= 1 && Self::LOGICAL_BITS <= 32, "a layout has 1 to 32 logical bits");
@@ -150,14 +150,14 @@ pub(super) trait Derived: Layout {
     }
 }
 
-impl<L: Layout> Derived for L {}
+impl<L: Resolution> Derived for L {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn there_and_back<L: Layout>(seconds: u64, part: u64) {
+    fn there_and_back<L: Resolution>(seconds: u64, part: u64) {
         let ticks = (seconds % L::SECONDS) * L::TICKS_PER_SECOND + part % L::TICKS_PER_SECOND;
         assert_eq!(L::ticks(L::span(ticks)), Some(ticks), "{}", core::any::type_name::<L>());
     }

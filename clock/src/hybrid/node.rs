@@ -1,7 +1,7 @@
 use core::fmt;
 use core::str::FromStr;
 
-use super::layout::{Layout, Micros};
+use super::layout::{Micros, Resolution};
 use super::text::ParseError;
 use super::timestamp::Timestamp;
 
@@ -13,21 +13,21 @@ use super::timestamp::Timestamp;
     feature = "serde",
     serde(bound(serialize = "N: serde::Serialize", deserialize = "N: serde::Deserialize<'de>"))
 )]
-pub struct NodeTimestamp<N = u64, L: Layout = Micros> {
+pub struct NodeTimestamp<N = u64, L: Resolution = Micros> {
     /// The stamp.
     pub stamp: Timestamp<L>,
     /// The node that gave it.
     pub node: N,
 }
 
-impl<N, L: Layout> NodeTimestamp<N, L> {
+impl<N, L: Resolution> NodeTimestamp<N, L> {
     /// Combines a stamp with its node.
     pub const fn new(stamp: Timestamp<L>, node: N) -> Self {
         Self { stamp, node }
     }
 }
 
-impl<L: Layout> NodeTimestamp<u64, L> {
+impl<L: Resolution> NodeTimestamp<u64, L> {
     /// The stamp and then the node, both big-endian, so that the bytes have the same order as the values.
     pub fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.stamp.as_u64()) << 64 | u128::from(self.node)).to_be_bytes()
@@ -42,13 +42,13 @@ impl<L: Layout> NodeTimestamp<u64, L> {
 }
 
 /// The stamp, `@` and the node.
-impl<N: fmt::Display, L: Layout> fmt::Display for NodeTimestamp<N, L> {
+impl<N: fmt::Display, L: Resolution> fmt::Display for NodeTimestamp<N, L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.stamp, self.node)
     }
 }
 
-impl<N: FromStr, L: Layout> FromStr for NodeTimestamp<N, L> {
+impl<N: FromStr, L: Resolution> FromStr for NodeTimestamp<N, L> {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {

@@ -6,10 +6,10 @@ use core::marker::PhantomData;
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-use super::layout::Layout;
+use super::layout::Resolution;
 use super::timestamp::Timestamp;
 
-impl<L: Layout> Serialize for Timestamp<L> {
+impl<L: Resolution> Serialize for Timestamp<L> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
             serializer.collect_str(self)
@@ -20,7 +20,7 @@ impl<L: Layout> Serialize for Timestamp<L> {
 }
 
 /// Readable formats may contain the text or the packed number.
-impl<'de, L: Layout> Deserialize<'de> for Timestamp<L> {
+impl<'de, L: Resolution> Deserialize<'de> for Timestamp<L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(Either(PhantomData))
@@ -32,7 +32,7 @@ impl<'de, L: Layout> Deserialize<'de> for Timestamp<L> {
 
 struct Either<L>(PhantomData<L>);
 
-impl<L: Layout> Visitor<'_> for Either<L> {
+impl<L: Resolution> Visitor<'_> for Either<L> {
     type Value = Timestamp<L>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

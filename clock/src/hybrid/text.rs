@@ -5,7 +5,7 @@ use core::str::FromStr;
 use core::time::Duration;
 
 use super::civil::Date;
-use super::layout::{Derived, Layout};
+use super::layout::{Derived, Resolution};
 use super::timestamp::Timestamp;
 
 const SECONDS_PER_DAY: u64 = 86_400;
@@ -34,7 +34,7 @@ pub enum ParseError {
 }
 
 /// RFC 3339 in UTC, `#` and the logical part, all with leading zeros. Years after 9999 start with a `+`.
-impl<L: Layout> fmt::Display for Timestamp<L> {
+impl<L: Resolution> fmt::Display for Timestamp<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let wall = self.wall();
         let (days, second) = (wall.as_secs() / SECONDS_PER_DAY, wall.as_secs() % SECONDS_PER_DAY);
@@ -53,7 +53,7 @@ impl<L: Layout> fmt::Display for Timestamp<L> {
     }
 }
 
-impl<L: Layout> FromStr for Timestamp<L> {
+impl<L: Resolution> FromStr for Timestamp<L> {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
@@ -148,7 +148,7 @@ mod tests {
     use alloc::string::ToString as _;
     use proptest::prelude::*;
 
-    fn there_and_back<L: Layout>(a: u64, b: u64) {
+    fn there_and_back<L: Resolution>(a: u64, b: u64) {
         let [a, b] = [a, b].map(Timestamp::<L>::from_u64);
         assert_eq!(a.to_string().parse(), Ok(a));
         let short = |stamp: Timestamp<L>| !stamp.to_string().starts_with('+');
@@ -180,7 +180,7 @@ mod tests {
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
     struct Custom<const TICKS: u64, const BITS: u32>;
 
-    impl<const TICKS: u64, const BITS: u32> Layout for Custom<TICKS, BITS> {
+    impl<const TICKS: u64, const BITS: u32> Resolution for Custom<TICKS, BITS> {
         const LOGICAL_BITS: u32 = BITS;
         const TICKS_PER_SECOND: u64 = TICKS;
     }

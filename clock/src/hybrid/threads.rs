@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use synod_interleave::sync::atomic::{AtomicU64, Ordering};
 use synod_interleave::{Bound, holds, spawn};
+use synod_transport::time::Instant;
 
-use super::{HybridClock, HybridError, JumpPolicy, Jumps, Micros, Options, Physical, Timestamp};
+use super::{HybridClock, HybridError, JumpPolicy, Jumps, Micros, Options, TimeSource, Timestamp};
 
 /// The stamps of one thread.
 type Stamps = Vec<u64>;
@@ -22,7 +23,7 @@ trait Stamping: Send + Sync + 'static {
     fn raise_bound(&self, bound: u64);
 }
 
-type Fixed = super::FromFn<fn() -> Duration>;
+type Fixed = synod_transport::time::FromFn<fn() -> Duration>;
 
 /// A wall clock that stands still at three microseconds after 1970.
 fn wall() -> Duration {
@@ -172,9 +173,15 @@ fn one_thread_raises_the_bound_while_another_stamps() {
 #[derive(Clone)]
 struct Settable(Arc<AtomicU64>);
 
-impl Physical for Settable {
+impl TimeSource for Settable {
+    fn wall(&self) -> Duration {
+        Duration::from_nanos(self.wall_ns())
+    }
     fn wall_ns(&self) -> u64 {
         self.0.load(Ordering::SeqCst) * 1_000_000
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 

@@ -4,7 +4,7 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 use core::time::Duration;
 
-use super::layout::{Derived, Layout, Micros};
+use super::layout::{Derived, Micros, Resolution};
 
 /// A stamp of a [`HybridClock`](super::HybridClock): a 64-bit number whose order is the order of the stamps.
 ///
@@ -19,9 +19,9 @@ use super::layout::{Derived, Layout, Micros};
 /// assert_eq!("2024-01-01T00:00:00.000123Z#0042".parse(), Ok(stamp));
 /// assert_eq!(Timestamp::from_bytes(stamp.to_bytes()), stamp);
 /// ```
-pub struct Timestamp<L: Layout = Micros>(u64, PhantomData<L>);
+pub struct Timestamp<L: Resolution = Micros>(u64, PhantomData<L>);
 
-impl<L: Layout> Timestamp<L> {
+impl<L: Resolution> Timestamp<L> {
     /// The smallest stamp. No clock gives it.
     pub const ZERO: Self = Self(0, PhantomData);
     /// The greatest stamp. No clock gives it.
@@ -95,51 +95,51 @@ impl<L: Layout> Timestamp<L> {
 }
 
 // Derived implementations would require the same traits of `L`.
-impl<L: Layout> Clone for Timestamp<L> {
+impl<L: Resolution> Clone for Timestamp<L> {
     #[inline]
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<L: Layout> Copy for Timestamp<L> {}
+impl<L: Resolution> Copy for Timestamp<L> {}
 
-impl<L: Layout> PartialEq for Timestamp<L> {
+impl<L: Resolution> PartialEq for Timestamp<L> {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.0 == other.0
     }
 }
 
-impl<L: Layout> Eq for Timestamp<L> {}
+impl<L: Resolution> Eq for Timestamp<L> {}
 
-impl<L: Layout> PartialOrd for Timestamp<L> {
+impl<L: Resolution> PartialOrd for Timestamp<L> {
     #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<L: Layout> Ord for Timestamp<L> {
+impl<L: Resolution> Ord for Timestamp<L> {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.0.cmp(&other.0)
     }
 }
 
-impl<L: Layout> Hash for Timestamp<L> {
+impl<L: Resolution> Hash for Timestamp<L> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.hash(state);
     }
 }
 
-impl<L: Layout> Default for Timestamp<L> {
+impl<L: Resolution> Default for Timestamp<L> {
     fn default() -> Self {
         Self::ZERO
     }
 }
 
-impl<L: Layout> fmt::Debug for Timestamp<L> {
+impl<L: Resolution> fmt::Debug for Timestamp<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "({},{})", self.physical(), self.logical())
     }

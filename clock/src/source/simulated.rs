@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use synod_transport::rng::Rng;
-use synod_transport::time::{Instant, TimeSource, WallTime};
+use synod_transport::time::{Instant, TimeSource};
 
 use super::Stopwatch;
 use crate::unix::{UnixTime, nanos_of};
@@ -160,8 +160,8 @@ impl TimeSource for SimulatedClock {
         Instant::from_nanos(self.boot_ns())
     }
 
-    fn wall(&self) -> WallTime {
-        WallTime(u64::try_from(self.reading().as_nanos()).unwrap_or_default())
+    fn wall(&self) -> Duration {
+        Duration::from_nanos(u64::try_from(self.reading().as_nanos()).unwrap_or_default())
     }
 }
 
@@ -206,7 +206,7 @@ mod tests {
         clock.step(-20_000_000_000);
         assert_eq!((clock.raw_ns(), clock.boot_ns()), (10_000_000_000, 14_000_000_000));
         assert_eq!(clock.reading(), UnixTime::from_secs(-6));
-        assert_eq!(clock.wall(), WallTime(0));
+        assert_eq!(clock.wall(), Duration::from_nanos(0));
         assert_eq!(clock.truth(), UnixTime::from_secs(15));
     }
 

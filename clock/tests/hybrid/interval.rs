@@ -7,14 +7,14 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use synod_clock::UnixTime;
 use synod_clock::hybrid::{
-    HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperOptions, Layout, Micros, Millis48, Ntp64,
-    Options, Timestamp, from_fn,
+    HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperOptions, Micros, Millis48, Ntp64, Options,
+    Resolution, Timestamp, from_fn,
 };
 use synod_transport::store::MemStateStore;
 
 use crate::hybrid::source::{MILLI, SECOND, TestSource, clock};
 
-fn nanos(stamp: Timestamp<impl Layout>) -> i64 {
+fn nanos(stamp: Timestamp<impl Resolution>) -> i64 {
     stamp.wall().as_nanos().try_into().unwrap()
 }
 
@@ -58,7 +58,7 @@ fn cases() -> impl Strategy<Value = Case> {
 impl Case {
     /// Returns the stamps of the write and the read, and the end of the read's interval. `None` if the writer is too
     /// far ahead to write.
-    fn run<L: Layout>(&self) -> Option<(i64, i64, i64)> {
+    fn run<L: Resolution>(&self) -> Option<(i64, i64, i64)> {
         let options = shared(self.max_offset, self.max_lead);
         let last = Timestamp::<L>::from_wall(self.wall + self.ahead).unwrap();
         let writer = HybridClock::resume(from_fn(|| self.wall), options, last, Timestamp::MAX);

@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_clock::hybrid::{
-    Direction, HybridClock, HybridError, JumpPolicy, Jumps, Millis48, Options, Physical, Timestamp, from_fn,
+    Direction, HybridClock, HybridError, JumpPolicy, Jumps, Millis48, Options, TimeSource, Timestamp, from_fn,
 };
 use synod_transport::rng::Rng;
+use synod_transport::time::Instant;
 
 use crate::hybrid::source::{HOUR, MILLI, NOW, SECOND, TestSource, boundless, clock, stamp};
 
@@ -192,7 +193,10 @@ struct Paused {
     pauses: AtomicU64,
 }
 
-impl Physical for Paused {
+impl TimeSource for Paused {
+    fn wall(&self) -> Duration {
+        Duration::from_nanos(self.wall_ns())
+    }
     fn wall_ns(&self) -> u64 {
         let reading = self.source.wall_ns();
         if self.pauses.swap(0, Ordering::Relaxed) > 0 {
@@ -200,8 +204,8 @@ impl Physical for Paused {
         }
         reading
     }
-    fn monotonic_ns(&self) -> u64 {
-        self.source.monotonic_ns()
+    fn monotonic(&self) -> Instant {
+        self.source.monotonic()
     }
 }
 
@@ -231,13 +235,19 @@ struct TwoCores {
 
 const SKEW: u64 = 1_600 * MILLI;
 
-impl Physical for TwoCores {
+impl TimeSource for TwoCores {
+    fn wall(&self) -> Duration {
+        Duration::from_nanos(self.wall_ns())
+    }
     fn wall_ns(&self) -> u64 {
         let truth = self.truth_us.load(Ordering::Relaxed);
         // The counter runs 85 ppm fast, and about half of the readings come from the core that is behind.
         let reading = truth + (truth - NOW) * 85 / SECOND;
         let other = Rng::new(self.readings.fetch_add(1, Ordering::Relaxed)).below(2);
         (reading - other * SKEW) * 1000
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synod_clock::hybrid::{HybridClock, HybridError, Observed, OffsetPolicy, Options, Seam, Timestamp};
-use synod_transport::time::{ManualTime, WallTime};
+use synod_clock::hybrid::{HybridClock, HybridError, Observed, OffsetPolicy, Options, Timestamp};
+use synod_transport::time::ManualTime;
 
 use crate::hybrid::source::{MILLI, NOW, SECOND, TestSource, boundless, clock, stamp};
 
@@ -149,17 +149,17 @@ fn clock_p20_a_stamp_the_clock_has_passed_is_accepted_even_if_the_wall_clock_is_
 
 #[test]
 fn clock_p34_a_clock_at_zero_or_before_1970_still_stamps() {
-    let clock = HybridClock::<_>::new(Seam(ManualTime::default()));
+    let clock = HybridClock::<_>::new(ManualTime::default());
     assert_eq!(clock.now(), Ok(stamp(0, 1)));
     assert_eq!(clock.now(), Ok(stamp(0, 2)));
     assert_eq!(clock.recv(stamp(3, 0)), Ok(stamp(3, 1)));
     // Stamps of other nodes are far in the future, and are rejected.
     assert!(matches!(clock.recv(stamp(NOW, 0)), Err(HybridError::Offset { .. })));
-    clock.source().0.set_wall(WallTime(NOW * 1000));
+    clock.source().set_wall(Duration::from_nanos(NOW * 1000));
     assert_eq!(clock.now(), Ok(stamp(NOW, 0)));
     assert_eq!(clock.statistics().jumps_forward, 1);
     // A source reads zero for any time before 1970. The error tells that the clock is too far ahead.
-    clock.source().0.set_wall(WallTime(0));
+    clock.source().set_wall(Duration::from_nanos(0));
     assert!(matches!(clock.now(), Err(HybridError::Lead { .. })));
     assert_eq!(clock.wall(), Duration::ZERO);
     assert_eq!(clock.last(), stamp(NOW, 0));

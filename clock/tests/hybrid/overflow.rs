@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use synod_clock::hybrid::{
-    HybridClock, HybridError, Layout, Micros, Millis42, Millis48, Ntp64, Options, Timestamp,
+    HybridClock, HybridError, Micros, Millis42, Millis48, Ntp64, Options, Resolution, Timestamp,
 };
 
 use crate::hybrid::source::{MILLI, NOW, TestSource, boundless};
 
 /// Asks for more stamps than a tick has while the wall clock stands still. Each stamp must be one more than the last.
-fn overflows<L: Layout>(extra: u64) {
+fn overflows<L: Resolution>(extra: u64) {
     let clock = HybridClock::<_, L>::with_options(TestSource::at(NOW), boundless());
     let first = clock.now().unwrap();
     assert_eq!(first.logical(), 0);

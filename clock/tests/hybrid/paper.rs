@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::Value;
-use synod_clock::hybrid::{HybridClock, NodeTimestamp, Observed, Options, Seam, Timestamp, from_fn};
+use synod_clock::hybrid::{HybridClock, NodeTimestamp, Observed, Options, Timestamp, from_fn};
 use synod_transport::time::SystemTime;
 
 use crate::hybrid::source::{TestSource, boundless, clock, stamp};
@@ -132,7 +132,7 @@ fn equal_stamps_of_two_nodes_are_ordered_by_node() {
 
 #[test]
 fn four_threads_never_get_the_same_stamp() {
-    let clock = HybridClock::<_>::new(Seam(SystemTime::new()));
+    let clock = HybridClock::<_>::new(SystemTime::new());
     let ask = || (0..20_000).map(|_| clock.now().unwrap()).collect::<Vec<_>>();
     let stamps = std::thread::scope(|scope| {
         let threads = [(); 4].map(|()| scope.spawn(ask));

@@ -1,7 +1,7 @@
 //! Serialization of stamps.
 
 use serde_test::{Configure as _, Token, assert_de_tokens, assert_de_tokens_error, assert_tokens};
-use synod_clock::hybrid::{Layout, NodeTimestamp, Timestamp};
+use synod_clock::hybrid::{NodeTimestamp, Resolution, Timestamp};
 
 use crate::hybrid::source::{NOW, stamp};
 
@@ -32,7 +32,7 @@ fn a_stamp_with_its_node_as_json() {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 struct Crystal;
 
-impl Layout for Crystal {
+impl Resolution for Crystal {
     const LOGICAL_BITS: u32 = 16;
     const TICKS_PER_SECOND: u64 = 32_768;
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use synod_clock::hybrid::{HybridClock, JumpPolicy, Jumps, Micros, Options, Physical, Timestamp};
+use synod_clock::hybrid::{HybridClock, JumpPolicy, Jumps, Micros, Options, TimeSource, Timestamp};
+use synod_transport::time::Instant;
 
 /// A wall clock and a monotonic clock, in microseconds. Clones share them.
 #[derive(Clone, Debug)]
@@ -46,13 +47,20 @@ impl TestSource {
     }
 }
 
-impl Physical for TestSource {
+impl TimeSource for TestSource {
+    fn wall(&self) -> Duration {
+        Duration::from_nanos(self.wall_ns())
+    }
     fn wall_ns(&self) -> u64 {
         self.readings.fetch_add(1, Ordering::Relaxed);
         self.wall_us().saturating_mul(1000)
     }
-    fn monotonic_ns(&self) -> u64 {
-        if self.has_monotonic { self.monotonic.load(Ordering::Relaxed) * 1000 } else { 0 }
+    fn monotonic(&self) -> Instant {
+        Instant::from_nanos(if self.has_monotonic {
+            self.monotonic.load(Ordering::Relaxed) * 1000
+        } else {
+            0
+        })
     }
 }
 

@@ -6,13 +6,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use synod_clock::hybrid::{HybridClock, JumpPolicy, Jumps, Layout, Options, Timestamp, from_fn};
+use synod_clock::hybrid::{HybridClock, JumpPolicy, Jumps, Options, Resolution, Timestamp, from_fn};
 
 /// A layout with this many logical bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 struct Seconds<const BITS: u32>;
 
-impl<const BITS: u32> Layout for Seconds<BITS> {
+impl<const BITS: u32> Resolution for Seconds<BITS> {
     const LOGICAL_BITS: u32 = BITS;
     const TICKS_PER_SECOND: u64 = 1;
 }
@@ -79,7 +79,7 @@ fn ask<const BITS: u32, T>(
     state: &State,
     bounds: &Bounds,
     node: usize,
-    call: impl Fn(&HybridClock<synod_clock::hybrid::FromFn<&dyn Fn() -> Duration>, Seconds<BITS>>) -> Option<T>,
+    call: impl Fn(&HybridClock<synod_transport::time::FromFn<&dyn Fn() -> Duration>, Seconds<BITS>>) -> Option<T>,
 ) -> Option<(T, u64)> {
     let wall: &dyn Fn() -> Duration = &|| Duration::from_secs(state.wall[node]);
     let options = Options {

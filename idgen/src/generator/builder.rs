@@ -8,10 +8,10 @@ use super::policy::{Backward, Options};
 use super::slot::{Limits, Slot};
 use super::{Generator, Shared};
 use crate::layout::{Fields, Layout, Position, time_left};
-use crate::node::{Always, Hold, NodeId};
+use crate::node::{Always, NodeId, Ownership};
 use crate::process::Process;
 use crate::sync::AtomicU64;
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 /// Configures a [`Generator`] and creates it.
 ///
@@ -58,14 +58,14 @@ impl<L: Layout> Builder<L> {
     }
 }
 
-impl<L: Layout, H: Hold> Builder<L, H> {
+impl<L: Layout, H: Ownership> Builder<L, H> {
     /// Sets the policies.
     pub fn options(self, options: Options) -> Self {
         Self { options, ..self }
     }
 
     /// Sets what tells whether the node is still held. It applies to spare nodes as well.
-    pub fn hold<K: Hold>(self, hold: K) -> Builder<L, K> {
+    pub fn ownership<K: Ownership>(self, hold: K) -> Builder<L, K> {
         let Self { node, hold: _, options, from, ceiling, spares, least_left } = self;
         Builder { node, hold, options, from, ceiling, spares, least_left }
     }
@@ -111,7 +111,7 @@ impl<L: Layout, H: Hold> Builder<L, H> {
     ///
     /// # Errors
     /// Any [`BuildError`].
-    pub fn build<W: Wall>(self, wall: W) -> Result<Generator<L, W, H>, BuildError> {
+    pub fn build<W: TimeSource>(self, wall: W) -> Result<Generator<L, W, H>, BuildError> {
         if (self.options.backward == Backward::Spill) == self.spares.is_empty() {
             return Err(BuildError::Spares);
         }
@@ -124,7 +124,7 @@ impl<L: Layout, H: Hold> Builder<L, H> {
         if let Some(node) = same {
             return Err(BuildError::SameNode { node });
         }
-        let now = wall.now();
+        let now = wall.wall();
         let epoch = L::time_of(0);
         if now < epoch {
             return Err(BuildError::EpochAhead { ahead: epoch - now, layout: L::NAME });

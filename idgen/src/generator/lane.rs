@@ -3,8 +3,8 @@
 use super::error::GeneratorError;
 use super::{Block, Generator};
 use crate::layout::{Fields as _, Id, Layout};
-use crate::node::Hold;
-use crate::wall::Wall;
+use crate::node::Ownership;
+use crate::wall::TimeSource;
 use core::fmt;
 use core::time::Duration;
 
@@ -30,29 +30,29 @@ use core::time::Duration;
 /// std::thread::scope(|scope| {
 ///     for _ in 0..2 {
 ///         scope.spawn(|| {
-///             let mut lane = generator.lane(64);
+///             let mut lane = generator.buffered(64);
 ///             (0..1_000).map(|_| lane.next()).collect::<Result<Vec<_>, _>>()
 ///         });
 ///     }
 /// });
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub struct Lane<'g, L: Layout, W, H> {
+pub struct Buffered<'g, L: Layout, W, H> {
     generator: &'g Generator<L, W, H>,
     length: u32,
     block: Block<L>,
 }
 
-impl<L: Layout, W, H> fmt::Debug for Lane<'_, L, W, H> {
+impl<L: Layout, W, H> fmt::Debug for Buffered<'_, L, W, H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lane")
+        f.debug_struct("Buffered")
             .field("length", &self.length)
             .field("block", &self.block)
             .finish_non_exhaustive()
     }
 }
 
-impl<'g, L: Layout, W: Wall, H: Hold> Lane<'g, L, W, H> {
+impl<'g, L: Layout, W: TimeSource, H: Ownership> Buffered<'g, L, W, H> {
     pub(super) fn new(generator: &'g Generator<L, W, H>, length: u32) -> Self {
         let block = Block::empty(generator.node(), generator.process.clone());
         Self { generator, length, block }
@@ -83,7 +83,7 @@ impl<'g, L: Layout, W: Wall, H: Hold> Lane<'g, L, W, H> {
     /// Any [`GeneratorError`] except `Stalled`.
     #[inline]
     pub fn try_next_within(&mut self, age: Duration) -> Result<Id<L>, GeneratorError> {
-        let oldest = L::ticks_of(self.generator.wall.now().saturating_sub(age));
+        let oldest = L::ticks_of(self.generator.wall.wall().saturating_sub(age));
         if self.block.start().tick() < oldest {
             self.discard();
         }
@@ -121,7 +121,7 @@ impl<'g, L: Layout, W: Wall, H: Hold> Lane<'g, L, W, H> {
 /// Reserves a block. This is rare, so it is kept out of the fast path.
 #[cold]
 #[inline(never)]
-fn begin<L: Layout, W: Wall, H: Hold>(
+fn begin<L: Layout, W: TimeSource, H: Ownership>(
     generator: &Generator<L, W, H>,
     length: u32,
 ) -> Result<Block<L>, GeneratorError> {

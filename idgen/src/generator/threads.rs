@@ -8,11 +8,12 @@ use core::time::Duration;
 
 use synod_interleave::sync::atomic::{AtomicU64, Ordering};
 use synod_interleave::{Bound, holds, spawn};
+use synod_transport::time::Instant;
 
 use super::{Backward, Exhausted, Generator, GeneratorError, Options};
 use crate::layout::{Id, Position};
 use crate::node::NodeId;
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 crate::layout! {
     /// Two ids per tick, so that ticks are soon used up.
@@ -33,9 +34,12 @@ impl Settable {
     }
 }
 
-impl Wall for Settable {
-    fn now(&self) -> Duration {
+impl TimeSource for Settable {
+    fn wall(&self) -> Duration {
         Duration::from_millis(self.0.load(Ordering::SeqCst))
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 
@@ -214,7 +218,7 @@ fn two_threads_reserve_different_blocks() {
 
 impl Lanes {
     fn of(&self, count: usize) -> Vec<u64> {
-        let mut lane = self.0.lane(2);
+        let mut lane = self.0.buffered(2);
         (0..count).map(|_| lane.try_next().unwrap().as_u64()).collect()
     }
 }

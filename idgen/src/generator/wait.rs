@@ -10,8 +10,8 @@ use core::time::Duration;
 use super::error::GeneratorError;
 use super::{Block, Generator};
 use crate::layout::{Id, Layout};
-use crate::node::Hold;
-use crate::wall::Wall;
+use crate::node::Ownership;
+use crate::wall::TimeSource;
 
 /// The longest sleep. After it, the clock is read again.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ impl<F: Fn(Duration) -> S, S: Future<Output = ()>> Timer for F {
     }
 }
 
-impl<L: Layout, W: Wall, H: Hold> Generator<L, W, H> {
+impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// The next id. If the policy is to wait, this thread waits.
     ///
     /// Normally that takes at most a tick if the ids of a tick are used up ([`Exhausted`](super::Exhausted)), and at

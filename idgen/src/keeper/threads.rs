@@ -13,7 +13,8 @@ use crate::generator::{Exhausted, Generator, GeneratorError, Options};
 #[cfg(synod_loom)]
 use crate::layout::Position;
 use crate::node::NodeId;
-use crate::wall::{self, FromFn};
+use crate::wall::{self};
+use synod_transport::time::FromFn;
 
 crate::layout! {
     /// Two ids per second.

@@ -3,11 +3,12 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::Monotonic;
 use crate::layout::{Layout, Position};
-use crate::node::{Hold, NodeId};
+use crate::node::{NodeId, Ownership};
 use crate::process::Process;
 use crate::sync::{AtomicU64, Ordering};
+use synod_transport::time::Instant;
+use synod_transport::time::TimeSource;
 
 /// The lease of a node, and the positions that may be used with it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,14 +82,14 @@ impl<L: Layout, G: NodeGrants<L> + ?Sized> NodeGrants<L> for &mut G {
 }
 
 /// Tells whether a grant is still valid, by this process's own monotonic clock. Once it has ended, it stays that way.
-pub struct GrantHold<M> {
+pub struct GrantTimer<M> {
     clock: M,
     /// When it ends, in nanoseconds of the clock. Zero if it has ended.
     until_ns: AtomicU64,
     process: Process,
 }
 
-impl<M: Monotonic> GrantHold<M> {
+impl<M: TimeSource> GrantTimer<M> {
     /// A grant that is valid until then.
     pub fn new(clock: M, until: Duration) -> Self {
         Self { clock, until_ns: AtomicU64::new(nanos(until)), process: Process::current() }
@@ -114,7 +115,8 @@ impl<M: Monotonic> GrantHold<M> {
 
     /// How long the grant is still valid.
     pub fn left(&self) -> Duration {
-        Duration::from_nanos(self.until_ns.load(Ordering::Acquire)).saturating_sub(self.clock.now())
+        Duration::from_nanos(self.until_ns.load(Ordering::Acquire))
+            .saturating_sub(self.clock.monotonic().since(Instant::ZERO))
     }
 
     pub(super) fn is_another_process(&self) -> bool {
@@ -127,11 +129,11 @@ impl<M: Monotonic> GrantHold<M> {
     }
 }
 
-impl<M: Monotonic> Hold for GrantHold<M> {
+impl<M: TimeSource> Ownership for GrantTimer<M> {
     #[inline]
     fn is_held(&self) -> bool {
         let mut until = self.until_ns.load(Ordering::Acquire);
-        while nanos(self.clock.now()) >= until {
+        while nanos(self.clock.monotonic().since(Instant::ZERO)) >= until {
             // Record the end, so that nobody sees the grant as valid afterwards. If it was extended just now, check
             // again.
             match self.until_ns.compare_exchange(until, 0, Ordering::AcqRel, Ordering::Acquire) {
@@ -143,9 +145,9 @@ impl<M: Monotonic> Hold for GrantHold<M> {
     }
 }
 
-impl<M> fmt::Debug for GrantHold<M> {
+impl<M> fmt::Debug for GrantTimer<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GrantHold").field("until_ns", &self.until_ns).finish_non_exhaustive()
+        f.debug_struct("GrantTimer").field("until_ns", &self.until_ns).finish_non_exhaustive()
     }
 }
 

@@ -4,12 +4,13 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::time::Duration;
 
-use super::{Grant, GrantHold, Monotonic, NodeGrants};
+use super::{Grant, GrantTimer, NodeGrants};
 use crate::generator::{BuildError, Generator, Options};
 use crate::keeper::reach::Reach;
 use crate::layout::{Layout, Position};
-use crate::node::{Hold, NodeId};
-use crate::wall::Wall;
+use crate::node::{NodeId, Ownership};
+use crate::wall::TimeSource;
+use synod_transport::time::Instant;
 
 /// How to lease a node and configure its generator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,7 +81,7 @@ pub enum GrantedError<E> {
     },
 }
 
-type Held<M> = Arc<GrantHold<M>>;
+type Held<M> = Arc<GrantTimer<M>>;
 
 /// A generator with a leased node. One thread or task owns this value and calls [`renew`](Self::renew) whenever
 /// [`due_in`](Self::due_in) has passed. Threads share the generator.
@@ -92,11 +93,11 @@ type Held<M> = Arc<GrantHold<M>>;
 /// ```
 /// use core::time::Duration;
 /// use synod_idgen::layout::Twitter;
-/// use synod_idgen::machine::{GrantOptions, Granted, MemGrants, Uptime};
+/// use synod_idgen::machine::{GrantOptions, Granted, MemGrants};
 /// use synod_idgen::wall;
 ///
-/// let grantor = MemGrants::<Twitter, _>::new(0..=1023, Duration::from_secs(10), Uptime::default());
-/// let mut granted = Granted::start(grantor, wall::System, Uptime::default(), GrantOptions::default())?;
+/// let grantor = MemGrants::<Twitter, _>::new(0..=1023, Duration::from_secs(10), wall::System);
+/// let mut granted = Granted::start(grantor, wall::System, wall::System, GrantOptions::default())?;
 /// let id = granted.generator().try_next()?;
 /// assert_eq!(id.node(), granted.node());
 /// if granted.due_in().is_zero() {
@@ -114,7 +115,7 @@ pub struct Granted<L: Layout, W, G, M> {
     options: GrantOptions,
 }
 
-impl<L: Layout, W: Wall, G: NodeGrants<L>, M: Monotonic> Granted<L, W, G, M> {
+impl<L: Layout, W: TimeSource, G: NodeGrants<L>, M: TimeSource> Granted<L, W, G, M> {
     /// Leases a node and creates its generator. Its ids are greater than those of all earlier holders.
     ///
     /// # Errors
@@ -129,22 +130,22 @@ impl<L: Layout, W: Wall, G: NodeGrants<L>, M: Monotonic> Granted<L, W, G, M> {
         if !Reach::<L>::is_window(window, most) {
             return Err(GrantedError::Window { window, most });
         }
-        let (asked, lag) = (clock.now(), clock.lag());
-        let wanted = Reach::new(window, Position::ZERO).target(Position::ZERO, wall.now());
+        let (asked, lag) = (clock.monotonic().since(Instant::ZERO), clock.lag());
+        let wanted = Reach::new(window, Position::ZERO).target(Position::ZERO, wall.wall());
         let grant = grants.acquire(wanted).map_err(GrantedError::Grantor)?;
         let Grant { node, floor, ceiling, term, .. } = grant;
         if ceiling <= floor {
             return Err(GrantedError::Answer);
         }
-        let ahead = floor.time().saturating_sub(wall.now());
+        let ahead = floor.time().saturating_sub(wall.wall());
         if ahead > options.max_ahead {
             return Err(GrantedError::Future { node: node.get(), ahead, most: options.max_ahead });
         }
         let hold =
-            Arc::new(GrantHold::new(clock, asked.saturating_add(options.own(term).saturating_sub(lag))));
+            Arc::new(GrantTimer::new(clock, asked.saturating_add(options.own(term).saturating_sub(lag))));
         let generator = Generator::builder(node)
             .options(options.generator)
-            .hold(Arc::clone(&hold))
+            .ownership(Arc::clone(&hold))
             .resume(floor)
             .ceiling(ceiling)
             .build(wall)?;
@@ -176,7 +177,7 @@ impl<L: Layout, W: Wall, G: NodeGrants<L>, M: Monotonic> Granted<L, W, G, M> {
     /// close to the ceiling.
     pub fn due_in(&self) -> Duration {
         let generator = &self.generator;
-        let reach = self.reach.due_in(generator.high_water(), generator.ceiling(), generator.wall().now());
+        let reach = self.reach.due_in(generator.high_water(), generator.ceiling(), generator.clock().wall());
         let term = self.options.own(self.grant.term);
         self.left().saturating_sub(term - term / 3).min(reach)
     }
@@ -192,10 +193,10 @@ impl<L: Layout, W: Wall, G: NodeGrants<L>, M: Monotonic> Granted<L, W, G, M> {
             return Err(over);
         }
         let (next, ceiling, wall) =
-            (self.generator.high_water(), self.generator.ceiling(), self.generator.wall().now());
+            (self.generator.high_water(), self.generator.ceiling(), self.generator.clock().wall());
         let target = self.reach.target(next, wall);
         let wanted = if self.reach.is_due(next, ceiling, wall) { target.max(ceiling) } else { ceiling };
-        let asked = self.hold.clock().now();
+        let asked = self.hold.clock().monotonic().since(Instant::ZERO);
         let grant = self.grants.renew(&self.grant, wanted).map_err(GrantedError::Grantor)?;
         if (grant.node, grant.turn) != (self.grant.node, self.grant.turn) || grant.ceiling < ceiling {
             return Err(GrantedError::Answer);

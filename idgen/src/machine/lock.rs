@@ -17,7 +17,7 @@ use rustix::fs::{self, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
 use crate::layout::Layout;
-use crate::node::{Hold, NodeError, NodeId};
+use crate::node::{NodeError, NodeId, Ownership};
 use crate::process::Process;
 
 /// Why no node could be locked.
@@ -60,7 +60,7 @@ pub enum LockError {
 /// let lock = NodeLock::<Twitter>::acquire(folder, 0..=1023)?;
 /// let node = lock.node();
 /// let store = synod_wal::FileStateStore::open(folder.join(format!("node-{node}")))?; // each node needs its own folder
-/// let keeper = Keeper::start(Generator::builder(node).hold(lock), System, store, KeeperOptions::of_node(node))?;
+/// let keeper = Keeper::start(Generator::builder(node).ownership(lock), System, store, KeeperOptions::of_node(node))?;
 /// assert_eq!(keeper.generator().next()?.node().get(), 0);
 /// assert_eq!(NodeLock::<Twitter>::acquire(folder, 0..=1023)?.node().get(), 1);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -107,7 +107,7 @@ impl<L: Layout> NodeLock<L> {
     }
 }
 
-impl<L: Layout> Hold for NodeLock<L> {
+impl<L: Layout> Ownership for NodeLock<L> {
     /// True in the process that locked the node, but not in its children.
     #[inline]
     fn is_held(&self) -> bool {

@@ -6,9 +6,11 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::sync::{Mutex, PoisonError};
 
-use super::{Grant, Monotonic, NodeGrants};
+use super::{Grant, NodeGrants};
 use crate::layout::{Layout, Position};
 use crate::node::NodeId;
+use synod_transport::time::Instant;
+use synod_transport::time::TimeSource;
 
 /// Why a [`MemGrants`] refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -52,7 +54,7 @@ impl<L: Layout, M: Clone> Clone for MemGrants<L, M> {
     }
 }
 
-impl<L: Layout, M: Monotonic> MemGrants<L, M> {
+impl<L: Layout, M: TimeSource> MemGrants<L, M> {
     /// Grants all nodes of this range that exist in the layout.
     pub fn new(nodes: RangeInclusive<u32>, term: Duration, clock: M) -> Self {
         let entry = Entry { turn: 0, ceiling: Position::ZERO, until: None };
@@ -72,16 +74,16 @@ impl<L: Layout, M: Monotonic> MemGrants<L, M> {
         if entry.turn != grant.turn || entry.until.is_none() {
             return Err(over);
         }
-        Ok(change(entry, self.clock.now().saturating_add(self.term)))
+        Ok(change(entry, self.clock.monotonic().since(Instant::ZERO).saturating_add(self.term)))
     }
 }
 
-impl<L: Layout, M: Monotonic> NodeGrants<L> for MemGrants<L, M> {
+impl<L: Layout, M: TimeSource> NodeGrants<L> for MemGrants<L, M> {
     type Error = MemGrantsError;
 
     fn acquire(&mut self, wanted: Position<L>) -> Result<Grant<L>, MemGrantsError> {
         let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = self.clock.now();
+        let now = self.clock.monotonic().since(Instant::ZERO);
         let free = record.iter_mut().filter(|(_, entry)| entry.until.is_none_or(|until| until <= now));
         let (node, entry) = free.min_by_key(|(_, entry)| entry.ceiling).ok_or(MemGrantsError::NoneFree)?;
         let floor = entry.ceiling;

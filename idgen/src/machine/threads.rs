@@ -6,8 +6,9 @@ use std::sync::Arc;
 use synod_interleave::sync::atomic::{AtomicU64, Ordering};
 use synod_interleave::{Bound, holds, spawn};
 
-use super::GrantHold;
-use crate::node::Hold;
+use super::GrantTimer;
+use crate::node::Ownership;
+use crate::wall::{TimeSource, from_fn};
 
 /// A grant, or a naive version of one.
 trait Grant: Send + Sync + 'static {
@@ -22,9 +23,9 @@ fn read(clock: &Clock) -> Duration {
     Duration::from_nanos(clock.load(Ordering::SeqCst))
 }
 
-impl<F: Fn() -> Duration + Send + Sync + 'static> Grant for GrantHold<F> {
+impl<F: TimeSource + Send + Sync + 'static> Grant for GrantTimer<F> {
     fn is_held(&self) -> bool {
-        Hold::is_held(self)
+        Ownership::is_held(self)
     }
     fn prolong(&self, until_ns: u64) -> bool {
         self.prolong(Duration::from_nanos(until_ns))
@@ -33,7 +34,10 @@ impl<F: Fn() -> Duration + Send + Sync + 'static> Grant for GrantHold<F> {
 
 fn grant(clock: &Clock) -> Arc<impl Grant + use<>> {
     let clock = Arc::clone(clock);
-    Arc::new(GrantHold::new(move || read(&clock), Duration::from_nanos(10)))
+    Arc::new(GrantTimer::new(
+        from_fn(|| Duration::ZERO).with_monotonic(move || read(&clock)),
+        Duration::from_nanos(10),
+    ))
 }
 
 /// A naive grant that does not record its end, and is extended by a plain store.

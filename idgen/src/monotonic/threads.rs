@@ -9,7 +9,8 @@ use super::{Last, Limits, Tick};
 use crate::random::{Random, RandomError};
 use crate::ulid::{Ulid, UlidGenerator, UlidOptions};
 use crate::uuid::{Uuid, V7Generator, V7Method, V7Options};
-use crate::wall::{FromFn, Wall, from_fn};
+use crate::wall::{TimeSource, from_fn};
+use synod_transport::time::FromFn;
 
 /// The tick of a time in milliseconds.
 fn ms(ms: u64) -> Tick {
@@ -136,7 +137,7 @@ fn ids_are_unique<Id: Ord + Copy + Send + 'static>(make: impl Fn() -> Id + Send 
     all
 }
 
-fn v7(method: V7Method, start: Option<Uuid>) -> V7Generator<impl Wall + Sync, Same> {
+fn v7(method: V7Method, start: Option<Uuid>) -> V7Generator<impl TimeSource + Sync, Same> {
     let options = V7Options { method, ..V7Options::default() };
     let ids = V7Generator::with(fixed(), Same(u64::MAX), options);
     start.inspect(|id| assert!(ids.raise_above(*id)));

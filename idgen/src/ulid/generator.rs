@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::{OverflowPolicy, Ulid, UlidError};
 use crate::monotonic::{COUNTER_BITS, Counting, Limits, Refusal, Tick, block};
 use crate::random::{Random, RandomError};
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 #[cfg(feature = "std")]
 use crate::{random::SystemRandom, wall::System};
 
@@ -59,7 +59,7 @@ impl Default for UlidGenerator<System, SystemRandom> {
     }
 }
 
-impl<W: Wall, R: Random> UlidGenerator<W, R> {
+impl<W: TimeSource, R: Random> UlidGenerator<W, R> {
     /// Uses any clock and source of random bits.
     pub fn with(wall: W, random: R, options: UlidOptions) -> Self {
         let UlidOptions { overflow, max_lead } = options;

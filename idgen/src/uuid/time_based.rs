@@ -33,7 +33,7 @@ use super::fields::{LAST_TICK, Node, TIME_BITS, ticks_of};
 use crate::process::Process;
 use crate::random::{Random, RandomError};
 use crate::sync::{AtomicU64, Ordering};
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 /// Clock sequences per run of the process.
 const SEQUENCES: u16 = 16;
@@ -73,7 +73,7 @@ pub struct TimeGenerator<W> {
     wall: W,
 }
 
-impl<W: Wall> TimeGenerator<W> {
+impl<W: TimeSource> TimeGenerator<W> {
     /// Uses a random node and a random clock sequence.
     ///
     /// # Errors
@@ -135,7 +135,7 @@ impl<W: Wall> TimeGenerator<W> {
         if self.process.is_another() {
             return Err(UuidError::Forked);
         }
-        let next = self.advance_at(ticks_of(self.wall.now())?)?;
+        let next = self.advance_at(ticks_of(self.wall.wall())?)?;
         Ok((next & LAST_TICK, self.sequence(next)))
     }
 

@@ -6,7 +6,7 @@ use super::Uuid;
 use super::error::UuidError;
 use crate::monotonic::{COUNTER_BITS, Counting, Limits, Refusal, Tick, block};
 use crate::random::{Random, RandomError};
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 #[cfg(feature = "std")]
 use crate::{random::SystemRandom, wall::System};
 
@@ -78,7 +78,7 @@ impl Default for V7Generator<System, SystemRandom> {
     }
 }
 
-impl<W: Wall, R: Random> V7Generator<W, R> {
+impl<W: TimeSource, R: Random> V7Generator<W, R> {
     /// Uses any clock and source of random bits.
     pub fn with(wall: W, random: R, options: V7Options) -> Self {
         let limits = Limits::new(options.max_lead, true);

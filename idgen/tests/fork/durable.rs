@@ -9,8 +9,8 @@ use fork::{Fork, fork, waitpid};
 use synod_idgen::generator::Generator;
 use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions};
 use synod_idgen::layout::Twitter;
-use synod_idgen::machine::{GrantOptions, Granted, GrantedError, LockError, MemGrants, NodeLock, Uptime};
-use synod_idgen::node::{Hold, NodeId};
+use synod_idgen::machine::{GrantOptions, Granted, GrantedError, LockError, MemGrants, NodeLock};
+use synod_idgen::node::{NodeId, Ownership};
 use synod_idgen::sequence::{
     AnswerError, AutoIncrement, Block, CounterOptions, NextError, Sequence, SequenceError, SequenceOptions,
     StoreCounter,
@@ -75,8 +75,8 @@ pub(super) fn a_child_extends_nothing_and_takes_no_number() {
     let store = MemStateStore::new();
     let mut keeper =
         Keeper::start(Generator::builder(node), System, store, KeeperOptions::default()).unwrap();
-    let grantor = MemGrants::<Twitter, _>::new(0..=3, Duration::from_secs(600), Uptime::default());
-    let granted = Granted::start(grantor, System, Uptime::default(), GrantOptions::default()).unwrap();
+    let grantor = MemGrants::<Twitter, _>::new(0..=3, Duration::from_secs(600), System);
+    let granted = Granted::start(grantor, System, System, GrantOptions::default()).unwrap();
     let mut tenant = Some(granted);
     let counter = StoreCounter::new(MemStateStore::new(), CounterOptions::default());
     let numbers = AutoIncrement::new(counter, SequenceOptions::default());

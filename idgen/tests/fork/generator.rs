@@ -23,7 +23,7 @@ fn ids(generator: &Generator<Twitter>, count: usize) -> Vec<u128> {
 /// This includes blocks and lanes that still have ids.
 pub(super) fn a_child_gets_no_ids_from_its_parents_generator() {
     let generator = generator();
-    let mut lane = generator.lane(1_000);
+    let mut lane = generator.buffered(1_000);
     lane.try_next().unwrap();
     let mut block = generator.reserve(1_000).unwrap();
     let child = || {
@@ -31,7 +31,7 @@ pub(super) fn a_child_gets_no_ids_from_its_parents_generator() {
         assert_eq!(generator.next(), Err(GeneratorError::Forked));
         assert_eq!(generator.try_next_at(Duration::from_secs(1_767_225_600)), Err(GeneratorError::Forked));
         assert_eq!(generator.reserve(1).err(), Some(GeneratorError::Forked));
-        assert_eq!(generator.lane(8).try_next(), Err(GeneratorError::Forked));
+        assert_eq!(generator.buffered(8).try_next(), Err(GeneratorError::Forked));
         block.by_ref().chain(lane.try_next().ok()).map(|id| id.as_u64().into()).collect()
     };
     let (theirs, own) = make_ids(child, || ids(&generator, 1_000));

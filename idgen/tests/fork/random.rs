@@ -8,7 +8,8 @@ use synod_idgen::ksuid::Ksuid;
 use synod_idgen::random::{Random as _, SeededRandom, SystemRandom};
 use synod_idgen::ulid::{OverflowPolicy, UlidError, UlidGenerator, UlidOptions, UlidStepper};
 use synod_idgen::uuid::{TimeGenerator, TimeOptions, Uuid, UuidError, V7Generator, V7Options, V7Random};
-use synod_idgen::wall::{FromFn, System, from_fn};
+use synod_idgen::wall::{System, from_fn};
+use synod_transport::time::FromFn;
 
 use super::{in_child, make_ids, shared};
 

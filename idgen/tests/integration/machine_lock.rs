@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use synod_idgen::layout::Twitter;
 use synod_idgen::machine::{LockError, NodeLock};
-use synod_idgen::node::Hold;
+use synod_idgen::node::Ownership;
 
 type Lock = NodeLock<Twitter>;
 

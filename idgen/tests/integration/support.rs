@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::Value;
 use synod_idgen::random::{Random, RandomError};
 use synod_idgen::uuid::{Node, Uuid};
-use synod_idgen::wall::Wall;
+use synod_idgen::wall::TimeSource;
+use synod_transport::time::Instant;
 
 pub(crate) fn vectors() -> Value {
     serde_json::from_str(include_str!("../vectors/rfc9562.json")).unwrap()
@@ -81,9 +82,12 @@ impl Settable {
     }
 }
 
-impl Wall for Settable {
-    fn now(&self) -> Duration {
+impl TimeSource for Settable {
+    fn wall(&self) -> Duration {
         Duration::from_nanos(self.0.load(Ordering::Relaxed))
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 

@@ -9,12 +9,13 @@ use synod_idgen::generator::Generator;
 use synod_idgen::keeper::{Keeper, KeeperOptions};
 use synod_idgen::ksuid::Ksuid;
 use synod_idgen::layout::{Id, Snowflake, Twitter};
-use synod_idgen::machine::{GrantOptions, Granted, MemGrants, Uptime};
+use synod_idgen::machine::{GrantOptions, Granted, MemGrants};
 use synod_idgen::node::NodeId;
 use synod_idgen::ulid::{Ulid, UlidGenerator};
 use synod_idgen::uuid::{Uuid, V7Generator};
-use synod_idgen::wall::{System, Wall};
+use synod_idgen::wall::{System, TimeSource};
 use synod_transport::store::MemStateStore;
+use synod_transport::time::Instant;
 
 static V7: LazyLock<V7Generator> = LazyLock::new(V7Generator::new);
 static ULIDS: LazyLock<UlidGenerator> = LazyLock::new(UlidGenerator::new);
@@ -35,14 +36,17 @@ fn generators_can_be_statics() {
 /// A clock without `Debug`.
 struct Hidden;
 
-impl Wall for Hidden {
-    fn now(&self) -> Duration {
-        System.now()
+impl TimeSource for Hidden {
+    fn wall(&self) -> Duration {
+        System.wall()
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 
 /// A grantor without `Debug`.
-struct Private(MemGrants<Twitter, Uptime>);
+struct Private(MemGrants<Twitter, System>);
 
 impl synod_idgen::machine::NodeGrants<Twitter> for Private {
     type Error = synod_idgen::machine::MemGrantsError;
@@ -71,9 +75,9 @@ fn generators_can_be_printed_even_if_their_clock_or_grantor_cannot() {
     let keeper = Keeper::start(builder, Hidden, MemStateStore::new(), KeeperOptions::default()).unwrap();
     let text = shown(&keeper);
     assert!(text.starts_with("Keeper { generator: Generator { node: Snowflake node 7"), "{text}");
-    assert!(shown(&keeper.generator().lane(8)).starts_with("Lane { length: 8"));
-    let grants = Private(MemGrants::new(3..=3, Duration::from_secs(10), Uptime::default()));
-    let granted = Granted::start(grants, Hidden, Uptime::default(), GrantOptions::default()).unwrap();
+    assert!(shown(&keeper.generator().buffered(8)).starts_with("Buffered { length: 8"));
+    let grants = Private(MemGrants::new(3..=3, Duration::from_secs(10), System));
+    let granted = Granted::start(grants, Hidden, System, GrantOptions::default()).unwrap();
     let text = shown(&granted);
     assert!(text.starts_with("Granted { generator: Generator { node: Snowflake node 3"), "{text}");
 }

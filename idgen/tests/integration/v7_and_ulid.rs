@@ -8,7 +8,7 @@ use super::support::{Fixed, Settable, VECTORS};
 use synod_idgen::random::{Random, SeededRandom, SystemRandom};
 use synod_idgen::ulid::{Ulid, UlidError, UlidGenerator, UlidOptions};
 use synod_idgen::uuid::{TimeGenerator, TimeOptions, Uuid, UuidError, V7Generator, V7Method, V7Options};
-use synod_idgen::wall::{System, Wall};
+use synod_idgen::wall::{System, TimeSource};
 
 const MS: Duration = Duration::from_millis(1);
 const THREADS: usize = 8;
@@ -83,7 +83,7 @@ fn kinds<'a>(wall: &'a Settable, random: &'a (impl Random + Sync)) -> [Kind<'a>;
 }
 
 fn ms_of(wall: &Settable) -> u64 {
-    wall.now().as_millis().try_into().unwrap()
+    wall.wall().as_millis().try_into().unwrap()
 }
 
 #[test]

@@ -22,5 +22,5 @@ pub fn ids(
 ) -> Option<Result<[Id<Twitter>; 2], GeneratorError>> {
     let generator = Generator::new(node, wall::from_fn(board_clock)).ok()?;
     let first = generator.try_next();
-    Some(first.and_then(|first| Ok([first, generator.lane(16).try_next()?])))
+    Some(first.and_then(|first| Ok([first, generator.buffered(16).try_next()?])))
 }

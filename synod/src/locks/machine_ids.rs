@@ -16,13 +16,13 @@ use super::{Lock, LockError, Locks};
 /// ```no_run
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use synod::idgen::layout::Twitter;
-/// use synod::idgen::machine::{GrantOptions, Granted, Uptime};
+/// use synod::idgen::machine::{GrantOptions, Granted};
 /// use synod::idgen::wall;
 /// use synod::{Locks, MachineIds};
 ///
 /// let runtime = tokio::runtime::Runtime::new()?;
 /// let nodes = MachineIds::new(Locks::connect(["10.0.0.1:7000"]), "orders", runtime.handle().clone());
-/// let mut granted = Granted::<Twitter, _, _, _>::start(nodes, wall::System, Uptime::default(), GrantOptions::default())?;
+/// let mut granted = Granted::<Twitter, _, _, _>::start(nodes, wall::System, wall::System, GrantOptions::default())?;
 /// let id = granted.generator().try_next()?;
 /// // Call `granted.renew()` whenever `granted.due_in()` has passed.
 /// # Ok(()) }

@@ -11,7 +11,7 @@ const IMPURE: &[(&str, &str)] = &[
     ("Instant::now", "take `now` as an argument"),
     ("SystemTime::now", "take `now` as an argument"),
     ("std::time::Instant", "use `synod_transport::time::Instant`"),
-    ("std::time::SystemTime", "use `synod_transport::time::WallTime`"),
+    ("std::time::SystemTime", "use `synod_transport::time::TimeSource`"),
     ("std::thread", "step on inputs, and leave threads to a driver"),
     ("std::fs", "ask for a write in the effects"),
     ("std::net", "ask for a message in the effects"),

@@ -15,7 +15,7 @@
 
 use core::time::Duration;
 
-use super::{Derived, HybridClock, HybridError, JumpPolicy, Layout, Ordering, Physical};
+use super::{Derived, HybridClock, HybridError, JumpPolicy, Ordering, Resolution, TimeSource};
 use crate::hybrid::error::Direction;
 
 /// Added to half of a shift, which may be as low as −2⁶³, to make it non-negative.
@@ -30,10 +30,10 @@ struct Readings {
 }
 
 impl Readings {
-    fn of(source: &impl Physical) -> Self {
-        let before = source.monotonic_ns();
+    fn of(source: &impl TimeSource) -> Self {
+        let before = source.monotonic().as_nanos();
         let wall_ns = source.wall_ns();
-        let after = source.monotonic_ns();
+        let after = source.monotonic().as_nanos();
         let shift_from = |monotonic_ns| i128::from(wall_ns) - i128::from(monotonic_ns);
         Self { wall_ns, least: shift_from(after), most: shift_from(before) }
     }
@@ -44,7 +44,7 @@ impl Readings {
     }
 }
 
-impl<P: Physical, L: Layout> HybridClock<P, L> {
+impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// Accepts the current time of the wall clock, after [`HybridError::Jumped`] with [`JumpPolicy::Refuse`].
     pub fn accept_jump(&self) {
         // Counting never fails.

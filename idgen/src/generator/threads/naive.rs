@@ -12,7 +12,7 @@ use super::{
 };
 use crate::generator::GeneratorError;
 use crate::layout::Fields;
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flaw {
@@ -85,7 +85,7 @@ impl Naive {
     }
 
     fn reading(&self) -> u64 {
-        Tiny::ticks_of(self.wall.now())
+        Tiny::ticks_of(self.wall.wall())
     }
 
     fn take(&self, count: u64) -> Result<(u64, u64), GeneratorError> {

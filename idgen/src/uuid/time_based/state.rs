@@ -4,7 +4,7 @@ use synod_transport::store::{StateStore, StoreError};
 
 use super::{Node, RUNS, TimeGenerator, TimeOptions, random_run};
 use crate::random::{Random, RandomError};
-use crate::wall::Wall;
+use crate::wall::TimeSource;
 
 const MAGIC: [u8; 4] = *b"UUT1";
 /// Magic number, node (6 bytes) and run (2 bytes), big-endian.
@@ -25,7 +25,7 @@ pub enum StateError {
     Random(#[from] RandomError),
 }
 
-impl<W: Wall> TimeGenerator<W> {
+impl<W: TimeSource> TimeGenerator<W> {
     /// Continues with the stored node and the clock sequences after those of the last run. If nothing is stored, both
     /// are random. This writes to the store once, before the first id. Only one generator at a time may use a name in
     /// the store, since two would get the same clock sequences.

@@ -8,7 +8,7 @@ use synod_idgen::generator::{Exhausted, Generator, GeneratorError, Options};
 use synod_idgen::layout::{
     Discord, Id, Instagram, JavaScript, Layout, Mastodon, Position, Sonyflake, Tsid, Twitter, end_of,
 };
-use synod_idgen::node::{Hold, NodeId};
+use synod_idgen::node::{NodeId, Ownership};
 use synod_idgen::wall;
 
 synod_idgen::layout! {
@@ -92,7 +92,7 @@ fn impossible_block_lengths_are_errors() {
         let error = GeneratorError::Length { count: count.into(), most: 4_096 };
         assert_eq!(generator.reserve(count).err(), Some(error));
         assert_eq!(generator.reserve_at(count, START).err(), Some(error));
-        assert_eq!(generator.lane(count).try_next(), Err(error));
+        assert_eq!(generator.buffered(count).try_next(), Err(error));
     }
     assert_eq!(generator.high_water(), Position::ZERO);
     // A block that does not fit into the rest of a tick waits for the next one.
@@ -106,7 +106,7 @@ fn impossible_block_lengths_are_errors() {
 fn lane_ids_are_as_old_as_their_block_but_not_older_than_allowed() {
     let now = Cell::new(START);
     let generator = Generator::new(node(), wall::from_fn(|| now.get())).unwrap();
-    let mut lane = generator.lane(100);
+    let mut lane = generator.buffered(100);
     assert_eq!(lane.try_next().unwrap().time(), START);
     let second = Duration::from_secs(1);
     now.set(START + second);
@@ -126,15 +126,15 @@ fn lane_ids_are_as_old_as_their_block_but_not_older_than_allowed() {
 #[test]
 fn idgen_p32_lanes_check_the_lease_before_each_id_and_respect_the_ceiling() {
     struct Lease(Cell<bool>);
-    impl Hold for Lease {
+    impl Ownership for Lease {
         fn is_held(&self) -> bool {
             self.0.get()
         }
     }
     let lease = Lease(Cell::new(true));
-    let builder = Generator::builder(node()).hold(&lease).ceiling(Position::at(START).plus(15));
+    let builder = Generator::builder(node()).ownership(&lease).ceiling(Position::at(START).plus(15));
     let generator = builder.build(wall::from_fn(|| START)).unwrap();
-    let mut lane = generator.lane(10);
+    let mut lane = generator.buffered(10);
     lane.try_next().unwrap();
     lease.0.set(false);
     assert_eq!(lane.try_next(), Err(GeneratorError::NotHeld));

@@ -10,7 +10,8 @@ use std::time::Duration;
 use synod_idgen::generator::{Backward, Exhausted, Generator, GeneratorError, Options, Timer};
 use synod_idgen::layout::{Id, Position, Twitter};
 use synod_idgen::node::NodeId;
-use synod_idgen::wall::Wall;
+use synod_idgen::wall::TimeSource;
+use synod_transport::time::Instant;
 
 type Ids = Id<Twitter>;
 
@@ -40,10 +41,13 @@ impl Sim {
     }
 }
 
-impl Wall for Sim {
-    fn now(&self) -> Duration {
+impl TimeSource for Sim {
+    fn wall(&self) -> Duration {
         let passed = if self.frozen { Duration::ZERO } else { self.passed.get() };
         Duration::from_secs(1_767_225_600) + passed - self.back.get()
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 
@@ -185,9 +189,9 @@ fn idgen_p05_borrowing_is_limited_and_ends_when_the_clock_has_caught_up() {
     }
     assert_eq!(generator.try_next(), Err(GeneratorError::NotYet { wait: MS }));
     let id = run(generator.next_async(&sim)).unwrap();
-    assert_eq!(id.time(), sim.now() + 5 * MS);
+    assert_eq!(id.time(), sim.wall() + 5 * MS);
     sim.pass(SECOND);
-    assert_eq!(generator.try_next().unwrap().time(), sim.now());
+    assert_eq!(generator.try_next().unwrap().time(), sim.wall());
 }
 
 #[test]
@@ -305,11 +309,11 @@ fn idgen_p05_the_checks_reject_naive_generators() {
         let sim = Sim::new();
         let (last, sequence) = (Cell::new(Duration::ZERO), Cell::new(0));
         let make = || {
-            if naive == "sleeps until the clock has caught up" && sim.now() < last.get() {
-                sim.pass(last.get() - sim.now());
+            if naive == "sleeps until the clock has caught up" && sim.wall() < last.get() {
+                sim.pass(last.get() - sim.wall());
             }
-            let tick = Position::<Twitter>::at(sim.now()).tick();
-            let same_tick = tick == Position::<Twitter>::at(last.replace(sim.now())).tick();
+            let tick = Position::<Twitter>::at(sim.wall()).tick();
+            let same_tick = tick == Position::<Twitter>::at(last.replace(sim.wall())).tick();
             let goes_on = same_tick || naive == "follows the clock and continues its sequence";
             sequence.set(if goes_on { (sequence.get() + 1) % 4_096 } else { 0 });
             Ok(Id::from_parts(tick, node(7), sequence.get()).unwrap())

@@ -30,7 +30,7 @@ synod_idgen::layout! { struct AllSequence { bits: 64, epoch_ms: 1_000, time: 32,
 enum Call {
     Next,
     Reserve(u32),
-    Lane(u32),
+    Buffered(u32),
     Raise(u64),
 }
 
@@ -103,7 +103,7 @@ fn scenarios() -> impl Strategy<Value = Scenario> {
     let call = prop_oneof![
         4 => Just(Call::Next),
         2 => select(vec![0, 1, 2, 3, 1_000, u32::MAX - 1, u32::MAX]).prop_map(Call::Reserve),
-        1 => select(vec![0, 1, 2, u32::MAX]).prop_map(Call::Lane),
+        1 => select(vec![0, 1, 2, u32::MAX]).prop_map(Call::Buffered),
         1 => any::<u64>().prop_map(Call::Raise),
     ];
     let calls = prop::collection::vec((call, 0u8..12, any::<u64>()), 1..40);
@@ -159,8 +159,8 @@ fn check<L: Layout>(scenario: &Scenario) -> u32 {
                 assert!(block.end() == end && block.left() == u64::from(*count).saturating_sub(5));
                 given.0.insert(block.node().get(), end);
             }),
-            Call::Lane(length) => {
-                let mut lane = generator.lane(*length);
+            Call::Buffered(length) => {
+                let mut lane = generator.buffered(*length);
                 let outcome = lane.try_next_within(Duration::from_nanos(*some)).map(|id| given.push(id));
                 given.0.insert(
                     lane.block().node().get(),

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use synod_idgen::generator::{Backward, BuildError, Exhausted, Generator, GeneratorError, Options};
 use synod_idgen::layout::{Layout, Position, Twitter, end_of};
-use synod_idgen::node::{Always, Hold, NodeId};
-use synod_idgen::wall::{self, Wall};
+use synod_idgen::node::{Always, NodeId, Ownership};
+use synod_idgen::wall::{self, TimeSource};
 
 const START: Duration = Duration::from_secs(1_767_225_600);
 
 /// A lease that the test can end.
 struct Held(Cell<bool>);
 
-impl Hold for Held {
+impl Ownership for Held {
     fn is_held(&self) -> bool {
         self.0.get()
     }
@@ -23,7 +23,7 @@ fn node(node: u64) -> NodeId<Twitter> {
     NodeId::new(node).unwrap()
 }
 
-fn generator(options: Options) -> Generator<Twitter, impl Wall> {
+fn generator(options: Options) -> Generator<Twitter, impl TimeSource> {
     Generator::builder(node(7)).options(options).build(wall::from_fn(|| START)).unwrap()
 }
 
@@ -88,7 +88,7 @@ fn ids_do_not_reach_the_ceiling_before_it_is_raised() {
 #[test]
 fn idgen_p32_there_is_no_id_after_the_lease_has_ended() {
     let lease = Held(Cell::new(true));
-    let generator = Generator::builder(node(7)).hold(&lease).build(wall::from_fn(|| START)).unwrap();
+    let generator = Generator::builder(node(7)).ownership(&lease).build(wall::from_fn(|| START)).unwrap();
     generator.try_next().unwrap();
     let mark = generator.high_water();
     lease.0.set(false);
@@ -166,7 +166,8 @@ fn an_adopted_generator_continues_above_its_ids_without_its_old_nodes() {
     let (theirs, ours) = (Held(Cell::new(false)), Held(Cell::new(true)));
     theirs.0.set(true);
     let options = Options { backward: Backward::Spill, ..Options::default() };
-    let builder = Generator::builder(node(7)).hold(&theirs).options(options).spare(node(8), Position::ZERO);
+    let builder =
+        Generator::builder(node(7)).ownership(&theirs).options(options).spare(node(8), Position::ZERO);
     let mut generator = builder.build(wall::from_fn(|| START)).unwrap();
     let newest = generator.try_next_at(START).unwrap();
     let back = START - Duration::from_secs(1);

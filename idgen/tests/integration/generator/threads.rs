@@ -91,8 +91,9 @@ fn eight_lanes_and_blocks_share_no_id() {
     let given = Given::new(start, 1 << 30);
     let length = AtomicU64::new(0);
     let make = || -> Box<dyn FnMut() -> Ids + Send> {
-        let mut lane = generator
-            .lane([1, 7, 256, 5_000][usize::try_from(length.fetch_add(1, Ordering::Relaxed) % 4).unwrap()]);
+        let mut lane = generator.buffered(
+            [1, 7, 256, 5_000][usize::try_from(length.fetch_add(1, Ordering::Relaxed) % 4).unwrap()],
+        );
         Box::new(move || lane.try_next().unwrap())
     };
     eight_threads(500_000, &given, make).unwrap();

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_idgen::machine::Monotonic;
-use synod_idgen::wall::Wall;
+use synod_idgen::wall::TimeSource;
+use synod_transport::time::Instant;
 
 synod_idgen::layout! {
     /// Four ids per millisecond, so that sequences overflow and ceilings are reached.
@@ -33,9 +33,12 @@ impl ManualClock {
     }
 }
 
-impl Wall for ManualClock {
-    fn now(&self) -> Duration {
+impl TimeSource for ManualClock {
+    fn wall(&self) -> Duration {
         Duration::from_millis(self.0.get())
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
     }
 }
 
@@ -43,8 +46,11 @@ impl Wall for ManualClock {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ticks(pub(crate) Rc<Cell<u64>>);
 
-impl Monotonic for Ticks {
-    fn now(&self) -> Duration {
+impl TimeSource for Ticks {
+    fn wall(&self) -> Duration {
         Duration::from_millis(self.0.get())
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO.plus(self.wall())
     }
 }

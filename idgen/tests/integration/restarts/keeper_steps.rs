@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_idgen::generator::{Backward, Generator, GeneratorError, Options};
 use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions, RecordError, inspect, overrule};
 use synod_idgen::layout::{Position, Twitter};
-use synod_idgen::node::{Hold, NodeId};
+use synod_idgen::node::{NodeId, Ownership};
 use synod_idgen::wall;
 use synod_transport::store::{MemStateStore, StateStore};
 
@@ -216,17 +216,17 @@ fn spare_nodes_also_start_at_the_ceiling() {
 fn the_ceiling_of_a_lost_node_is_not_extended() {
     #[derive(Clone)]
     struct Lost(std::rc::Rc<Cell<bool>>);
-    impl Hold for Lost {
+    impl Ownership for Lost {
         fn is_held(&self) -> bool {
             !self.0.get()
         }
     }
     let (clock, disk) = (ManualClock::at(NOON), Disk::default());
     let lost = Lost(std::rc::Rc::default());
-    let builder = Generator::builder(node(3)).hold(lost.clone());
+    let builder = Generator::builder(node(3)).ownership(lost.clone());
     let mut keeper = Keeper::start(builder, clock.clone(), disk.clone(), KeeperOptions::default()).unwrap();
     lost.0.set(true);
-    let other = Generator::builder(node(4)).hold(lost.clone());
+    let other = Generator::builder(node(4)).ownership(lost.clone());
     let options = KeeperOptions::of_node(node(4));
     let refused = Keeper::start(other, clock.clone(), disk.clone(), options.clone());
     assert_eq!(refused.map(drop), Err(KeeperError::NotHeld));

@@ -7,7 +7,7 @@ use synod_idgen::generator::{Backward, Exhausted, Generator, Options, Start};
 use synod_idgen::keeper::{Keeper, KeeperOptions};
 use synod_idgen::layout::{Id, Position};
 use synod_idgen::node::NodeId;
-use synod_idgen::wall::Wall as _;
+use synod_idgen::wall::TimeSource as _;
 use synod_transport::rng::Rng;
 use synod_transport::store::StateStore;
 
@@ -83,7 +83,7 @@ impl Run {
             Self::Keeper(keeper) => drop(keeper.extend()),
             Self::Naive { generator, disk, order, window } => {
                 let high = generator.high_water();
-                let target = Position::at(generator.wall().now()).plus_time(*window).max(high.plus(4));
+                let target = Position::at(generator.clock().wall()).plus_time(*window).max(high.plus(4));
                 let mut store =
                     |position: Position<Small>| disk.set("mark", &position.as_u64().to_be_bytes()).is_ok();
                 match order {

@@ -7,8 +7,10 @@ use std::time::Duration;
 use synod_idgen::generator::GeneratorError;
 use synod_idgen::layout::Position;
 use synod_idgen::machine::{
-    Grant, GrantOptions, Granted, GrantedError, MemGrants, MemGrantsError, Monotonic, NodeGrants,
+    Grant, GrantOptions, Granted, GrantedError, MemGrants, MemGrantsError, NodeGrants,
 };
+use synod_transport::time::Instant;
+use synod_transport::time::TimeSource;
 
 use super::clock::{ManualClock, NOON, Small, Ticks};
 
@@ -167,12 +169,15 @@ fn idgen_p32_terms_are_shortened_for_old_readings() {
     /// Readings are exact while the grantor is asked, and 8 ms old otherwise.
     #[derive(Clone)]
     struct Old(Ticks, Rc<Cell<u64>>);
-    impl Monotonic for Old {
-        fn now(&self) -> Duration {
+    impl TimeSource for Old {
+        fn wall(&self) -> Duration {
             Duration::from_millis(self.0.0.get() - self.1.get())
         }
         fn lag(&self) -> Duration {
             Duration::from_millis(8)
+        }
+        fn monotonic(&self) -> Instant {
+            Instant::ZERO.plus(self.wall())
         }
     }
     for renewals in [0, 2] {

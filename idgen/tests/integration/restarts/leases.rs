@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use synod_idgen::generator::{Backward, Options};
 use synod_idgen::layout::{Id, Position};
-use synod_idgen::machine::{Grant, GrantHold, GrantOptions, Granted, MemGrants, Monotonic, NodeGrants};
-use synod_idgen::node::Hold;
+use synod_idgen::machine::{Grant, GrantOptions, GrantTimer, Granted, MemGrants, NodeGrants};
+use synod_idgen::node::Ownership;
 use synod_transport::rng::Rng;
+use synod_transport::time::Instant;
+use synod_transport::time::TimeSource;
 
 use super::clock::Ticks;
 use super::clock::{ManualClock, NOON, Small};
@@ -34,9 +36,12 @@ enum Rule {
 #[derive(Clone, Debug)]
 struct Paced(Ticks, u64);
 
-impl Monotonic for Paced {
-    fn now(&self) -> Duration {
+impl TimeSource for Paced {
+    fn wall(&self) -> Duration {
         Duration::from_millis(self.0.0.get() * self.1 / 1_000)
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO.plus(self.wall())
     }
 }
 
@@ -202,7 +207,7 @@ fn options(rng: &mut Rng) -> GrantOptions {
 fn act(rng: &mut Rng, tenant: &mut Tenant, record: &Record, nodes: &mut Nodes) {
     match rng.below(4) {
         0 => drop(tenant.renew()),
-        1 if rng.below(20) == 0 => tenant.generator().hold().end(),
+        1 if rng.below(20) == 0 => tenant.generator().ownership().end(),
         _ => (0..rng.between(1, 6)).for_each(|_| {
             if let Ok(id) = tenant.generator().try_next() {
                 let newest = record.borrow().get(&id.node().get()).map_or(0, |(turn, _)| *turn);
@@ -248,7 +253,7 @@ fn idgen_p32_the_simulation_notices_each_broken_rule() {
 #[test]
 fn a_grant_can_be_ended_explicitly() {
     let ticks = Ticks::default();
-    let hold = GrantHold::new(ticks, Duration::from_millis(5));
+    let hold = GrantTimer::new(ticks, Duration::from_millis(5));
     assert!(hold.is_held() && hold.prolong(Duration::from_millis(3)));
     assert_eq!(hold.left(), Duration::from_millis(5), "a shorter term changes nothing");
     hold.end();
