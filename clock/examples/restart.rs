@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_clock::hybrid::{
-    HybridError, JumpPolicy, Jumps, Keeper, KeeperError, KeeperOptions, Micros, Options, Timestamp,
+    HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperOptions, Micros, Options, Timestamp,
 };
 use synod_transport::time::ManualTime;
 use synod_wal::FileStateStore;
 
-/// The example sets the wall clock by hand. A service would use `SystemTime::new()`.
-type Process = Keeper<ManualTime, FileStateStore, Micros>;
+/// The example sets the wall clock by hand. A service would use `HybridClock::system()` and `Durable`.
+type Process = Keeper<HybridClock<ManualTime>, FileStateStore>;
 
 const NOON: u64 = 1_704_110_400_000_000_000;
 const SECOND: u64 = 1_000_000_000;
@@ -28,25 +28,26 @@ fn start(folder: &Path, wall_ns: u64) -> Result<Process, Box<dyn Error>> {
     let limits =
         Options { jumps: Jumps { policy: JumpPolicy::Refuse, ..Jumps::default() }, ..Options::default() };
     let store = FileStateStore::open(folder)?;
-    let process = Keeper::start(time, limits, store, KeeperOptions::default())?;
+    let process =
+        Keeper::start(HybridClock::<_, Micros>::with_options(time, limits), store, KeeperOptions::default())?;
     Ok(process)
 }
 
 /// Lets time pass.
 fn pass(process: &Process, span: Duration) {
-    process.clock().source().advance(span);
+    process.shared().source().advance(span);
 }
 
 /// Stamps an event every 100 ms, and extends the bound when necessary.
-fn work(process: &mut Process, events: u32) -> Result<Timestamp, KeeperError> {
-    let mut last = process.clock().now()?;
+fn work(process: &mut Process, events: u32) -> Result<Timestamp, Box<dyn Error>> {
+    let mut last = process.shared().now()?;
     for _ in 0..events {
         pass(process, Duration::from_millis(100));
         // A service would do this in a separate task, which sleeps for the time that `due_in` returns.
         if process.due_in().is_zero() {
             process.extend()?;
         }
-        last = process.clock().now()?;
+        last = process.shared().now()?;
     }
     Ok(last)
 }
@@ -54,18 +55,18 @@ fn work(process: &mut Process, events: u32) -> Result<Timestamp, KeeperError> {
 fn run(folder: &Path) -> Result<(), Box<dyn Error>> {
     let mut first = start(folder, NOON)?;
     let before = work(&mut first, 30)?;
-    println!("first run:     last stamp {before}, bound {}", first.clock().bound());
+    println!("first run:     last stamp {before}, bound {}", first.shared().bound());
     drop(first); // like a crash: nothing is written at the end
 
     // In the meantime, the wall clock was set back by two seconds.
     let mut second = start(folder, NOON + SECOND)?;
-    let after = second.clock().now()?;
-    println!("second run:    first stamp {after}, {:?} ahead of the wall clock", second.clock().lead());
+    let after = second.shared().now()?;
+    println!("second run:    first stamp {after}, {:?} ahead of the wall clock", second.shared().lead());
     assert!(after > before, "a stamp was repeated");
 
     // Other nodes would reject stamps that are so far ahead, so wait before sending the first message.
     let mut waited = Duration::ZERO;
-    while let Some(left) = second.clock().remaining(second.started_at()) {
+    while let Some(left) = second.shared().remaining(second.started_at()) {
         pass(&second, left);
         waited += left;
     }
@@ -74,17 +75,17 @@ fn run(folder: &Path) -> Result<(), Box<dyn Error>> {
     let last = work(&mut second, 10)?;
 
     // The wall clock is wrong by a week. This affects neither a stamp nor the file.
-    let good = second.clock().wall();
+    let good = second.shared().wall();
     let set = |wall: Duration| -> Result<(), Box<dyn Error>> {
-        second.clock().source().set_wall(Duration::from_nanos(u64::try_from(wall.as_nanos())?));
+        second.shared().source().set_wall(Duration::from_nanos(u64::try_from(wall.as_nanos())?));
         Ok(())
     };
     set(good + Duration::from_secs(7 * 24 * 3_600))?;
-    let refused = second.clock().now();
+    let refused = second.shared().now();
     println!("a week ahead:  {}", refused.map_or_else(|error| error.to_string(), |stamp| stamp.to_string()));
     assert!(matches!(refused, Err(HybridError::Jumped { .. })));
     set(good)?;
-    assert!(second.clock().now()? > last);
+    assert!(second.shared().now()? > last);
     drop(second);
 
     // The clock does not start if the wall clock is an hour behind the stored bound.

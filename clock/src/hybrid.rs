@@ -25,8 +25,6 @@
 mod civil;
 mod clock;
 mod error;
-#[cfg(feature = "std")]
-mod keeper;
 mod layout;
 mod node;
 mod options;
@@ -40,12 +38,12 @@ mod timestamp;
 
 pub use clock::{HybridClock, Observed};
 pub use error::{Direction, HybridError};
-#[cfg(feature = "std")]
-pub use keeper::{Keeper, KeeperError, KeeperOptions, overrule};
 pub use layout::{Micros, Millis42, Millis48, Ntp64, Resolution};
 pub use node::NodeTimestamp;
 pub use options::{JumpPolicy, Jumps, OffsetPolicy, Options};
 pub use statistics::Statistics;
+#[cfg(feature = "std")]
+pub use synod_transport::ceiling::{Durable, Keeper, KeeperError, KeeperOptions};
 pub use synod_transport::time::{TimeSource, from_fn};
 pub use text::ParseError;
 pub use timestamp::Timestamp;

@@ -10,8 +10,8 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use synod_idgen::generator::Generator;
-use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions, inspect, overrule};
+use synod_idgen::generator::{Generator, GeneratorError};
+use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions};
 use synod_idgen::layout::{Id, Position, Twitter};
 use synod_idgen::node::NodeId;
 use synod_idgen::wall::TimeSource;
@@ -39,24 +39,24 @@ impl TimeSource for Hands {
     }
 }
 
-type Process = Keeper<Twitter, Hands, FileStateStore>;
+type Process = Keeper<Generator<Twitter, Hands>, FileStateStore>;
 
 fn start(folder: &Path, wall: Duration) -> Result<Process, Box<dyn Error>> {
     let builder = Generator::builder(NodeId::new(7)?);
     let store = FileStateStore::open(folder)?;
-    Ok(Keeper::start(builder, Hands(Cell::new(wall)), store, KeeperOptions::default())?)
+    Ok(Keeper::start(builder.build(Hands(Cell::new(wall)))?, store, KeeperOptions::default())?)
 }
 
 /// Makes an id every 100 ms, and extends the ceiling when it is due.
 fn work(process: &mut Process, count: u32) -> Result<Id<Twitter>, Box<dyn Error>> {
-    let mut last = process.generator().next()?;
+    let mut last = process.shared().next()?;
     for _ in 0..count {
-        process.generator().clock().advance(SECOND / 10);
-        // A real service has a task that sleeps for as long as `due_in` says.
-        if process.is_due() {
+        process.shared().clock().advance(SECOND / 10);
+        // A real service uses `Durable`, whose thread does this.
+        if process.due_in().is_zero() {
             process.extend()?;
         }
-        last = process.generator().next()?;
+        last = process.shared().next()?;
     }
     Ok(last)
 }
@@ -64,13 +64,13 @@ fn work(process: &mut Process, count: u32) -> Result<Id<Twitter>, Box<dyn Error>
 fn run(folder: &Path) -> Result<(), Box<dyn Error>> {
     let mut first = start(folder, NOON)?;
     let before = work(&mut first, 30)?;
-    println!("first run:    last id {before}, ceiling {:?}", first.generator().ceiling().time() - NOON);
+    println!("first run:    last id {before}, ceiling {:?}", first.shared().ceiling().time() - NOON);
     drop(first); // like a crash: nothing is written at the end
 
     // Now the clock is set back by three seconds.
     let mut second = start(folder, NOON)?;
     let ahead = second.ahead();
-    let after = second.generator().next()?;
+    let after = second.shared().next()?;
     println!("second run:   first id {after}, {ahead:?} ahead of the clock");
     assert!(after > before, "an id was repeated");
     work(&mut second, 60)?;
@@ -85,20 +85,20 @@ fn run(folder: &Path) -> Result<(), Box<dyn Error>> {
         Ok(_) => return Err("a ceiling in the next week was accepted".into()),
         Err(error) => {
             println!("then:         {error}");
-            assert!(matches!(error.downcast_ref(), Some(KeeperError::Future { .. })));
+            assert!(matches!(error.downcast_ref(), Some(KeeperError::<GeneratorError>::Future { .. })));
         }
     }
 
     // If you are sure that no id from next week is left anywhere, you can overrule the ceiling.
     let mut store = FileStateStore::open(folder)?;
-    let name = KeeperOptions::default().name;
-    let kept = inspect(&store, &name)?.ok_or("nothing is stored")?;
-    println!("              stored: node {}, {:?} after noon", kept.node, kept.time - NOON);
-    let node = NodeId::<Twitter>::new(7)?;
-    overrule(&mut store, &name, node, Position::at(NOON + 10 * SECOND))?;
+    let generator = Generator::builder(NodeId::<Twitter>::new(7)?).build(Hands(Cell::new(NOON)))?;
+    let options = KeeperOptions::default();
+    let stored = Keeper::inspect(&generator, &store, &options)?.ok_or("nothing is stored")?;
+    println!("              stored: {:?} after noon", stored.time() - NOON);
+    Keeper::overrule(&generator, &mut store, &options, Position::at(NOON + 10 * SECOND))?;
     drop(store);
     let third = start(folder, NOON + 10 * SECOND)?;
-    println!("third run:    first id {}", third.generator().next()?);
+    println!("third run:    first id {}", third.shared().next()?);
     Ok(())
 }
 

@@ -13,6 +13,8 @@ mod block;
 mod builder;
 mod error;
 mod lane;
+#[cfg(feature = "std")]
+mod limited;
 mod policy;
 mod slot;
 #[cfg(test)]

@@ -39,8 +39,6 @@ mod monotonic;
 pub mod node;
 mod process;
 pub mod random;
-#[cfg(feature = "std")]
-mod record;
 pub mod sequence;
 mod sync;
 pub mod ulid;

@@ -63,13 +63,12 @@ fn system() -> Result<Vec<Case>> {
     let uhlc = uhlc::HLC::default();
     let hlc_gen = HlcGenerator::default();
     let window = Duration::from_secs(600);
-    let kept = Keeper::<_, _, Micros>::start(
-        System,
-        Options { max_lead: window, ..Options::default() },
+    let kept = Keeper::start(
+        HybridClock::<_, Micros>::with_options(System, Options { max_lead: window, ..Options::default() }),
         MemStateStore::new(),
         KeeperOptions { window, ..KeeperOptions::default() },
     )?;
-    let kept = kept.clock().clone();
+    let kept = kept.shared().clone();
     Ok(vec![
         now(SYSTEM, "synod-clock", System)?,
         now(SYSTEM, "synod-clock, TimeSource", synod_transport::time::SystemTime::new())?,

@@ -1,6 +1,8 @@
 //! The clock.
 
 mod jump;
+#[cfg(feature = "std")]
+mod limited;
 
 use core::fmt;
 use core::time::Duration;
@@ -294,10 +296,10 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     }
 
     /// The wall clock as a packed stamp, after a check for jumps.
-    pub(super) fn read_settled(&self) -> Result<u64, HybridError> {
+    pub(super) fn read_settled(&self, policy: JumpPolicy) -> Result<u64, HybridError> {
         let wall = self.read()?;
         if wall >= self.state.mark.load(Ordering::Relaxed) {
-            self.look_for_jumps(self.options.jumps.policy)?;
+            self.look_for_jumps(policy)?;
         }
         Ok(wall)
     }
@@ -391,7 +393,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
 
     #[inline(never)]
     fn raise(&self, remote: u64) -> Result<Observed, HybridError> {
-        let wall = self.read_settled()?;
+        let wall = self.read_settled(self.options.jumps.policy)?;
         let verdict = self.check_offset(wall, remote)?;
         if verdict == Verdict::PassOver {
             self.count(verdict);

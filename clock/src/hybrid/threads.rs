@@ -205,7 +205,7 @@ impl Watching for HybridClock<Settable> {
     }
     fn is_due(&self) -> bool {
         let before = self.statistics().jumps_forward;
-        self.read_settled().unwrap();
+        self.read_settled(self.options().jumps.policy).unwrap();
         self.statistics().jumps_forward > before
     }
 }

@@ -109,13 +109,17 @@ fn an_interval_that_ends_too_early_is_found() {
 fn a_write_after_a_restart_is_within_the_interval_of_the_next_read() {
     let (source, wall) = (TestSource::at(1_000 * SECOND), 1_000 * SECOND + MILLI);
     let start = |store| {
-        Keeper::<_, _, Micros>::start(source.clone(), Options::default(), store, KeeperOptions::default())
-            .unwrap()
+        Keeper::start(
+            HybridClock::<_, Micros>::with_options(source.clone(), Options::default()),
+            store,
+            KeeperOptions::default(),
+        )
+        .unwrap()
     };
     let keeper = start(MemStateStore::new());
-    keeper.clock().now().unwrap();
+    keeper.shared().now().unwrap();
     source.advance(MILLI);
-    let write = start(keeper.into_store()).clock().now().unwrap();
+    let write = start(keeper.into_store()).shared().now().unwrap();
     assert_eq!(write.wall(), Duration::from_secs(1_002));
     let (stamp, interval) = clock(&TestSource::at(wall), Options::default()).now_interval().unwrap();
     assert!(stamp < write);

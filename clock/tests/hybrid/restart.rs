@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_clock::hybrid::{
-    HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperError, KeeperOptions, Micros, Options,
-    Timestamp, overrule,
+    Durable, HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperError, KeeperOptions, Micros,
+    Millis48, Options, Timestamp,
 };
 use synod_transport::store::{MemStateStore, StateStore, StoreError};
 
@@ -61,10 +61,14 @@ impl StateStore for Disk {
 
 const WINDOW: u64 = 2 * SECOND;
 
-type Kept = Keeper<TestSource, Disk, Micros>;
+type Kept = Keeper<HybridClock<TestSource>, Disk>;
 
-fn start(source: &TestSource, disk: &Disk, options: Options) -> Result<Kept, KeeperError> {
-    Keeper::start(source.clone(), options, disk.clone(), KeeperOptions::default())
+fn start(source: &TestSource, disk: &Disk, options: Options) -> Result<Kept, KeeperError<HybridError>> {
+    Keeper::start(
+        HybridClock::<_, Micros>::with_options(source.clone(), options),
+        disk.clone(),
+        KeeperOptions::default(),
+    )
 }
 
 /// When a process stores its bound. Only `StoreFirst` is correct.
@@ -87,16 +91,16 @@ fn run_process(source: &TestSource, disk: &Disk, order: Order, stamps: &mut Vec<
     }
     let mut keeper = start(source, disk, boundless()).ok()?;
     if order == Order::UseFirst {
-        keeper.clock().raise_bound(Timestamp::MAX);
+        keeper.shared().raise_bound(Timestamp::MAX);
         // The clock uses the new bound while the disk is still writing it.
         for _ in 0..40 {
-            stamps.push(keeper.clock().now().unwrap());
+            stamps.push(keeper.shared().now().unwrap());
             source.advance(100 * MILLI);
         }
         return None;
     }
     for _ in 0..40 {
-        stamps.push(keeper.clock().now().unwrap());
+        stamps.push(keeper.shared().now().unwrap());
         source.advance(100 * MILLI);
         if keeper.due_in().is_zero() {
             keeper.extend().ok()?;
@@ -120,7 +124,7 @@ fn stamps_rise_over_restarts(crashes: [Plan; 2], set_by: i64, order: Order) -> b
 
 fn every_crash() -> Vec<Plan> {
     let at = |operation| [Some((operation, Crash::Before)), Some((operation, Crash::After))];
-    (0..7).flat_map(at).chain([None]).collect()
+    (0..11).flat_map(at).chain([None]).collect()
 }
 
 const SETS: [i64; 5] = [0, 3, -3, 3600, -3600];
@@ -139,7 +143,7 @@ fn clock_p22_stamps_rise_over_restarts_wherever_the_process_crashed() {
             }
         }
     }
-    assert_eq!(tried, 15 * 15 * 5);
+    assert_eq!(tried, 23 * 23 * 5);
 }
 
 #[test]
@@ -154,7 +158,7 @@ fn clock_p22_stamps_repeat_if_the_bound_is_missing_or_stored_late() {
 fn clock_p22_a_slow_disk_causes_an_error_and_no_panic() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
     let mut keeper = start(&source, &disk, Options::default()).unwrap();
-    let clock = Arc::clone(keeper.clock());
+    let clock = Arc::clone(keeper.shared());
     assert_eq!(keeper.started_at(), Timestamp::ZERO);
     assert_eq!(clock.bound(), stamp(NOW + WINDOW, 0));
     source.advance(WINDOW - 1);
@@ -174,27 +178,27 @@ fn clock_p22_a_slow_disk_causes_an_error_and_no_panic() {
 fn clock_p22_a_failed_write_leaves_the_old_bound() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
     let mut keeper = start(&source, &disk, Options::default()).unwrap();
-    let bound = keeper.clock().bound();
+    let bound = keeper.shared().bound();
     source.advance(WINDOW / 2);
     for crash in [Crash::Before, Crash::After] {
-        disk.crash_at(Some((0, crash)));
+        disk.crash_at(Some((1, crash))); // the keeper reads once before it writes
         assert!(matches!(keeper.extend(), Err(KeeperError::Store(_))));
-        assert_eq!(keeper.clock().bound(), bound);
+        assert_eq!(keeper.shared().bound(), bound);
     }
-    assert!(keeper.clock().now().is_ok(), "the old bound is still valid");
+    assert!(keeper.shared().now().is_ok(), "the old bound is still valid");
     source.advance(WINDOW);
-    assert_eq!(keeper.clock().now(), Err(HybridError::UpperBound));
+    assert_eq!(keeper.shared().now(), Err(HybridError::UpperBound));
 }
 
 #[test]
 fn clock_p22_the_bound_is_written_once_per_half_window() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
     let mut keeper = start(&source, &disk, Options::default()).unwrap();
-    let mut bounds = vec![keeper.clock().bound()];
+    let mut bounds = vec![keeper.shared().bound()];
     for _ in 0..1000 {
         assert_eq!(keeper.due_in().is_zero(), keeper.due_in() < Duration::from_millis(10));
         source.advance(10 * MILLI);
-        keeper.clock().now().unwrap();
+        keeper.shared().now().unwrap();
         bounds.push(keeper.extend().unwrap());
     }
     bounds.dedup();
@@ -204,33 +208,33 @@ fn clock_p22_the_bound_is_written_once_per_half_window() {
 #[test]
 fn clock_p22_a_restarted_clock_starts_at_the_bound_and_says_how_long_to_wait() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let before = start(&source, &disk, Options::default()).unwrap().clock().now().unwrap();
+    let before = start(&source, &disk, Options::default()).unwrap().shared().now().unwrap();
     let keeper = start(&source, &disk, Options::default()).unwrap();
     let started = keeper.started_at();
     assert_eq!(started, stamp(NOW + WINDOW, 0));
-    assert_eq!(keeper.clock().now(), Ok(started));
+    assert_eq!(keeper.shared().now(), Ok(started));
     assert!(started > before);
     // Other nodes would reject this stamp by default, so the restarted process may wait first.
     let mut waited = Duration::ZERO;
-    while let Some(left) = keeper.clock().remaining(started) {
+    while let Some(left) = keeper.shared().remaining(started) {
         source.advance(left.as_micros() as u64);
         waited += left;
     }
     assert_eq!(waited, Duration::from_micros(WINDOW + 1));
-    assert_eq!(keeper.clock().lead(), Duration::ZERO);
+    assert_eq!(keeper.shared().lead(), Duration::ZERO);
 }
 
 /// Restarts a process this many times, `apart` microseconds apart. Each one gives a single stamp. Returns the largest
 /// lead.
-fn crash_loop(restarts: u64, apart: u64) -> Result<Duration, KeeperError> {
+fn crash_loop(restarts: u64, apart: u64) -> Result<Duration, KeeperError<HybridError>> {
     let (source, disk, mut before, mut most) =
         (TestSource::at(NOW), Disk::default(), Timestamp::ZERO, Duration::ZERO);
     for _ in 0..restarts {
         let keeper = start(&source, &disk, Options::default())?;
-        let stamp = keeper.clock().now()?;
+        let stamp = keeper.shared().now().unwrap();
         assert!(stamp > before);
         before = stamp;
-        most = most.max(keeper.clock().lead());
+        most = most.max(keeper.shared().lead());
         source.advance(apart);
     }
     Ok(most)
@@ -245,7 +249,7 @@ fn clock_p22_frequent_restarts_do_not_increase_the_lead() {
     }
     // The lead grows if restarts are less than a thousandth of a window apart. This ends with an error.
     let beyond = crash_loop(20_000, MILLI / 2);
-    assert!(matches!(beyond, Err(KeeperError::Clock(HybridError::Lead { .. }))), "{beyond:?}");
+    assert!(matches!(beyond, Err(KeeperError::Future { .. })), "{beyond:?}");
 }
 
 /// Runs a process whose clock is ahead of its wall clock for a second, with `per_ms` stamps a millisecond. Returns how
@@ -258,13 +262,13 @@ fn writes_ahead(set_back: u64, per_ms: u64) -> (u64, u64) {
     let (mut writes, mut refused, mut due) = (0, 0, Duration::ZERO);
     for _ in 0..1_000 {
         if due.is_zero() {
-            let before = keeper.clock().bound();
+            let before = keeper.shared().bound();
             writes += u64::from(keeper.extend().unwrap() > before);
             due = keeper.due_in();
             assert!(!due.is_zero(), "another write is due immediately");
         }
         refused +=
-            (0..per_ms).filter(|_| keeper.clock().now() == Err(HybridError::UpperBound)).count() as u64;
+            (0..per_ms).filter(|_| keeper.shared().now() == Err(HybridError::UpperBound)).count() as u64;
         due = due.saturating_sub(Duration::from_millis(1));
         source.advance(MILLI);
     }
@@ -286,7 +290,11 @@ fn clock_p22_an_unusable_window_is_rejected() {
     let start = |window, max_lead| {
         let options = KeeperOptions { window, ..KeeperOptions::default() };
         let limits = Options { max_lead, ..Options::default() };
-        Kept::start(TestSource::at(NOW), limits, Disk::default(), options)
+        Keeper::start(
+            HybridClock::<_, Micros>::with_options(TestSource::at(NOW), limits),
+            Disk::default(),
+            options,
+        )
     };
     let (tick, lead) = (Duration::from_micros(1), Options::default().max_lead);
     for window in [Duration::ZERO, tick / 2, lead + tick, Duration::from_secs(60), Duration::MAX] {
@@ -296,8 +304,8 @@ fn clock_p22_an_unusable_window_is_rejected() {
     for window in [tick, lead] {
         let mut keeper = start(window, lead).unwrap();
         for _ in 0..100 {
-            keeper.clock().now().unwrap();
-            keeper.clock().source().advance(1);
+            keeper.shared().now().unwrap();
+            keeper.shared().source().advance(1);
             keeper.extend().unwrap();
         }
     }
@@ -309,8 +317,13 @@ fn clock_p22_restarts_work_with_the_longest_window() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
     let options = KeeperOptions { window: Options::default().max_lead, ..KeeperOptions::default() };
     for _ in 0..50 {
-        let keeper = Kept::start(source.clone(), Options::default(), disk.clone(), options.clone()).unwrap();
-        keeper.clock().now().unwrap();
+        let keeper = Keeper::start(
+            HybridClock::<_, Micros>::with_options(source.clone(), Options::default()),
+            disk.clone(),
+            options.clone(),
+        )
+        .unwrap();
+        keeper.shared().now().unwrap();
         source.advance(50 * MILLI);
     }
 }
@@ -320,16 +333,16 @@ fn after_a_bad_future(policy: JumpPolicy) -> (TestSource, Disk, Timestamp) {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
     let options = Options { jumps: Jumps { policy, ..Jumps::default() }, ..Options::default() };
     let mut keeper = start(&source, &disk, options).unwrap();
-    let good = keeper.clock().now().unwrap();
+    let good = keeper.shared().now().unwrap();
     source.set(NOW + 600_000 * HOUR);
     match policy {
         JumpPolicy::Refuse => {
-            let refused = Err(KeeperError::Clock(keeper.clock().now().unwrap_err()));
+            let refused = Err(KeeperError::Source(keeper.shared().now().unwrap_err()));
             assert_eq!(keeper.extend(), refused, "the bound must not follow");
         }
         _ => {
             keeper.extend().unwrap();
-            keeper.clock().now().unwrap();
+            keeper.shared().now().unwrap();
         }
     }
     source.set(NOW + SECOND);
@@ -345,29 +358,29 @@ fn clock_p22_a_bound_far_in_the_future_is_reported_and_can_be_overruled() {
     }
     // One way out is to continue from there. The order of stamps is still correct, but their dates are not.
     let ahead = start(&source, &disk, boundless()).unwrap();
-    assert!(ahead.clock().now().unwrap().physical() > NOW + 600_000 * HOUR);
+    assert!(ahead.shared().now().unwrap().physical() > NOW + 600_000 * HOUR);
     // The other way is to replace the bound by hand.
-    overrule(&mut disk, "hybrid-clock", good.next().unwrap()).unwrap();
+    Keeper::overrule(&**ahead.shared(), &mut disk, &KeeperOptions::default(), good.next().unwrap()).unwrap();
     let keeper = start(&source, &disk, Options::default()).unwrap();
-    assert_eq!(keeper.clock().now(), Ok(stamp(NOW + SECOND, 0)));
+    assert_eq!(keeper.shared().now(), Ok(stamp(NOW + SECOND, 0)));
 }
 
 #[test]
 fn clock_p22_a_refused_jump_is_never_stored() {
     let (source, disk, good) = after_a_bad_future(JumpPolicy::Refuse);
     let keeper = start(&source, &disk, Options::default()).unwrap();
-    assert!(keeper.clock().now().unwrap() > good);
-    assert!(keeper.clock().lead() <= Duration::from_micros(WINDOW));
+    assert!(keeper.shared().now().unwrap() > good);
+    assert!(keeper.shared().lead() <= Duration::from_micros(WINDOW));
 }
 
 #[test]
 fn clock_p34_a_clock_does_not_start_below_the_bound_if_the_wall_clock_is_not_set() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let before = start(&source, &disk, Options::default()).unwrap().clock().now().unwrap();
+    let before = start(&source, &disk, Options::default()).unwrap().shared().now().unwrap();
     source.set(0);
     assert!(matches!(start(&source, &disk, Options::default()), Err(KeeperError::Future { .. })));
     source.set(NOW - SECOND);
-    assert!(start(&source, &disk, Options::default()).unwrap().clock().now().unwrap() > before);
+    assert!(start(&source, &disk, Options::default()).unwrap().shared().now().unwrap() > before);
 }
 
 #[test]
@@ -375,7 +388,56 @@ fn an_invalid_stored_bound_is_an_error() {
     let (source, mut disk) = (TestSource::at(NOW), Disk::default());
     disk.set("hybrid-clock", b"something else").unwrap();
     assert!(matches!(start(&source, &disk, Options::default()), Err(KeeperError::Damaged)));
-    let name = KeeperOptions { name: "no such/name".into(), ..KeeperOptions::default() };
-    let misnamed = Kept::start(source, Options::default(), disk, name);
+    let name = KeeperOptions::named("no such/name");
+    let misnamed =
+        Keeper::start(HybridClock::<_, Micros>::with_options(source, Options::default()), disk, name);
     assert!(matches!(misnamed, Err(KeeperError::Store(StoreError::Misuse(_)))));
+}
+
+#[test]
+fn a_stored_bound_can_only_be_read_with_its_own_resolution() {
+    let (source, disk) = (TestSource::at(NOW), Disk::default());
+    drop(start(&source, &disk, Options::default()).unwrap());
+    let other = HybridClock::<_, Millis48>::with_options(source, Options::default());
+    assert_eq!(Keeper::start(other, disk, KeeperOptions::default()).unwrap_err(), KeeperError::OtherFormat);
+}
+
+#[test]
+fn peers_accept_a_clock_that_was_closed_and_started_again() {
+    let (source, disk) = (TestSource::at(NOW), Disk::default());
+    let peer = HybridClock::new(source.clone());
+    let mut before = Timestamp::ZERO;
+    for run in 0..4 {
+        let clock = Durable::start(HybridClock::new(source.clone()), disk.clone()).unwrap();
+        let first = clock.now().unwrap();
+        assert!(first > before && peer.recv(first).is_ok(), "{first} after {before}");
+        // What the clock has only observed counts, too.
+        before = stamp(NOW + (run + 1) * MILLI, 7);
+        clock.observe(before).unwrap();
+        if run % 2 == 0 {
+            clock.close().unwrap();
+        }
+    }
+}
+
+#[test]
+fn after_a_crash_the_start_waits_until_peers_accept_the_clock() {
+    let (mut disk, clock) = (Disk::default(), || HybridClock::new(synod_transport::time::System));
+    let ceiling = stamp(clock().now().unwrap().physical() + 700 * MILLI, 0);
+    Keeper::overrule(&clock(), &mut disk, &KeeperOptions::default(), ceiling).unwrap();
+    let restarted = Durable::start(clock(), disk).unwrap();
+    assert_eq!(restarted.last().next(), Some(ceiling));
+    assert!(clock().recv(ceiling).is_ok());
+}
+
+#[test]
+fn a_keeper_does_not_swallow_the_report_of_a_jump() {
+    let (source, disk) = (TestSource::at(NOW), Disk::default());
+    let options =
+        Options { jumps: Jumps { policy: JumpPolicy::Report, ..Jumps::default() }, ..Options::default() };
+    let mut keeper = start(&source, &disk, options).unwrap();
+    source.set(NOW + HOUR);
+    assert!(keeper.extend().is_err() && keeper.extend().is_err());
+    assert!(matches!(keeper.shared().now(), Err(HybridError::Jumped { .. })));
+    assert!(keeper.extend().is_ok() && keeper.shared().now().is_ok());
 }

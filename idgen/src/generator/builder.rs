@@ -81,16 +81,6 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
         self.node
     }
 
-    /// Makes no ids below `from`, on this node and on all spare nodes added so far.
-    #[cfg(feature = "std")]
-    pub(crate) fn resume_all(mut self, from: Position<L>) -> Self {
-        for (_, own) in &mut self.spares {
-            *own = from.max(*own);
-        }
-        self.from = from.max(self.from);
-        self
-    }
-
     /// Sets the first [ceiling](Generator::ceiling). By default, it is the end of the layout.
     pub fn ceiling(self, ceiling: Position<L>) -> Self {
         Self { ceiling, ..self }

@@ -27,7 +27,7 @@ pub enum GeneratorError {
     #[error("the time of this layout has ended")]
     EpochExhausted,
     /// Ids have reached the stored or granted ceiling. Raise it, then ask again.
-    #[error("ids have reached the ceiling, which must be raised first")]
+    #[error("ids have reached the ceiling; its keeper is late, has failed or was dropped")]
     Ceiling,
     /// The node is no longer held. Somebody else may have it.
     #[error("the node is no longer held")]

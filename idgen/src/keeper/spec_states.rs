@@ -8,11 +8,11 @@ use core::time::Duration;
 use std::fs;
 use std::path::Path;
 
-use super::reach::Reach;
 use crate::generator::{Backward, Exhausted, Generator, GeneratorError, Options};
 use crate::layout::Position;
 use crate::node::NodeId;
 use crate::wall;
+use synod_transport::ceiling::Reach;
 
 /// Layouts with two ids per tick.
 macro_rules! layout_of {

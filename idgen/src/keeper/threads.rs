@@ -6,9 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_interleave::sync::atomic::{AtomicU64, Ordering};
 use synod_interleave::{Bound, holds, spawn};
+use synod_transport::ceiling::record;
 use synod_transport::store::{StateStore, StoreError};
 
-use super::{Keeper, KeeperOptions, record};
+use super::{Keeper, KeeperOptions};
 use crate::generator::{Exhausted, Generator, GeneratorError, Options};
 #[cfg(synod_loom)]
 use crate::layout::Position;
@@ -31,9 +32,8 @@ impl StateStore for Disk {
     }
     fn set(&mut self, _: &str, value: &[u8]) -> Result<(), StoreError> {
         self.1 = Some(Bytes::copy_from_slice(value));
-        let (ceiling, _) =
-            record::decode::<Two>(node(), value).map_err(|error| StoreError::Fatal(error.to_string()))?;
-        self.0.store(ceiling.as_u64(), Ordering::SeqCst);
+        let [.., ceiling, _] = record::decode::<6>(*b"IDG1", value).unwrap();
+        self.0.store(ceiling, Ordering::SeqCst);
         Ok(())
     }
 }
@@ -58,19 +58,19 @@ trait Extends: Send + 'static {
     fn extend(&mut self);
 }
 
-impl Extends for Keeper<Two, Fixed, Disk> {
+impl Extends for Keeper<Generator<Two, Fixed>, Disk> {
     fn generator(&self) -> &Arc<Generator<Two, Fixed>> {
-        self.generator()
+        self.shared()
     }
     fn extend(&mut self) {
         self.extend().unwrap();
     }
 }
 
-fn keeper(durable: &Arc<AtomicU64>) -> Keeper<Two, Fixed, Disk> {
+fn keeper(durable: &Arc<AtomicU64>) -> Keeper<Generator<Two, Fixed>, Disk> {
     let options = KeeperOptions { window: Duration::from_secs(2), ..KeeperOptions::default() };
     let builder = Generator::builder(node()).options(borrowing());
-    Keeper::start(builder, fixed(), Disk(Arc::clone(durable), None), options).unwrap()
+    Keeper::start(builder.build(fixed()).unwrap(), Disk(Arc::clone(durable), None), options).unwrap()
 }
 
 /// A naive keeper that raises the ceiling before storing it.
@@ -84,7 +84,7 @@ impl Extends for RaisesFirst {
     fn extend(&mut self) {
         let ceiling = self.0.high_water().plus(4);
         self.0.raise_ceiling(ceiling);
-        self.1.set("", &record::encode(node(), ceiling, 1)).unwrap();
+        Keeper::overrule(&*self.0, &mut self.1, &KeeperOptions::default(), ceiling).unwrap();
     }
 }
 

@@ -6,10 +6,10 @@ use core::time::Duration;
 
 use super::{Grant, GrantTimer, NodeGrants};
 use crate::generator::{BuildError, Generator, Options};
-use crate::keeper::reach::Reach;
 use crate::layout::{Layout, Position};
 use crate::node::{NodeId, Ownership};
 use crate::wall::TimeSource;
+use synod_transport::ceiling::Reach;
 use synod_transport::time::Instant;
 
 /// How to lease a node and configure its generator.
@@ -17,24 +17,17 @@ use synod_transport::time::Instant;
 pub struct GrantOptions {
     /// The generator's policies.
     pub generator: Options,
-    /// How far the ceiling reaches beyond the clock: at least a tick, and at most half of `max_ahead`.
+    /// How far the ceiling reaches beyond the clock: at least a tick, and at most what the generator's policy for a clock that steps back allows.
     pub window: Duration,
-    /// How far the node's floor may be ahead of the clock at the start. See [`GrantedError::Future`].
-    pub max_ahead: Duration,
     /// How much slower this process's monotonic clock may run than the grantor's, in parts per million. The holder
     /// shortens its terms accordingly.
     pub drift_ppm: u32,
 }
 
 impl Default for GrantOptions {
-    /// The generator's defaults, a window of 2 s, up to an hour ahead, and 1000 ppm.
+    /// The generator's defaults, a window of 2 s, and 1000 ppm.
     fn default() -> Self {
-        Self {
-            generator: Options::default(),
-            window: Duration::from_secs(2),
-            max_ahead: Duration::from_secs(3600),
-            drift_ppm: 1000,
-        }
+        Self { generator: Options::default(), window: Duration::from_secs(2), drift_ppm: 1000 }
     }
 }
 
@@ -59,13 +52,13 @@ pub enum GrantedError<E> {
     /// The generator can't be created. The grant ends by itself.
     #[error(transparent)]
     Build(#[from] BuildError),
-    /// The window is shorter than a tick, or longer than half of the allowed lead. Caused by the caller. The grantor
+    /// The window is shorter than a tick, or longer than the allowed lead. Caused by the caller. The grantor
     /// was not asked.
     #[error("the window is {window:?}, but must be at least a tick and at most {most:?}")]
     Window {
         /// [`GrantOptions::window`].
         window: Duration,
-        /// Half of [`GrantOptions::max_ahead`].
+        /// How far ids may be ahead of the clock.
         most: Duration,
     },
     /// The node's floor is too far ahead of the clock. Either this clock is wrong, or the clock of an earlier holder
@@ -76,7 +69,7 @@ pub enum GrantedError<E> {
         node: u32,
         /// How far its floor is ahead.
         ahead: Duration,
-        /// [`GrantOptions::max_ahead`].
+        /// How far ids may be ahead of the clock.
         most: Duration,
     },
 }
@@ -111,7 +104,7 @@ pub struct Granted<L: Layout, W, G, M> {
     hold: Held<M>,
     grants: G,
     grant: Grant<L>,
-    reach: Reach<L>,
+    reach: Reach<Position<L>>,
     options: GrantOptions,
 }
 
@@ -126,8 +119,9 @@ impl<L: Layout, W: TimeSource, G: NodeGrants<L>, M: TimeSource> Granted<L, W, G,
         clock: M,
         options: GrantOptions,
     ) -> Result<Self, GrantedError<G::Error>> {
-        let (window, most) = (options.window, options.max_ahead / 2);
-        if !Reach::<L>::is_window(window, most) {
+        let window = options.window;
+        let most = Reach::<Position<L>>::max_ahead(window, options.generator.backward.max_lead());
+        if !Reach::<Position<L>>::is_window(window, most) {
             return Err(GrantedError::Window { window, most });
         }
         let (asked, lag) = (clock.monotonic().since(Instant::ZERO), clock.lag());
@@ -138,8 +132,8 @@ impl<L: Layout, W: TimeSource, G: NodeGrants<L>, M: TimeSource> Granted<L, W, G,
             return Err(GrantedError::Answer);
         }
         let ahead = floor.time().saturating_sub(wall.wall());
-        if ahead > options.max_ahead {
-            return Err(GrantedError::Future { node: node.get(), ahead, most: options.max_ahead });
+        if ahead > most {
+            return Err(GrantedError::Future { node: node.get(), ahead, most });
         }
         let hold =
             Arc::new(GrantTimer::new(clock, asked.saturating_add(options.own(term).saturating_sub(lag))));

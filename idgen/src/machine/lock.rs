@@ -60,8 +60,8 @@ pub enum LockError {
 /// let lock = NodeLock::<Twitter>::acquire(folder, 0..=1023)?;
 /// let node = lock.node();
 /// let store = synod_wal::FileStateStore::open(folder.join(format!("node-{node}")))?; // each node needs its own folder
-/// let keeper = Keeper::start(Generator::builder(node).ownership(lock), System, store, KeeperOptions::of_node(node))?;
-/// assert_eq!(keeper.generator().next()?.node().get(), 0);
+/// let keeper = Keeper::start(Generator::builder(node).ownership(lock).build(System)?, store, KeeperOptions::named(format!("node-{node}")))?;
+/// assert_eq!(keeper.shared().next()?.node().get(), 0);
 /// assert_eq!(NodeLock::<Twitter>::acquire(folder, 0..=1023)?.node().get(), 1);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

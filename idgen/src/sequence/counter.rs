@@ -3,10 +3,10 @@
 use alloc::string::String;
 use core::num::NonZeroU64;
 
+use synod_transport::ceiling::record;
 use synod_transport::store::{StateStore, StoreError};
 
 use super::{Block, Counter};
-use crate::record;
 
 const KIND: [u8; 4] = *b"SEQ1";
 

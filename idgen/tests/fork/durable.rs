@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use fork::{Fork, fork, waitpid};
-use synod_idgen::generator::Generator;
-use synod_idgen::keeper::{Keeper, KeeperError, KeeperOptions};
+use synod_idgen::generator::{Generator, GeneratorError};
+use synod_idgen::keeper::{Durable, Keeper, KeeperError, KeeperOptions};
 use synod_idgen::layout::Twitter;
 use synod_idgen::machine::{GrantOptions, Granted, GrantedError, LockError, MemGrants, NodeLock};
 use synod_idgen::node::{NodeId, Ownership};
@@ -73,8 +73,12 @@ pub(super) fn a_process_releases_its_lock_when_it_ends() {
 pub(super) fn a_child_extends_nothing_and_takes_no_number() {
     let node = NodeId::<Twitter>::new(7).unwrap();
     let store = MemStateStore::new();
+    let generator = Generator::builder(node).build(System).unwrap();
+    let durable = Durable::start(generator, MemStateStore::new()).unwrap();
+    let mut durable = Some(durable);
     let mut keeper =
-        Keeper::start(Generator::builder(node), System, store, KeeperOptions::default()).unwrap();
+        Keeper::start(Generator::builder(node).build(System).unwrap(), store, KeeperOptions::default())
+            .unwrap();
     let grantor = MemGrants::<Twitter, _>::new(0..=3, Duration::from_secs(600), System);
     let granted = Granted::start(grantor, System, System, GrantOptions::default()).unwrap();
     let mut tenant = Some(granted);
@@ -85,7 +89,8 @@ pub(super) fn a_child_extends_nothing_and_takes_no_number() {
     let ticket = sequence.request().unwrap().ticket;
 
     let status = in_child(|| {
-        assert_eq!(keeper.extend(), Err(KeeperError::Forked));
+        assert!(matches!(durable.take().unwrap().close(), Err(KeeperError::Thread(_))));
+        assert_eq!(keeper.extend(), Err(KeeperError::Source(GeneratorError::Forked)));
         let mut granted = tenant.take().unwrap();
         assert_eq!(granted.renew(), Err(GrantedError::Over { node: 0 }));
         assert!(granted.generator().try_next().is_err());
@@ -97,6 +102,7 @@ pub(super) fn a_child_extends_nothing_and_takes_no_number() {
     });
     assert_eq!(status, 0);
     let mut granted = tenant.unwrap();
+    assert_eq!(durable.unwrap().close(), Ok(()));
     assert!(keeper.extend().is_ok() && granted.renew().is_ok(), "the parent continues");
     assert_eq!(granted.release(), Ok(()));
     assert_eq!(numbers.next(), Ok(2));

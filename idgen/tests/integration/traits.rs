@@ -72,10 +72,12 @@ fn shown(value: &(impl Debug + Send)) -> String {
 #[test]
 fn generators_can_be_printed_even_if_their_clock_or_grantor_cannot() {
     let builder = Generator::builder(NodeId::<Twitter>::new(7).unwrap());
-    let keeper = Keeper::start(builder, Hidden, MemStateStore::new(), KeeperOptions::default()).unwrap();
+    let keeper =
+        Keeper::start(builder.build(Hidden).unwrap(), MemStateStore::new(), KeeperOptions::default())
+            .unwrap();
     let text = shown(&keeper);
-    assert!(text.starts_with("Keeper { generator: Generator { node: Snowflake node 7"), "{text}");
-    assert!(shown(&keeper.generator().buffered(8)).starts_with("Buffered { length: 8"));
+    assert!(text.starts_with("Keeper { shared: Generator { node: Snowflake node 7"), "{text}");
+    assert!(shown(&keeper.shared().buffered(8)).starts_with("Buffered { length: 8"));
     let grants = Private(MemGrants::new(3..=3, Duration::from_secs(10), System));
     let granted = Granted::start(grants, Hidden, System, GrantOptions::default()).unwrap();
     let text = shown(&granted);

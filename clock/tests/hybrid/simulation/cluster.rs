@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use synod_clock::hybrid::{HybridError, Keeper, KeeperError, KeeperOptions, Micros, Options, Timestamp};
+use synod_clock::hybrid::{
+    HybridClock, HybridError, Keeper, KeeperError, KeeperOptions, Micros, Options, Timestamp,
+};
 use synod_transport::rng::Rng;
 
 use crate::hybrid::restart::{Crash, Disk};
@@ -100,7 +102,7 @@ struct Node {
     source: TestSource,
     drift_ppm: u64,
     disk: Disk,
-    process: Option<Keeper<TestSource, Disk, Micros>>,
+    process: Option<Keeper<HybridClock<TestSource>, Disk>>,
     past: Vec<u32>,
 }
 
@@ -196,8 +198,8 @@ impl Cluster {
         let node = &mut self.nodes[at];
         let Some(keeper) = &node.process else { return };
         let result = match message {
-            Some(message) if !ignores => keeper.clock().recv(message.stamp),
-            _ => keeper.clock().now(),
+            Some(message) if !ignores => keeper.shared().recv(message.stamp),
+            _ => keeper.shared().now(),
         };
         let stamp = match result {
             Ok(stamp) => stamp,
@@ -250,7 +252,7 @@ impl Cluster {
         let Some(keeper) = &node.process else { return };
         let result = match self.mistake {
             Some(Mistake::DoesNotObserve) => Ok(()),
-            _ => keeper.clock().observe(message.stamp).map(drop),
+            _ => keeper.shared().observe(message.stamp).map(drop),
         };
         match result {
             Ok(()) => {
@@ -271,7 +273,8 @@ impl Cluster {
         };
         let node = &mut self.nodes[at];
         let Some(keeper) = &mut node.process else { return };
-        node.disk.crash_at(crash.map(|crash| (0, crash)));
+        // The keeper reads once before it writes.
+        node.disk.crash_at(crash.map(|crash| (1, crash)));
         let extended = keeper.extend();
         node.disk.crash_at(None);
         if let (Err(KeeperError::Store(_)), Some(crash)) = (extended, crash) {
@@ -296,10 +299,14 @@ impl Cluster {
             Some(Mistake::ForgetsItsBound) => Disk::default(),
             _ => node.disk.clone(),
         };
-        match Keeper::start(node.source.clone(), options(), disk, KeeperOptions::default()) {
+        match Keeper::start(
+            HybridClock::<_, Micros>::with_options(node.source.clone(), options()),
+            disk,
+            KeeperOptions::default(),
+        ) {
             Ok(keeper) => {
                 if self.mistake == Some(Mistake::UsesItsBoundFirst) {
-                    keeper.clock().raise_bound(Timestamp::MAX);
+                    keeper.shared().raise_bound(Timestamp::MAX);
                 }
                 self.seen.restarts += u32::from(!self.events.is_empty());
                 node.process = Some(keeper);

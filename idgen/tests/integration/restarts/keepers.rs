@@ -37,7 +37,7 @@ type Ids = Generator<Small, ManualClock>;
 
 /// A running generator, and what extends its ceiling.
 enum Run {
-    Keeper(Keeper<Small, ManualClock, Disk>),
+    Keeper(Keeper<Generator<Small, ManualClock>, Disk>),
     Naive { generator: Ids, disk: Disk, order: Order, window: Duration },
 }
 
@@ -51,9 +51,13 @@ impl Run {
     ) -> Option<Self> {
         let builder = Generator::builder(NodeId::new(3).unwrap()).options(options);
         if order == Order::Keeper {
-            let options =
-                KeeperOptions { window, max_ahead: Duration::from_secs(10_000), ..KeeperOptions::default() };
-            let keeper = Keeper::start(builder, clock.clone(), disk.clone(), options).ok()?;
+            // A keeper refuses a window that is longer than the policy allows.
+            let window = match options.backward {
+                Backward::Wait(most) | Backward::Borrow(most) if !most.is_zero() => window.min(most),
+                _ => window,
+            };
+            let options = KeeperOptions { window, ..KeeperOptions::default() };
+            let keeper = Keeper::start(builder.build(clock.clone()).unwrap(), disk.clone(), options).ok()?;
             return Some(Self::Keeper(keeper));
         }
         let read = |value: Bytes| u64::from_be_bytes(value[..].try_into().unwrap());
@@ -73,7 +77,7 @@ impl Run {
 
     fn generator(&self) -> &Ids {
         match self {
-            Self::Keeper(keeper) => keeper.generator(),
+            Self::Keeper(keeper) => keeper.shared(),
             Self::Naive { generator, .. } => generator,
         }
     }
@@ -185,7 +189,8 @@ fn simulate(seed: u64, count: u64, order: Order) -> Given {
 #[test]
 fn idgen_p06_a_hundred_thousand_restarts_repeat_no_id() {
     let mut ids = 0;
-    for seed in 0..5_000 {
+    // Some starts are refused, because the clock is too far behind.
+    for seed in 0..5_600 {
         let given = simulate(seed, 20, Order::Keeper);
         assert!(given.rises, "seed {seed}");
         ids += given.count;

@@ -67,13 +67,7 @@ fn idgen_p32_there_is_no_id_after_a_grant_has_ended() {
 
     // The clock of the next holder is behind. It still starts above the old ceiling.
     wall.back(30_000);
-    let options = GrantOptions { max_ahead: Duration::from_secs(31), ..exact() };
-    let refused = Granted::start(
-        setup.grantor.clone(),
-        wall.clone(),
-        setup.ticks.clone(),
-        GrantOptions { max_ahead: Duration::from_secs(30), ..options },
-    );
+    let refused = setup.start(&wall);
     assert!(matches!(refused, Err(GrantedError::Future { node: 0, .. })));
     setup.advance(TERM_MS);
     wall.advance(25_000);

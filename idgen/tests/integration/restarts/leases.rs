@@ -200,7 +200,6 @@ fn options(rng: &mut Rng) -> GrantOptions {
         generator: Options { backward, ..Options::default() },
         window: Duration::from_millis(rng.between(1, 60)),
         drift_ppm: 60_000,
-        ..GrantOptions::default()
     }
 }
 

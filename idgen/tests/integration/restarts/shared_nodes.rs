@@ -15,6 +15,8 @@ use synod_transport::store::{StateStore, StoreError};
 use super::clock::{ManualClock, NOON, Small};
 use super::disk::{Disk, Failures, plan};
 
+type Kept = Keeper<Generator<Small, ManualClock>, View>;
+
 /// A mistake in the setup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mistake {
@@ -50,7 +52,7 @@ impl StateStore for View {
 
 struct Process {
     failures: Failures,
-    keeper: Option<(u32, Keeper<Small, ManualClock, View>)>,
+    keeper: Option<(u32, Kept)>,
 }
 
 /// The ids of a simulation, and what went wrong.
@@ -88,7 +90,7 @@ fn simulate(seed: u64, starts: u64, mistake: Mistake) -> Outcome {
         let process = &mut processes[index];
         if let Some((node, keeper)) = &mut process.keeper {
             for _ in 0..rng.between(1, 6) {
-                let Ok(id) = keeper.generator().try_next() else { break };
+                let Ok(id) = keeper.shared().try_next() else { break };
                 outcome.push(*node, id);
             }
             let extended = keeper.extend();
@@ -113,22 +115,18 @@ fn simulate(seed: u64, starts: u64, mistake: Mistake) -> Outcome {
     outcome
 }
 
-fn start(
-    rng: &mut Rng,
-    node: u32,
-    owner: Option<usize>,
-    clock: &ManualClock,
-    view: View,
-) -> Option<Keeper<Small, ManualClock, View>> {
+fn start(rng: &mut Rng, node: u32, owner: Option<usize>, clock: &ManualClock, view: View) -> Option<Kept> {
     let node = NodeId::<Small>::try_from(node).unwrap();
-    let mut options =
-        KeeperOptions { window: Duration::from_millis(rng.between(1, 60)), ..KeeperOptions::of_node(node) };
+    let mut options = KeeperOptions {
+        window: Duration::from_millis(rng.between(1, 60)),
+        ..KeeperOptions::named(format!("node-{node}"))
+    };
     if let Some(owner) = owner {
-        options.name = format!("process-{owner}-node-{node}");
+        options.name = Some(format!("process-{owner}-node-{node}"));
     }
     let backward = Backward::Borrow(Duration::from_millis(rng.below(3_000)));
     let builder = Generator::builder(node).options(Options { backward, ..Options::default() });
-    Keeper::start(builder, clock.clone(), view, options).ok()
+    Keeper::start(builder.build(clock.clone()).unwrap(), view, options).ok()
 }
 
 #[test]

@@ -8,8 +8,8 @@
 //! ```
 
 /// Writes a record.
-pub(crate) fn encode<const N: usize>(kind: [u8; 4], numbers: [u64; N]) -> alloc::vec::Vec<u8> {
-    let mut value = alloc::vec::Vec::with_capacity(12 + 8 * N);
+pub fn encode<const N: usize>(kind: [u8; 4], numbers: [u64; N]) -> Vec<u8> {
+    let mut value = Vec::with_capacity(12 + 8 * N);
     value.extend_from_slice(&kind);
     for number in numbers {
         value.extend_from_slice(&number.to_be_bytes());
@@ -20,7 +20,7 @@ pub(crate) fn encode<const N: usize>(kind: [u8; 4], numbers: [u64; N]) -> alloc:
 }
 
 /// Reads a record. Returns nothing if it is of another kind or damaged.
-pub(crate) fn decode<const N: usize>(kind: [u8; 4], value: &[u8]) -> Option<[u64; N]> {
+pub fn decode<const N: usize>(kind: [u8; 4], value: &[u8]) -> Option<[u64; N]> {
     let (body, sum) = value.split_last_chunk::<8>()?;
     let bytes = body.strip_prefix(&kind)?;
     if bytes.len() != 8 * N || u64::from_be_bytes(*sum) != checksum(body) {

@@ -1,0 +1,69 @@
+//! Lets a keeper store the upper bound of a clock.
+
+use core::time::Duration;
+
+use synod_transport::ceiling::{Limited, Scale, Scaled};
+
+use super::{AtomicU64, HybridClock, HybridError, JumpPolicy, Resolution, TimeSource, Timestamp};
+
+impl<R: Resolution> Scaled for Timestamp<R> {
+    const SCALE: Scale = Scale {
+        epoch_ms: 0,
+        ticks_per_second: R::TICKS_PER_SECOND,
+        counter_bits: R::LOGICAL_BITS,
+        end: u64::MAX,
+        format: 0,
+    };
+
+    fn to_number(self) -> u64 {
+        self.as_u64()
+    }
+
+    fn from_number(number: u64) -> Self {
+        Self::from_u64(number)
+    }
+}
+
+/// Extending the bound makes the time of the wall clock durable. So one wrong reading far in the future can make the next start fail. Use
+/// [`JumpPolicy::Refuse`] to keep such readings out of the store.
+impl<P: TimeSource, R: Resolution> Limited for HybridClock<P, R> {
+    type Position = Timestamp<R>;
+    type Error = HybridError;
+    const NAME: &'static str = "hybrid-clock";
+
+    fn owner(&self) -> u64 {
+        0
+    }
+
+    fn time(&self) -> Duration {
+        self.wall()
+    }
+
+    fn checked_time(&self) -> Result<Duration, HybridError> {
+        // A jump is reported only once. That must reach whoever takes timestamps, and not end in the keeper's thread.
+        let policy = match self.options.jumps.policy {
+            JumpPolicy::Report => JumpPolicy::Refuse,
+            other => other,
+        };
+        self.read_settled(policy).map(Self::span)
+    }
+
+    fn max_lead(&self) -> Duration {
+        self.options.max_lead
+    }
+
+    fn free(&self) -> (Timestamp<R>, Timestamp<R>) {
+        // A new clock hasn't used zero.
+        let last = self.last().as_u64();
+        (Timestamp::from_u64(last.saturating_add((last > 0).into())), self.bound())
+    }
+
+    fn restore(&mut self, stored: Timestamp<R>) {
+        self.state.last = AtomicU64::new(self.last().as_u64().max(stored.as_u64().saturating_sub(1)));
+        self.state.bound = AtomicU64::new(stored.as_u64());
+    }
+
+    fn allow(&self, ceiling: Timestamp<R>) {
+        self.raise_bound(ceiling);
+    }
+}

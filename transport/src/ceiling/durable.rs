@@ -1,0 +1,157 @@
+//! A keeper on a thread of its own.
+
+use core::ops::Deref;
+use core::time::Duration;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::{fmt, process};
+
+use super::error::KeeperError;
+use super::keeper::{Keeper, KeeperOptions, Limited, ahead};
+use super::reach::Reach;
+use crate::store::StateStore;
+
+/// The longest sleep of the thread. The wall clock may jump in the meantime, and a store that has failed may recover.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// An id generator or a hybrid clock that never repeats a value, even after a crash. Use it like the generator or clock itself, and share it with
+/// an `Arc` or a reference.
+///
+/// It owns a thread that stores a new ceiling about once a second. Calls never wait for the disk. They fail at the ceiling instead: while the disk is
+/// stalled or broken, and for a moment after the process was paused or the clock was set ahead by more than a second. Try again then, and see
+/// [`last_error`](Self::last_error).
+///
+/// Dropping it [closes](Self::close) it, but can't report errors.
+pub struct Durable<T: Limited> {
+    /// Invariant: dropped before `worker`, whose keeper closes only if nobody else can take values.
+    shared: Arc<T>,
+    worker: Worker<T::Error>,
+    last_error: Arc<Mutex<Option<KeeperError<T::Error>>>>,
+}
+
+impl<T: Limited<Error: Clone + Send> + Send + Sync + 'static> Durable<T>
+where
+    T::Position: Send,
+{
+    /// Takes a new generator or clock, and a store that only this process uses, such as `FileStateStore` in `synod-wal`.
+    ///
+    /// After a crash, this blocks for up to about two seconds, until the clock has reached the stored ceiling. So values aren't ahead of the clock,
+    /// unless it was set back. [`ahead`](Self::ahead) tells you by how much.
+    ///
+    /// # Errors
+    /// See [`KeeperError`]. Nothing keeps running then.
+    pub fn start(source: T, store: impl StateStore + Send + 'static) -> Result<Self, KeeperError<T::Error>> {
+        Self::start_with(source, store, KeeperOptions::default())
+    }
+
+    /// Like [`start`](Self::start), with other options. The wait after a crash is about one window.
+    ///
+    /// # Errors
+    /// See [`KeeperError`]. Nothing keeps running then.
+    pub fn start_with(
+        source: T,
+        store: impl StateStore + Send + 'static,
+        options: KeeperOptions,
+    ) -> Result<Self, KeeperError<T::Error>> {
+        let longest_wait = Reach::<T::Position>::max_ahead(options.window, Duration::ZERO);
+        let mut keeper = Keeper::start(source, store, options)?;
+        thread::sleep(keeper.ahead().min(longest_wait));
+        keeper.extend_over_jump()?;
+
+        let (shared, last_error) = (Arc::clone(keeper.shared()), Arc::new(Mutex::new(None)));
+        let (report, (stop, stopped)) = (Arc::clone(&last_error), channel());
+        let work = move || {
+            let mut pause = keeper.due_in();
+            while stopped.recv_timeout(pause.min(LOOK_EVERY)) == Err(RecvTimeoutError::Timeout) {
+                let error = keeper.extend().err();
+                pause = if error.is_some() { LOOK_EVERY } else { keeper.due_in() };
+                *report.lock().unwrap_or_else(PoisonError::into_inner) = error;
+            }
+            keeper.close().map(drop)
+        };
+        let thread = thread::Builder::new().name("synod-ceiling".to_owned()).spawn(work);
+        let thread = thread.map_err(|error| KeeperError::Thread(error.to_string()))?;
+        Ok(Self {
+            shared,
+            worker: Worker { running: Some((stop, thread)), process: process::id() },
+            last_error,
+        })
+    }
+
+    /// How far the next value is ahead of the clock, or zero.
+    pub fn ahead(&self) -> Duration {
+        ahead(&*self.shared)
+    }
+
+    /// Why the last attempt to extend the ceiling failed, if it did. The thread keeps trying.
+    pub fn last_error(&self) -> Option<KeeperError<T::Error>> {
+        self.worker
+            .failure()
+            .or_else(|| self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+
+    /// Ends the thread and stores the exact position, so that the next start doesn't have to wait.
+    ///
+    /// # Errors
+    /// See [`KeeperError`]. The next start is then like one after a crash.
+    pub fn close(self) -> Result<(), KeeperError<T::Error>> {
+        let Self { shared, mut worker, .. } = self;
+        drop(shared);
+        worker.stop()
+    }
+}
+
+impl<T: Limited> Deref for Durable<T> {
+    type Target = T;
+
+    #[inline]
+    fn deref(&self) -> &T {
+        &self.shared
+    }
+}
+
+impl<T: Limited + fmt::Debug> fmt::Debug for Durable<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Durable").field(&self.shared).finish()
+    }
+}
+
+type Thread<E> = JoinHandle<Result<(), KeeperError<E>>>;
+
+struct Worker<E> {
+    /// Dropping the sender ends the thread.
+    running: Option<(Sender<()>, Thread<E>)>,
+    process: u32,
+}
+
+impl<E> Worker<E> {
+    fn failure(&self) -> Option<KeeperError<E>> {
+        if self.process != process::id() {
+            return Some(KeeperError::Thread("it belongs to the parent process".to_owned()));
+        }
+        self.running.as_ref().filter(|(_, thread)| thread.is_finished()).map(|_| panicked())
+    }
+
+    fn stop(&mut self) -> Result<(), KeeperError<E>> {
+        if let Some(error) = self.failure() {
+            // A forked child has no such thread, and would wait for it forever.
+            core::mem::forget(self.running.take());
+            return Err(error);
+        }
+        let Some((stop, thread)) = self.running.take() else { return Ok(()) };
+        drop(stop);
+        thread.join().map_err(|_| panicked())?
+    }
+}
+
+impl<E> Drop for Worker<E> {
+    fn drop(&mut self) {
+        // After an error, the old ceiling stays, which is safe. `close` reports it.
+        let _ = self.stop();
+    }
+}
+
+fn panicked<E>() -> KeeperError<E> {
+    KeeperError::Thread("it has panicked".to_owned())
+}
