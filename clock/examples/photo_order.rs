@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 use synod_clock::itc::{History, Stamp};
 
 /// One version of a photo.

@@ -6,7 +6,7 @@
 //!
 //! `cargo run -p synod-clock --example pruning`
 
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 use synod_clock::vector::{PrunedClock, VectorClock, VectorError};
 
 type Clock = PrunedClock<String>;

@@ -11,7 +11,7 @@
 //!
 //! ```
 //! use synod_clock::bloom::BloomClock;
-//! use synod_clock::causality::Causality;
+//! use synod_clock::Causality;
 //! use synod_clock::vector::Dot;
 //!
 //! # fn main() -> Result<(), synod_clock::bloom::CellOverflow> {

@@ -7,7 +7,7 @@ use core::fmt;
 ///
 /// ```
 /// use core::cmp::Ordering;
-/// use synod_clock::causality::Causality::{After, Before, Concurrent, Equal};
+/// use synod_clock::Causality::{After, Before, Concurrent, Equal};
 ///
 /// let all = [Equal, Before, After, Concurrent];
 /// assert_eq!(all.map(|it| it.reverse()), [Equal, After, Before, Concurrent]);

@@ -28,8 +28,6 @@
 mod line;
 mod show;
 
-pub use show::{Metrics, Table};
-
 use alloc::collections::{BTreeMap, VecDeque};
 
 use crate::unix::UnixTime;

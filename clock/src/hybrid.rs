@@ -16,8 +16,8 @@
 //! Madappa, Avva and Leone, *Logical Physical Clocks and Consistent Snapshots in Globally Distributed Databases*
 //! (2014). The paper lists several cases, which become a single line on packed numbers.
 //!
-//! This module needs 64-bit atomics, but no operating system and no standard library. Only `Keeper` needs the
-//! feature `std`.
+//! This module needs 64-bit atomics, but no operating system and no standard library. `HybridClock::system` needs the
+//! feature `std`, and `Keeper` the feature `durable`.
 //!
 //! In reading order: [`Resolution`] and [`Timestamp`] define a stamp; [`TimeSource`] is the source of readings; [`Options`]
 //! and [`HybridClock`]; `Keeper` makes restarts safe; [`NodeTimestamp`] gives a total order.
@@ -25,9 +25,9 @@
 mod civil;
 mod clock;
 mod error;
-mod layout;
 mod node;
 mod options;
+mod resolution;
 #[cfg(feature = "serde")]
 mod serialize;
 mod statistics;
@@ -38,11 +38,11 @@ mod timestamp;
 
 pub use clock::{HybridClock, Observed};
 pub use error::{Direction, HybridError};
-pub use layout::{Micros, Millis42, Millis48, Ntp64, Resolution};
 pub use node::NodeTimestamp;
 pub use options::{JumpPolicy, Jumps, OffsetPolicy, Options};
+pub use resolution::{Micros, Millis42, Millis48, Ntp64, Resolution};
 pub use statistics::Statistics;
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 pub use synod_transport::ceiling::{Durable, Keeper, KeeperError, KeeperOptions};
 pub use synod_transport::time::{TimeSource, from_fn};
 pub use text::ParseError;

@@ -24,7 +24,7 @@ mod commit_wait;
 mod kernel;
 
 pub use anchor::Anchor;
-pub use bounded::{BoundError, BoundedTime, Fixed, FromFn, from_fn};
+pub use bounded::{BoundError, BoundedTime, Fixed, bounded_by};
 #[cfg(all(feature = "std", target_os = "linux"))]
 pub use clock_bound::ClockBound;
 pub use clock_bound::{Page, PageError, Status};

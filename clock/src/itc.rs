@@ -25,7 +25,7 @@
 //! anyone.
 //!
 //! ```
-//! use synod_clock::causality::Causality;
+//! use synod_clock::Causality;
 //! use synod_clock::itc::Stamp;
 //!
 //! # fn main() -> Result<(), Box<dyn core::error::Error>> {
@@ -46,7 +46,14 @@
 //! # }
 //! ```
 //!
-//! # Resolution
+//! # Stamps that only fork run out
+//!
+//! Each fork halves a stamp's part, which is possible [`Stamp::MAX_DEPTH`] times. If sessions join the stamp that they
+//! were forked from, it gets its part back. But if a gateway forks them and an archive joins them, the gateway's part
+//! keeps shrinking, both stamps grow, and after 1023 sessions `fork` returns [`ItcError::TooDeep`]. Return stamps to
+//! where they came from, or call [`Stamp::rebalance`] from time to time.
+//!
+//! # Representation
 //!
 //! The paper uses two trees, one for the identity and one for the history. We store each as a flat list of its leaves,
 //! with their depths and absolute heights. Comparing and merging are then a single pass over two sorted lists, as with
@@ -63,16 +70,22 @@ mod tree;
 
 pub use code::DecodeError;
 pub use stamp::{History, Overlap, Stamp};
-pub use tree::MAX_DEPTH;
 
-/// Why a stamp could not fork or count. Nothing changed.
+/// Why a stamp could not fork, count or be rebalanced. Nothing changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ItcError {
-    /// The stamp's part has been halved [`MAX_DEPTH`] times, because it forked that often without any joins. Fork from
-    /// other stamps, or let some of them join.
-    #[error("the part of this stamp has already been halved {MAX_DEPTH} times")]
+    /// The stamp's part has been halved [`Stamp::MAX_DEPTH`] times, because its forks are still in use or have joined
+    /// other stamps. Let them join this one, or call [`Stamp::rebalance`].
+    #[error(
+        "the part of this stamp has been halved {} times; join its forks back into it, \
+         or call `Stamp::rebalance` with the stamps that they joined",
+        tree::MAX_DEPTH
+    )]
     TooDeep,
+    /// Two of the stamps to rebalance own the same part. [`Overlap`] explains how that happens.
+    #[error("two stamps own the same part of the interval")]
+    Overlap,
     /// A height of the history is at `u64::MAX`. No process counts that far, so another node must have sent an invalid
     /// history.
     #[error("a height of the history has reached its maximum")]

@@ -5,7 +5,7 @@
 //!
 //! | what happened before what? | |
 //! |---|---|
-//! | [`causality`] | the four possible answers: equal, before, after, concurrent |
+//! | [`Causality`] | the four possible answers: equal, before, after, concurrent |
 //! | [`lamport`] | a single number, for a total order that agrees with causality |
 //! | [`vector`] | a number for each process, for exact causality |
 //! | [`itc`] | the same for processes that come and go and have no ids |
@@ -13,24 +13,26 @@
 //! | **what time is it, and how accurate is that?** | |
 //! | [`hybrid`] | timestamps that follow causality and stay close to the wall clock |
 //! | [`interval`] | intervals that contain the true time; commit wait |
-//! | [`ntp`] | an NTP client without a socket |
-//! | [`smear`] | leap seconds spread over a day |
+//! | `ntp` (feature `ntp`) | an NTP client without a socket |
+//! | `smear` (feature `smear`) | leap seconds spread over a day |
 //! | [`drift`] | a monitor for the clocks of other nodes |
-//! | `source` (feature `std`) | the system's clocks, and simulated ones |
+//! | `source` (feature `std`) | the system's clocks, and stopwatches |
 #![cfg_attr(not(feature = "std"), no_std)]
 
 extern crate alloc;
 
 pub mod bloom;
-pub mod causality;
+mod causality;
 pub mod drift;
 pub mod hybrid;
 pub mod interval;
 pub mod itc;
 pub mod lamport;
+#[cfg(feature = "ntp")]
 pub mod ntp;
 #[cfg(feature = "serde")]
 mod number;
+#[cfg(feature = "smear")]
 pub mod smear;
 #[cfg(feature = "std")]
 pub mod source;
@@ -38,4 +40,12 @@ mod sync;
 mod unix;
 pub mod vector;
 
+pub use causality::Causality;
+#[doc(no_inline)]
+#[cfg(feature = "durable")]
+pub use hybrid::Durable;
+pub use hybrid::{HybridClock, HybridError, NodeTimestamp, Timestamp};
+pub use lamport::{LamportClock, LamportStamp};
 pub use unix::UnixTime;
+#[doc(no_inline)]
+pub use vector::VectorClock;

@@ -4,9 +4,9 @@
 //!
 //! 1. [`RoundTrip`] turns the four times of a question and its answer into an offset and a delay. The offset is wrong
 //!    by at most half the delay.
-//! 2. An [`Association`] decides which answers of a server to accept. Its [`Filter`] picks the one with the least delay
+//! 2. An association decides which answers of a server to accept. Its filter picks the one with the least delay
 //!    out of the last eight.
-//! 3. [`select()`] finds the servers that agree with each other.
+//! 3. A [`Selection`] contains the servers that agree with each other.
 //! 4. A [`Discipline`] turns a free-running counter into a clock that follows them.
 //!
 //! [`Client`] combines these steps. You provide a socket and a counter. Nothing here sets the system's clock.
@@ -34,11 +34,19 @@ mod round_trip;
 mod select;
 mod timestamp;
 
-pub use association::{Association, PollOptions, Rejection};
+pub use association::{PollOptions, Rejection};
 pub use client::{Accepted, Client, ClientOptions};
-pub use discipline::{Correction, Discipline, DisciplineOptions, MAXIMUM_SLEW_PPB, Outcome};
-pub use filter::{Estimate, Filter, Sample};
+pub use discipline::{Correction, Discipline, DisciplineOptions, Outcome};
+pub use filter::Sample;
 pub use packet::{Kiss, Leap, Mode, Packet, PacketError, ReferenceId};
 pub use round_trip::RoundTrip;
-pub use select::{Candidate, SelectOptions, Selection, select};
+pub use select::{SelectOptions, Selection};
 pub use timestamp::{NtpShort, NtpTimestamp};
+
+// The inner steps of `Client`. The tests of the RFC's rules and their planted faults call them directly.
+#[doc(hidden)]
+pub use {
+    association::Association,
+    filter::{Estimate, Filter},
+    select::{Candidate, select},
+};

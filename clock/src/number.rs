@@ -1,5 +1,5 @@
 //! Serialization of 64-bit integers. Readable formats use a string, because many JSON parsers round integers above
-//! 2^53. Other formats use the number itself. Both forms are accepted.
+//! 2^53. Other formats use the number itself. Readable formats also accept numbers that are too small to be rounded.
 //!
 //! For fields, use `#[serde(with = "crate::number")]`.
 
@@ -56,6 +56,16 @@ impl<'de, T: Whole + Deserialize<'de>> Deserialize<'de> for Number<T> {
     }
 }
 
+/// Rejects numbers that may be the result of rounding. That includes 2^53, because 2^53 + 1 is rounded to it.
+pub(crate) fn check_exact<E: Error>(number: i128) -> Result<(), E> {
+    if number.unsigned_abs() < 1 << 53 {
+        return Ok(());
+    }
+    Err(E::custom(format_args!(
+        "JavaScript may have rounded the number {number}; send the value as a string"
+    )))
+}
+
 struct NumberOrText<T>(PhantomData<T>);
 
 impl<T: Whole> Visitor<'_> for NumberOrText<T> {
@@ -66,10 +76,12 @@ impl<T: Whole> Visitor<'_> for NumberOrText<T> {
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<T, E> {
+        check_exact(value.into())?;
         T::try_from(value).map_err(|_| E::custom("the number is out of range"))
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<T, E> {
+        check_exact(value.into())?;
         T::try_from(value).map_err(|_| E::custom("the number is out of range"))
     }
 

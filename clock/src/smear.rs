@@ -21,7 +21,7 @@
 mod table;
 
 use table::{HALF_DAY_S, SECOND};
-pub use table::{Leap, LeapTable, TableError};
+pub use table::{LeapSecond, LeapTable, TableError};
 
 use crate::interval::Interval;
 use crate::unix::{UnixTime, clamp_i64};
@@ -176,7 +176,7 @@ mod tests {
 
     fn both() -> LeapTable {
         let leaps = [(ADDED, true), (REMOVED, false)]
-            .map(|(nanos, added)| Leap { before: UnixTime::from_nanos(nanos), added });
+            .map(|(nanos, added)| LeapSecond { before: UnixTime::from_nanos(nanos), added });
         LeapTable::new(37, &leaps, UnixTime::from_nanos(REMOVED)).unwrap()
     }
 
@@ -220,9 +220,9 @@ mod tests {
         let known = both();
         let new_year = UnixTime::from_secs(2_240_611_200); // 2041-01-01
         for added in [true, false] {
-            let missed = Leap { before: new_year, added };
+            let missed = LeapSecond { before: new_year, added };
             let leaps = [(ADDED, true), (REMOVED, false)]
-                .map(|(nanos, added)| Leap { before: UnixTime::from_nanos(nanos), added });
+                .map(|(nanos, added)| LeapSecond { before: UnixTime::from_nanos(nanos), added });
             let truth = LeapTable::new(37, &[leaps[0], leaps[1], missed], new_year).unwrap();
             for minutes in -1440..1440 {
                 let tai = TaiTime(new_year.as_nanos() + minutes * 60 * SECOND_NS);
@@ -243,7 +243,7 @@ mod tests {
     fn missed(added: [bool; 2], interval: impl Fn(&LeapTable, TaiTime) -> Interval) -> usize {
         // The leap seconds are before 2041-01-01 and 2041-07-01. The table expires on 2040-10-01.
         let midnights = [2_240_611_200, 2_256_249_600].map(UnixTime::from_secs);
-        let leaps = [0, 1].map(|it| Leap { before: midnights[it], added: added[it] });
+        let leaps = [0, 1].map(|it| LeapSecond { before: midnights[it], added: added[it] });
         let truth = LeapTable::new(37, &leaps, UnixTime::MAX).unwrap();
         let known = LeapTable::new(37, &[], UnixTime::from_secs(2_232_748_800)).unwrap();
         let begins = midnights[1].as_nanos() - 43_200 * SECOND_NS + 37 * SECOND_NS;

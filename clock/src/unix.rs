@@ -102,6 +102,7 @@ pub(crate) fn drift_ns(elapsed_ns: i64, rate_ppb: i64) -> i64 {
 }
 
 /// `parts_per_billion` of `span_ns`, rounded down.
+#[cfg(feature = "ntp")]
 pub(crate) fn scaled(span_ns: i64, parts_per_billion: i64) -> i64 {
     clamp_i64((i128::from(span_ns) * i128::from(parts_per_billion)).div_euclid(1_000_000_000))
 }
@@ -136,9 +137,8 @@ mod tests {
         // 2^53 + 1, which a double cannot represent.
         let time = UnixTime(9_007_199_254_740_993);
         assert_eq!(serde_json::to_string(&time).unwrap(), "\"9007199254740993\"");
-        for text in ["\"9007199254740993\"", "9007199254740993"] {
-            assert_eq!(serde_json::from_str::<UnixTime>(text).unwrap(), time);
-        }
+        assert_eq!(serde_json::from_str::<UnixTime>("\"9007199254740993\"").unwrap(), time);
+        assert!(serde_json::from_str::<UnixTime>("9007199254740993").is_err());
         assert_eq!(serde_json::from_str::<UnixTime>("-5").unwrap(), UnixTime(-5));
         for text in ["\"\"", "\"1.5\"", "1.5", "9223372036854775808", "null", "\"9223372036854775808\""] {
             assert!(serde_json::from_str::<UnixTime>(text).is_err(), "{text}");

@@ -15,7 +15,7 @@
 //! For processes without ids, use [interval tree clocks](crate::itc).
 //!
 //! ```
-//! use synod_clock::causality::Causality;
+//! use synod_clock::Causality;
 //! use synod_clock::vector::VectorClock;
 //!
 //! # fn main() -> Result<(), synod_clock::vector::VectorError> {

@@ -3,8 +3,8 @@
 
 use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
 use proptest::prelude::*;
+use synod_clock::Causality::{After, Before, Concurrent, Equal};
 use synod_clock::bloom::BloomClock;
-use synod_clock::causality::Causality::{After, Before, Concurrent, Equal};
 use synod_clock::vector::Dot;
 
 /// So few cells that errors are common.

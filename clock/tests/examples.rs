@@ -2,6 +2,8 @@
 
 #[path = "../examples/message_causality.rs"]
 mod message_causality;
+#[path = "../examples/mutex.rs"]
+mod mutex;
 #[path = "../examples/photo_order.rs"]
 mod photo_order;
 #[path = "../examples/pruning.rs"]

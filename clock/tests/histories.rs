@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 
 /// What happens next: an event of one process, or a message from one to another (or to itself).
 #[derive(Clone, Copy, Debug)]

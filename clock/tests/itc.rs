@@ -1,11 +1,14 @@
 //! Interval tree clocks: scenario P26, and the examples of the paper.
 
 mod paper;
+mod rebalance;
 mod runs;
 
 use proptest::prelude::*;
-use synod_clock::causality::Causality::{Before, Concurrent, Equal};
-use synod_clock::itc::{DecodeError, History, ItcError, MAX_DEPTH, Stamp};
+use synod_clock::Causality::{Before, Concurrent, Equal};
+use synod_clock::itc::{DecodeError, History, ItcError, Stamp};
+
+const MAX_DEPTH: u16 = Stamp::MAX_DEPTH;
 
 #[test]
 fn clock_itc_the_example_of_the_paper() {

@@ -2,7 +2,7 @@
 
 use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
 use proptest::prelude::*;
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 use synod_clock::lamport::{Exhausted, LamportClock, LamportStamp};
 
 #[test]

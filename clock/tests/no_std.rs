@@ -36,7 +36,7 @@ fn compile_error(name: &str, features: &str) -> Option<String> {
 #[test]
 fn the_crate_compiles_without_the_standard_library() {
     assert_eq!(compile_error("synod-clock-no-std", ""), None);
-    assert_eq!(compile_error("synod-clock-no-std-serde", "'serde'"), None);
+    assert_eq!(compile_error("synod-clock-no-std-serde", "'ntp', 'serde', 'smear'"), None);
 }
 
 #[test]

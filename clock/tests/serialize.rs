@@ -2,10 +2,11 @@
 
 use serde::de::DeserializeOwned;
 use serde_test::{Configure as _, Token, assert_tokens};
+use synod_clock::Causality;
 use synod_clock::UnixTime;
 use synod_clock::bloom::BloomClock;
-use synod_clock::causality::Causality;
 use synod_clock::drift::{DriftMonitor, DriftOptions, Level, Observation, Report};
+use synod_clock::hybrid::Timestamp;
 use synod_clock::interval::Interval;
 use synod_clock::itc::{History, Stamp};
 use synod_clock::lamport::{LamportClock, LamportStamp};
@@ -139,7 +140,7 @@ fn clock_bloom_clocks_are_read_back() {
     check(&clock, &text);
     check(&BloomClock::<2, 1>::new(), r#"{"hashes":1,"cells":["0","0"]}"#);
     let old: BloomClock<2, 1> =
-        serde_json::from_str(r#"{"hashes":1,"cells":[5,18446744073709551615]}"#).unwrap();
+        serde_json::from_str(r#"{"hashes":1,"cells":[5,"18446744073709551615"]}"#).unwrap();
     check(&old, r#"{"hashes":1,"cells":["5","18446744073709551615"]}"#);
     rejected::<BloomClock<3, 3>>(&[&text]);
     rejected::<BloomClock<4, 2>>(&[&text]);
@@ -184,4 +185,22 @@ fn clock_drift_reports_are_read_back() {
     let numbers = r#"{"last":{"at":0,"offset_ns":-5,"error_ns":1},"observations":3,"drift_ppb":-7,"drift_error_ppb":1,"level":"alert"}"#;
     let read: Report = serde_json::from_str(numbers).unwrap();
     assert_eq!((read.last.offset_ns, read.drift_ppb, read.level), (-5, Some(-7), Level::Alert));
+}
+
+#[test]
+fn numbers_that_javascript_may_have_rounded_are_rejected() {
+    // JavaScript turns 2^53 + 1 into 2^53, so that one is suspect too.
+    let rounded = ["9007199254740992", "-9007199254740992", "1483228836500000000", "1.4832288365e18"];
+    rejected::<UnixTime>(&rounded);
+    rejected::<LamportClock>(&rounded);
+    rejected::<Timestamp>(&rounded);
+    rejected::<VectorClock<u8>>(&["[[1,9007199254740992]]"]);
+    let error = serde_json::from_str::<Timestamp>(rounded[0]).unwrap_err().to_string();
+    assert!(error.contains(rounded[0]) && error.contains("string"), "{error}");
+
+    let nanos = |text| serde_json::from_str::<UnixTime>(text).unwrap().as_nanos();
+    assert_eq!(nanos("9007199254740991"), (1 << 53) - 1);
+    assert_eq!(nanos("-9007199254740991"), 1 - (1 << 53));
+    assert_eq!(nanos("\"9007199254740993\""), (1 << 53) + 1);
+    assert_tokens(&<Timestamp>::MAX.compact(), &[Token::U64(u64::MAX)]);
 }

@@ -6,7 +6,7 @@ mod specification;
 
 use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
 use proptest::prelude::*;
-use synod_clock::causality::Causality::{self, After, Before, Concurrent, Equal};
+use synod_clock::Causality::{self, After, Before, Concurrent, Equal};
 use synod_clock::vector::{DenseClock, Epoch, VectorClock, VectorError};
 
 type Clock = VectorClock<u8>;

@@ -1,6 +1,6 @@
 //! Interval tree clocks: two stamps, as a peer may send them.
 
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 use synod_clock::itc::{History, Overlap, Stamp};
 
 /// Decodes two stamps; the first byte is the length of the first one. Each has exactly one encoding. An event makes a

@@ -8,21 +8,19 @@ use alloc::string::{String, ToString as _};
 use super::{DriftMonitor, Level, Report};
 
 /// A table of all peers. Print it with [`Display`](fmt::Display).
-#[derive(Debug)]
-pub struct Table<'a, P>(&'a DriftMonitor<P>);
+struct Table<'a, P>(&'a DriftMonitor<P>);
 
 /// The metrics of all peers in the text format of Prometheus. Print them with [`Display`](fmt::Display).
-#[derive(Debug)]
-pub struct Metrics<'a, P>(&'a DriftMonitor<P>);
+struct Metrics<'a, P>(&'a DriftMonitor<P>);
 
-impl<P: Ord> DriftMonitor<P> {
+impl<P: Ord + fmt::Display> DriftMonitor<P> {
     /// A table for people.
-    pub const fn table(&self) -> Table<'_, P> {
+    pub const fn table(&self) -> impl fmt::Display {
         Table(self)
     }
 
     /// The same data for a metrics collector, in the text format of Prometheus and OpenMetrics.
-    pub const fn metrics(&self) -> Metrics<'_, P> {
+    pub const fn metrics(&self) -> impl fmt::Display {
         Metrics(self)
     }
 }

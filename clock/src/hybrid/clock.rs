@@ -1,21 +1,24 @@
 //! The clock.
 
 mod jump;
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod limited;
 
 use core::fmt;
 use core::time::Duration;
 
+#[cfg(feature = "std")]
+use synod_transport::time::System;
+use synod_transport::time::TimeSource;
+
 use super::error::HybridError;
-use super::layout::{Derived, Micros, Resolution};
 use super::options::{JumpPolicy, OffsetPolicy, Options};
+use super::resolution::{Derived, Micros, Resolution};
 use super::statistics::{Counters, Statistics};
 use super::timestamp::Timestamp;
 use crate::UnixTime;
 use crate::interval::Interval;
 use crate::sync::{AtomicU64, Ordering};
-use synod_transport::time::TimeSource;
 
 /// The longest wait that [`HybridClock::remaining`] returns. The wall clock may be set in the meantime.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -45,13 +48,17 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// assert_eq!(b.recv(message)?, stamp(105, 1)); // b is already ahead, so it continues from its own last stamp
 /// # Ok::<(), synod_clock::hybrid::HybridError>(())
 /// ```
-pub struct HybridClock<P, L: Resolution = Micros> {
+pub struct HybridClock<
+    #[cfg(feature = "std")] P = System,
+    #[cfg(not(feature = "std"))] P,
+    L: Resolution = Micros,
+> {
     state: State,
     counters: Counters,
     limits: Limits,
     options: Options,
     source: P,
-    layout: core::marker::PhantomData<L>,
+    resolution: core::marker::PhantomData<L>,
 }
 
 /// The state shared by threads, in a single cache line. Everything except `shift` is a packed stamp.
@@ -98,8 +105,32 @@ enum Verdict {
     PassOver,
 }
 
+#[cfg(feature = "std")]
+impl HybridClock {
+    /// A new clock that follows the system's wall clock, with the default options. It works on every operating system.
+    ///
+    /// ```
+    /// use std::sync::LazyLock;
+    /// use synod_clock::HybridClock;
+    ///
+    /// static CLOCK: LazyLock<HybridClock> = LazyLock::new(HybridClock::system);
+    /// assert!(CLOCK.now()? < CLOCK.now()?);
+    /// # Ok::<(), synod_clock::HybridError>(())
+    /// ```
+    pub fn system() -> Self {
+        Self::new(System)
+    }
+}
+
+#[cfg(feature = "std")]
+impl Default for HybridClock {
+    fn default() -> Self {
+        Self::system()
+    }
+}
+
 impl<P: TimeSource> HybridClock<P> {
-    /// A new clock with the default options and the layout [`Micros`]. For other options or layouts, use
+    /// A new clock with the default options and the resolution [`Micros`]. For other options or resolutions, use
     /// [`HybridClock::with_options`]. If the process may restart, use a `Keeper` or [`HybridClock::resume`].
     pub fn new(source: P) -> Self {
         Self::with_options(source, Options::default())
@@ -107,7 +138,7 @@ impl<P: TimeSource> HybridClock<P> {
 }
 
 impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
-    /// A new clock with any layout.
+    /// A new clock with any resolution.
     ///
     /// ```
     /// use core::time::Duration;
@@ -148,7 +179,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
             limits,
             options,
             source,
-            layout: core::marker::PhantomData,
+            resolution: core::marker::PhantomData,
         };
         clock.begin_looking();
         clock

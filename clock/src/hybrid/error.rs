@@ -26,8 +26,8 @@ pub enum HybridError {
     /// The stamp would reach the persisted upper bound. The `Keeper` must extend the bound first.
     #[error("the persisted upper bound is reached and must be extended first")]
     UpperBound,
-    /// The wall clock or a remote stamp has reached the end of the layout. You need a layout that lasts longer.
-    #[error("the time is beyond the end of the layout")]
+    /// The wall clock or a remote stamp has reached the end of the range. You need a resolution that lasts longer.
+    #[error("the time is beyond the range of this resolution")]
     Exhausted,
     /// Only from [`now_interval`](super::HybridClock::now_interval): the interval would end after 2262, the last year
     /// of [`UnixTime`](crate::UnixTime). The wall clock is wrong, or the limits are too large.

@@ -1,7 +1,7 @@
 use core::fmt;
 use core::str::FromStr;
 
-use super::layout::{Micros, Resolution};
+use super::resolution::{Micros, Resolution};
 use super::text::ParseError;
 use super::timestamp::Timestamp;
 

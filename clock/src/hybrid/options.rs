@@ -44,9 +44,9 @@ pub enum JumpPolicy {
 /// back as soon as that matters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Jumps {
-    /// Longer steps forward are jumps.
+    /// The longest step forward that is not a jump.
     pub forward: Duration,
-    /// Longer steps back are jumps.
+    /// The longest step back that is not a jump.
     pub backward: Duration,
     /// What to do when the clock jumps.
     pub policy: JumpPolicy,

@@ -6,7 +6,7 @@ use core::marker::PhantomData;
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-use super::layout::Resolution;
+use super::resolution::Resolution;
 use super::timestamp::Timestamp;
 
 impl<L: Resolution> Serialize for Timestamp<L> {
@@ -19,13 +19,13 @@ impl<L: Resolution> Serialize for Timestamp<L> {
     }
 }
 
-/// Readable formats may contain the text or the packed number.
+/// Readable formats may contain the text, or a packed number below 2^53. JavaScript rounds larger ones.
 impl<'de, L: Resolution> Deserialize<'de> for Timestamp<L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(Either(PhantomData))
         } else {
-            deserializer.deserialize_u64(Either(PhantomData))
+            u64::deserialize(deserializer).map(Self::from_u64)
         }
     }
 }
@@ -44,6 +44,7 @@ impl<L: Resolution> Visitor<'_> for Either<L> {
     }
 
     fn visit_u64<E: Error>(self, packed: u64) -> Result<Timestamp<L>, E> {
+        crate::number::check_exact(packed.into())?;
         Ok(Timestamp::from_u64(packed))
     }
 }

@@ -5,11 +5,11 @@ use core::str::FromStr;
 use core::time::Duration;
 
 use super::civil::Date;
-use super::layout::{Derived, Resolution};
+use super::resolution::{Derived, Resolution};
 use super::timestamp::Timestamp;
 
 const SECONDS_PER_DAY: u64 = 86_400;
-/// The number of digits in the last year of the longest layout.
+/// The number of digits in the last year of the longest resolution.
 const YEAR_DIGITS: usize = 12;
 
 /// Why a text is not a stamp.
@@ -22,11 +22,11 @@ pub enum ParseError {
     /// There is no such date or time of day, or it is before 1970. Leap seconds have no stamps.
     #[error("there is no such date and time since 1970")]
     Date,
-    /// The time is between two ticks of the layout, so a stamp cannot represent it.
-    #[error("the time is more precise than the layout's ticks")]
+    /// The time is between two ticks of the resolution, so a stamp cannot represent it.
+    #[error("the time is more precise than the resolution's ticks")]
     Precision,
-    /// The time or the logical part is too large for the layout.
-    #[error("the time or the logical part is too large for the layout")]
+    /// The time or the logical part is too large for the resolution.
+    #[error("the time or the logical part is too large for the resolution")]
     Range,
     /// The `@` or a valid node after it is missing.
     #[error("there is no valid node after an @")]
@@ -176,7 +176,7 @@ mod tests {
         }
     }
 
-    /// Layouts with any number of ticks and logical bits.
+    /// Resolutions with any number of ticks and logical bits.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
     struct Custom<const TICKS: u64, const BITS: u32>;
 
@@ -185,7 +185,7 @@ mod tests {
         const TICKS_PER_SECOND: u64 = TICKS;
     }
 
-    fn of_custom_layouts(a: u64, b: u64) {
+    fn of_custom_resolutions(a: u64, b: u64) {
         there_and_back::<Custom<1, 1>>(a, b);
         there_and_back::<Custom<1, 4>>(a, b);
         there_and_back::<Custom<1, 32>>(a, b);
@@ -203,10 +203,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_is_parsed_back_in_any_layout(a: u64, b: u64, near in 0u64..1 << 20) {
-            of_custom_layouts(a, b);
-            of_custom_layouts(a, a.saturating_add(near));
-            of_custom_layouts(near, u64::MAX - near);
+        fn text_is_parsed_back_in_any_resolution(a: u64, b: u64, near in 0u64..1 << 20) {
+            of_custom_resolutions(a, b);
+            of_custom_resolutions(a, a.saturating_add(near));
+            of_custom_resolutions(near, u64::MAX - near);
         }
     }
 

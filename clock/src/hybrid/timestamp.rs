@@ -4,7 +4,7 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 use core::time::Duration;
 
-use super::layout::{Derived, Micros, Resolution};
+use super::resolution::{Derived, Micros, Resolution};
 
 /// A stamp of a [`HybridClock`](super::HybridClock): a 64-bit number whose order is the order of the stamps.
 ///
@@ -31,7 +31,7 @@ impl<L: Resolution> Timestamp<L> {
     /// The largest physical part, in ticks.
     pub const MAX_PHYSICAL: u64 = u64::MAX >> L::LOGICAL_BITS;
 
-    /// Creates a stamp from the layout's ticks since 1970 and a logical part. `None` if one of them is too large.
+    /// Creates a stamp from the resolution's ticks since 1970 and a logical part. `None` if one of them is too large.
     pub const fn from_parts(physical: u64, logical: u64) -> Option<Self> {
         if physical > Self::MAX_PHYSICAL || logical > Self::MAX_LOGICAL {
             return None;
@@ -39,7 +39,7 @@ impl<L: Resolution> Timestamp<L> {
         Some(Self(physical << L::LOGICAL_BITS | logical, PhantomData))
     }
 
-    /// Creates a stamp from the time since 1970, rounded down to a tick. `None` beyond the end of the layout.
+    /// Creates a stamp from the time since 1970, rounded down to a tick. `None` beyond the end of the range.
     pub fn from_wall(since_1970: Duration) -> Option<Self> {
         L::ticks(since_1970).map(|ticks| Self(ticks << L::LOGICAL_BITS, PhantomData))
     }
@@ -68,7 +68,7 @@ impl<L: Resolution> Timestamp<L> {
         self.0.to_be_bytes()
     }
 
-    /// The physical part: the layout's ticks since 1970.
+    /// The physical part: the resolution's ticks since 1970.
     #[inline]
     pub const fn physical(self) -> u64 {
         self.0 >> L::LOGICAL_BITS

@@ -63,15 +63,14 @@ impl<C: Fn() -> UnixTime> BoundedTime for Fixed<C> {
     }
 }
 
-/// A bounded clock based on a function. See [`from_fn`].
-#[derive(Clone, Copy, Debug)]
-pub struct FromFn<F>(F);
+/// A bounded clock based on a function. See [`bounded_by`].
+struct FromFn<F>(F);
 
 /// Creates a bounded clock from a function, for example from an NTP client and its counter, or from an
 /// [`Anchor`](super::Anchor) in a simulation.
 ///
 /// ```
-/// use synod_clock::interval::{Anchor, BoundError, BoundedTime, from_fn};
+/// use synod_clock::interval::{Anchor, BoundError, BoundedTime, bounded_by};
 /// use synod_clock::UnixTime;
 ///
 /// let anchor = Anchor {
@@ -82,11 +81,11 @@ pub struct FromFn<F>(F);
 ///     valid_for_ns: 1_000_000_000,
 /// };
 /// let counter = || 500_000_000;
-/// let clock = from_fn(|| anchor.at(counter()));
+/// let clock = bounded_by(|| anchor.at(counter()));
 /// assert!(clock.now()?.after(UnixTime::from_secs(100)));
 /// # Ok::<(), BoundError>(())
 /// ```
-pub const fn from_fn<F: Fn() -> Result<Interval, BoundError>>(now: F) -> FromFn<F> {
+pub const fn bounded_by<F: Fn() -> Result<Interval, BoundError>>(now: F) -> impl BoundedTime {
     FromFn(now)
 }
 

@@ -15,7 +15,7 @@ pub enum DecodeError {
     /// The bytes end too early.
     #[error("the bytes end within the stamp")]
     Truncated,
-    /// A tree is deeper than [`MAX_DEPTH`].
+    /// A tree is deeper than [`Stamp::MAX_DEPTH`].
     #[error("a tree is deeper than {MAX_DEPTH}")]
     TooDeep,
     /// A height is over `u64::MAX`.

@@ -1,5 +1,7 @@
 //! The identity of a stamp: the part of the interval that it owns. With the paper's `split` and `sum`.
 
+use alloc::collections::VecDeque;
+
 use super::ItcError;
 use super::tree::{Leaf, MAX_DEPTH, Tree, overlay};
 
@@ -16,16 +18,7 @@ impl Id {
         // Among the leaves after the first, the right child of that node has the smallest start level.
         let between = leaves.iter().enumerate().take(last + 1).skip(first + 1);
         let halves = match between.min_by_key(|(_, leaf)| leaf.start) {
-            Some((middle, _)) => {
-                let masked = |keeps: fn(usize, usize) -> bool| {
-                    let of = |(place, leaf): (usize, &Leaf<bool>)| Leaf {
-                        value: leaf.value && keeps(place, middle),
-                        ..*leaf
-                    };
-                    Self::from_leaves(leaves.iter().enumerate().map(of))
-                };
-                (masked(|place, middle| place < middle), masked(|place, middle| place >= middle))
-            }
+            Some((middle, _)) => (self.only(|place| place < middle), self.only(|place| place >= middle)),
             None => {
                 if leaves.get(first).is_some_and(|leaf| leaf.depth >= MAX_DEPTH) {
                     return Err(ItcError::TooDeep);
@@ -34,6 +27,28 @@ impl Id {
             }
         };
         Ok(halves)
+    }
+
+    /// Divides the largest owned leaf into `count` shares, and adds all other owned leaves to the last share.
+    /// `split` alone won't do, because it ignores sizes: one of its results may be a tiny leaf.
+    pub(super) fn divide(&self, count: usize) -> Result<VecDeque<Self>, ItcError> {
+        let owned = self.leaves().iter().enumerate().filter(|(_, leaf)| leaf.value);
+        let largest = owned.min_by_key(|(_, leaf)| leaf.depth).map_or(0, |(place, _)| place);
+        let mut shares = VecDeque::from([self.only(|place| place == largest)]);
+        while shares.len() < count {
+            let Some(share) = shares.pop_front() else { break };
+            shares.extend(<[Self; 2]>::from(share.split()?));
+        }
+        if let Some(last) = shares.back_mut() {
+            *last = last.sum(&self.only(|place| place != largest)).ok_or(ItcError::Overlap)?;
+        }
+        Ok(shares)
+    }
+
+    /// Gives up all leaves except those at the chosen places.
+    fn only(&self, keeps: impl Fn(usize) -> bool) -> Self {
+        let leaves = self.leaves().iter().enumerate();
+        Self::from_leaves(leaves.map(|(place, leaf)| Leaf { value: leaf.value && keeps(place), ..*leaf }))
     }
 
     /// Replaces this leaf by one of its halves.

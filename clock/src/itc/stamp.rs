@@ -1,3 +1,4 @@
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
@@ -25,6 +26,9 @@ pub struct Stamp {
 }
 
 impl Stamp {
+    /// How often the interval can be halved. This limits the recursion when decoding untrusted bytes.
+    pub const MAX_DEPTH: u16 = super::tree::MAX_DEPTH;
+
     /// The first stamp of a system, which owns the whole interval. Call this once. Stamps from different seeds must
     /// never be mixed.
     pub fn seed() -> Self {
@@ -34,7 +38,7 @@ impl Stamp {
     /// Creates a stamp for a new process, which gets half of this stamp's part and the same history.
     ///
     /// # Errors
-    /// [`ItcError::TooDeep`].
+    /// [`ItcError::TooDeep`] if too many forks have not joined this stamp again. See [`rebalance`](Self::rebalance).
     pub fn fork(&mut self) -> Result<Self, ItcError> {
         let (kept, given) = self.id.split()?;
         self.id = kept;
@@ -87,6 +91,45 @@ impl Stamp {
         let Some(id) = self.id.sum(&other.id) else { return Err(Overlap { other }) };
         self.id = id;
         self.history.merge(&other.history);
+        Ok(())
+    }
+
+    /// Redistributes the parts of these stamps, so that one that has run out can fork again. Pass the stamps that fork
+    /// first, and then those that the forks have joined. The largest piece that they own together is divided among
+    /// all of them, and the last one also gets the remaining pieces.
+    ///
+    /// This is like joining the stamps and forking them again: each one learns the history of the others. Stamps that
+    /// don't take part and histories from the past stay valid. The parts of lost stamps are not recovered.
+    ///
+    /// If a stamp belongs to another process, that process must hand it over as for a [`join`](Self::join), and
+    /// continue with the stamp that it gets back. It must never use the old one again, not even after a crash.
+    ///
+    /// ```
+    /// use synod_clock::itc::Stamp;
+    ///
+    /// let mut gateway = Stamp::seed();
+    /// let mut archive = gateway.fork()?;
+    /// for _ in 0..20 {
+    ///     for _ in 0..100 {
+    ///         archive.join(gateway.fork()?)?;
+    ///     }
+    ///     Stamp::rebalance([&mut gateway, &mut archive])?;
+    /// }
+    /// # Ok::<(), Box<dyn core::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`ItcError::Overlap`], or [`ItcError::TooDeep`] if even the largest piece is too small. Nothing changed.
+    pub fn rebalance<'a>(stamps: impl IntoIterator<Item = &'a mut Self>) -> Result<(), ItcError> {
+        let stamps: Vec<_> = stamps.into_iter().collect();
+        let (mut owned, mut history) = (Id::constant(false), History::new());
+        for stamp in &stamps {
+            owned = owned.sum(&stamp.id).ok_or(ItcError::Overlap)?;
+            history.merge(&stamp.history);
+        }
+        for (id, stamp) in owned.divide(stamps.len())?.into_iter().zip(stamps) {
+            *stamp = Self { id, history: history.clone() };
+        }
         Ok(())
     }
 }

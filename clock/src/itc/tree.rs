@@ -16,7 +16,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// How often the interval can be halved. This limits the recursion when decoding untrusted bytes.
-pub const MAX_DEPTH: u16 = 1024;
+pub(super) const MAX_DEPTH: u16 = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Leaf<T> {

@@ -73,7 +73,7 @@ impl Client {
     }
 
     /// A question that is due: the server's number and the bytes to send. Send it immediately, and call this again
-    /// until it returns `None`. `cookie` must be unpredictable; see [`Association::question`].
+    /// until it returns `None`. `cookie` must be unpredictable, so that nobody can forge the answer.
     pub fn question(&mut self, local_ns: u64, cookie: u64) -> Option<(usize, [u8; Packet::LENGTH])> {
         let now = self.discipline.free(local_ns);
         self.servers

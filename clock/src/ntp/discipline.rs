@@ -22,8 +22,7 @@ use core::time::Duration;
 use crate::interval::Interval;
 use crate::unix::{UnixTime, clamp_i64, drift_ns, nanos_of, scaled};
 
-/// The largest rate correction, frequency and slew together (MAXFREQ): 500 ppm.
-pub const MAXIMUM_SLEW_PPB: i64 = 500_000;
+const MAXIMUM_SLEW_PPB: i64 = 500_000;
 
 /// How to correct a clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,6 +147,9 @@ pub enum Outcome {
 }
 
 impl Discipline {
+    /// The largest rate correction, frequency and slew together (MAXFREQ): 500 ppm.
+    pub const MAXIMUM_SLEW_PPB: i64 = MAXIMUM_SLEW_PPB;
+
     /// A clock that shows `reading` when the counter is at `local_ns`.
     pub const fn new(options: DisciplineOptions, local_ns: u64, reading: UnixTime) -> Self {
         Self {

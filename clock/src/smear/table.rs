@@ -54,7 +54,7 @@ enum Half {
 
 /// A leap second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Leap {
+pub struct LeapSecond {
     /// The midnight, in UTC, before which it happened.
     pub before: UnixTime,
     /// Whether the second was added. Otherwise it was removed.
@@ -99,7 +99,7 @@ impl LeapTable {
     ///
     /// # Errors
     /// A leap second is not at midnight in UTC, or less than a day after the previous one.
-    pub fn new(first_offset_s: i32, leaps: &[Leap], expires: UnixTime) -> Result<Self, TableError> {
+    pub fn new(first_offset_s: i32, leaps: &[LeapSecond], expires: UnixTime) -> Result<Self, TableError> {
         let mut windows: Vec<Window> = Vec::with_capacity(leaps.len());
         let mut offset_s = i128::from(first_offset_s);
         for leap in leaps {
@@ -237,8 +237,8 @@ mod tests {
     #[test]
     fn invalid_lists_are_rejected() {
         let day = |number: i64| UnixTime::from_nanos(number * DAY_NS);
-        let leap = |before| Leap { before, added: true };
-        let new = |leaps: &[Leap]| LeapTable::new(37, leaps, day(30_000)).map(|_| ());
+        let leap = |before| LeapSecond { before, added: true };
+        let new = |leaps: &[LeapSecond]| LeapTable::new(37, leaps, day(30_000)).map(|_| ());
         assert_eq!(new(&[leap(day(1)), leap(day(2))]), Ok(()));
         assert_eq!(new(&[leap(day(1).shifted(1))]), Err(TableError::Midnight(day(1).shifted(1))));
         assert_eq!(new(&[leap(day(2)), leap(day(2))]), Err(TableError::Order(day(2))));

@@ -35,7 +35,7 @@ impl Stopwatch {
         Self { raw_ns, boot_ns }
     }
 
-    /// Reads the counters of the system.
+    /// Reads the counters of the system. Only on Linux.
     #[cfg(target_os = "linux")]
     pub fn now() -> Self {
         Self::new(super::raw_ns(), super::boot_ns())

@@ -25,14 +25,14 @@ pub fn monotonic_ns() -> u64 {
 }
 
 /// Nanoseconds since the machine was started, including suspend (`CLOCK_BOOTTIME`). It is slewed together with the wall
-/// clock.
+/// clock. Only on Linux.
 #[inline]
 pub fn boot_ns() -> u64 {
     count(clock_gettime(ClockId::Boottime))
 }
 
 /// Nanoseconds since some moment, directly from the oscillator (`CLOCK_MONOTONIC_RAW`). It is never slewed and stands
-/// still while the machine is suspended.
+/// still while the machine is suspended. Only on Linux.
 #[inline]
 pub fn raw_ns() -> u64 {
     count(clock_gettime(ClockId::MonotonicRaw))

@@ -10,7 +10,7 @@ use crate::causality::Causality;
 /// and this type does not implement `PartialOrd`.
 ///
 /// ```
-/// use synod_clock::causality::Causality;
+/// use synod_clock::Causality;
 /// use synod_clock::vector::{DenseClock, Epoch};
 ///
 /// # fn main() -> Result<(), synod_clock::vector::VectorError> {

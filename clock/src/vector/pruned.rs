@@ -22,7 +22,7 @@ use crate::number::Number;
 /// was never used.
 ///
 /// ```
-/// use synod_clock::causality::Causality;
+/// use synod_clock::Causality;
 /// use synod_clock::vector::{PrunedClock, VectorClock};
 ///
 /// # fn main() -> Result<(), synod_clock::vector::VectorError> {

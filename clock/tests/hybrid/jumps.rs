@@ -305,3 +305,19 @@ fn clock_p23_waiting_for_the_wall_clock_is_no_busy_loop_and_survives_steps() {
     assert_eq!(wait(&clock, due(10 * SECOND), &[(500_000, -5 * SECOND as i64)]), (16, 15 * SECOND + 1));
     assert_eq!(clock.remaining(Timestamp::MAX), Some(Duration::from_secs(1)));
 }
+
+#[test]
+fn only_steps_longer_than_the_limit_are_jumps() {
+    for (wall, expected) in
+        [(NOW + STEP, (0, 0)), (NOW + STEP + 1, (1, 0)), (NOW - STEP, (0, 0)), (NOW - STEP - 1, (0, 1))]
+    {
+        let source = TestSource::at(NOW);
+        let clock = clock(&source, Options::default());
+        clock.now().unwrap();
+        source.set(wall);
+        clock.now().unwrap();
+        clock.accept_jump(); // forces a check, which `now` skips for short steps back
+        let counted = clock.statistics();
+        assert_eq!((counted.jumps_forward, counted.jumps_backward), expected, "{wall}");
+    }
+}

@@ -67,7 +67,7 @@ fn clock_p16_such_stamps_can_be_replaced() {
 }
 
 #[test]
-fn clock_p17_stamps_do_not_wrap_at_the_end_of_the_layout() {
+fn clock_p17_stamps_do_not_wrap_at_the_end_of_the_range() {
     let source = TestSource::at(NOW);
     let clock = clock(&source, Options { offset_policy: OffsetPolicy::AcceptAndCount, ..boundless() });
     let before = clock.now().unwrap();
@@ -81,7 +81,7 @@ fn clock_p17_stamps_do_not_wrap_at_the_end_of_the_layout() {
         assert_eq!(clock.now(), Err(HybridError::Exhausted));
         assert_eq!(clock.last(), end(1), "the clock moved");
     }
-    // A wall clock beyond the end of the layout is an error too.
+    // A wall clock beyond the end of the range is an error too.
     source.set(u64::MAX);
     assert_eq!(clock.now(), Err(HybridError::Exhausted));
 }

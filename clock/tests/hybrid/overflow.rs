@@ -25,7 +25,7 @@ fn overflows<L: Resolution>(extra: u64) {
 }
 
 #[test]
-fn clock_p18_a_full_logical_part_carries_in_every_layout() {
+fn clock_p18_a_full_logical_part_carries_in_every_resolution() {
     overflows::<Micros>(5);
     overflows::<Millis48>(5);
     overflows::<Millis42>(5); // 4 194 304 stamps in one millisecond

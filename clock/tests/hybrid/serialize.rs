@@ -12,8 +12,8 @@ fn a_stamp_is_text_in_readable_formats_and_a_number_in_binary_ones() {
     let stamp = stamp(NOW, 42);
     assert_tokens(&stamp.readable(), &[Token::Str(TEXT)]);
     assert_tokens(&stamp.compact(), &[Token::U64(NOW << 12 | 42)]);
-    // We do not write numbers beyond 2^53 to JSON because some parsers round them, but we accept them.
-    assert_de_tokens(&stamp.readable(), &[Token::U64(NOW << 12 | 42)]);
+    // Readable formats only accept numbers that JavaScript cannot have rounded.
+    assert_de_tokens(&<Timestamp>::from_u64(42).readable(), &[Token::U64(42)]);
     assert_de_tokens_error::<serde_test::Readable<Timestamp>>(
         &[Token::Str("2024-02-30T00:00:00Z")],
         "there is no such date and time since 1970",

@@ -78,7 +78,7 @@ pub(crate) fn clock(source: &TestSource, options: Options) -> HybridClock<TestSo
     HybridClock::with_options(source.clone(), options)
 }
 
-/// Options without limits, except those of the layout.
+/// Options without limits, except those of the resolution.
 pub(crate) fn boundless() -> Options {
     Options {
         max_offset: Duration::MAX,

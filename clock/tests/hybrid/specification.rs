@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_clock::hybrid::{HybridClock, JumpPolicy, Jumps, Options, Resolution, Timestamp, from_fn};
 
-/// A layout with this many logical bits.
+/// A resolution with this many logical bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 struct Seconds<const BITS: u32>;
 

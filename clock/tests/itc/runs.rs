@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 use synod_clock::itc::{History, Stamp};
 
 use super::paper;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use synod_clock::UnixTime;
-use synod_clock::ntp::{Correction, Discipline, DisciplineOptions, MAXIMUM_SLEW_PPB, Outcome};
+use synod_clock::ntp::{Correction, Discipline, DisciplineOptions, Outcome};
 
 use super::rules::correction::{MILLISECOND, SECOND, START, local, right, tell};
 
@@ -16,7 +16,7 @@ fn the_published_thresholds_are_the_defaults() {
     let seconds =
         [options.step_threshold, options.stepout, options.panic_threshold].map(|it| it.as_secs_f64());
     assert_eq!(seconds, [published("step_s"), published("stepout_s"), published("panic_s")]);
-    let ppm = [MAXIMUM_SLEW_PPB, options.drift_bound_ppb].map(|it| format!("{}", it / 1000));
+    let ppm = [Discipline::MAXIMUM_SLEW_PPB, options.drift_bound_ppb].map(|it| format!("{}", it / 1000));
     assert_eq!(ppm, ["max_slew_ppm", "dispersion_rate_ppm"].map(|it| format!("{}", published(it))));
 }
 
@@ -220,7 +220,7 @@ proptest! {
                 let reading = clock.reading(local(from + elapsed));
                 prop_assert!(reading >= previous);
                 let gained = reading.nanos_since(before) - elapsed;
-                let most = i64::try_from(i128::from(elapsed) * i128::from(MAXIMUM_SLEW_PPB) / 1_000_000_000).unwrap() + 1;
+                let most = i64::try_from(i128::from(elapsed) * i128::from(Discipline::MAXIMUM_SLEW_PPB) / 1_000_000_000).unwrap() + 1;
                 prop_assert!(gained.abs() <= most, "{gained} in {elapsed}");
                 previous = reading;
                 let monotone = clock.monotone(local(from + elapsed));

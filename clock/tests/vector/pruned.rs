@@ -2,7 +2,7 @@
 
 use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
 use proptest::prelude::*;
-use synod_clock::causality::Causality::{self, Concurrent};
+use synod_clock::Causality::{self, Concurrent};
 use synod_clock::vector::{PrunedClock, VectorClock, VectorError};
 
 fn pruned(entries: &[(u8, u64)], forgets: &[u8]) -> PrunedClock<u8> {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
-use synod_clock::causality::Causality::{Before, Equal};
+use synod_clock::Causality::{Before, Equal};
 use synod_clock::vector::VectorClock;
 
 /// An event: its process and its number.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use synod_clock::causality::Causality;
+use synod_clock::Causality;
 use synod_clock::vector::{VectorClock, VectorError};
 
 /// What one node has written.

@@ -118,7 +118,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         }
     }
 
-    /// The reading at which the next check is due. The maximum at the end of the layout.
+    /// The reading at which the next check is due. The maximum at the end of the range.
     fn mark_after(&self, wall_ns: u64) -> u64 {
         L::packed(Duration::from_nanos(wall_ns).saturating_add(self.options.jumps.forward / 2))
     }

@@ -5,12 +5,12 @@ use core::hash::Hash;
 use core::time::Duration;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
-/// 2100-01-01, which every layout must reach.
+/// 2100-01-01, which every resolution must reach.
 const YEAR_2100: u64 = 4_102_444_800;
 
 /// Defines how a stamp is packed. The logical part is in the low bits, and the time since 1970 is in the others.
 ///
-/// The compiler rejects invalid layouts. A layout must have 1 to 32 logical bits and ticks of at least a nanosecond,
+/// The compiler rejects invalid resolutions. A resolution must have 1 to 32 logical bits and ticks of at least a nanosecond,
 /// and it must last beyond the year 2100. Then each stamp can be restored exactly from its text and from
 /// [`wall`](super::Timestamp::wall).
 ///
@@ -81,11 +81,11 @@ impl Resolution for Ntp64 {
     const TICKS_PER_SECOND: u64 = 1 << 28;
 }
 
-/// Values derived from a layout.
+/// Values derived from a resolution.
 pub(super) trait Derived: Resolution {
-    /// The mask of the logical part. Using it checks the layout at compile time.
+    /// The mask of the logical part. Using it checks the resolution at compile time.
     const LOGICAL_MASK: u64 = {
-        assert!(Self::LOGICAL_BITS >= 1 && Self::LOGICAL_BITS <= 32, "a layout has 1 to 32 logical bits");
+        assert!(Self::LOGICAL_BITS >= 1 && Self::LOGICAL_BITS <= 32, "a resolution has 1 to 32 logical bits");
         assert!(
             Self::TICKS_PER_SECOND >= 1 && Self::TICKS_PER_SECOND <= NANOS_PER_SECOND,
             "a second has 1 to 10^9 ticks"
@@ -93,12 +93,12 @@ pub(super) trait Derived: Resolution {
         let mask = (1 << Self::LOGICAL_BITS) - 1;
         assert!(
             u64::MAX >> Self::LOGICAL_BITS >= YEAR_2100 * Self::TICKS_PER_SECOND,
-            "a layout must last beyond 2100"
+            "a resolution must last beyond 2100"
         );
         mask
     };
 
-    /// The last second of the layout, since 1970.
+    /// The last second of the resolution, since 1970.
     const SECONDS: u64 = (u64::MAX >> Self::LOGICAL_BITS) / Self::TICKS_PER_SECOND;
 
     /// The number of decimal places for fractions of a second. Nine if fewer cannot represent every tick exactly.
@@ -109,7 +109,7 @@ pub(super) trait Derived: Resolution {
         _ => 9,
     };
 
-    /// Ticks since 1970, rounded down. `None` beyond the end of the layout.
+    /// Ticks since 1970, rounded down. `None` beyond the end of the range.
     #[inline]
     fn ticks(since_1970: Duration) -> Option<u64> {
         let (seconds, nanos) = (since_1970.as_secs(), u64::from(since_1970.subsec_nanos()));
@@ -136,7 +136,7 @@ pub(super) trait Derived: Resolution {
         }
     }
 
-    /// A duration as the physical part of a packed stamp, rounded down. The maximum beyond the end of the layout.
+    /// A duration as the physical part of a packed stamp, rounded down. The maximum beyond the end of the range.
     fn packed(span: Duration) -> u64 {
         Self::ticks(span).map_or(u64::MAX, |ticks| ticks << Self::LOGICAL_BITS)
     }
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn times_beyond_the_layout_have_no_ticks() {
+    fn times_beyond_the_range_have_no_ticks() {
         let end = Duration::from_micros((1 << 52) - 1);
         assert_eq!(Micros::ticks(end), Some((1 << 52) - 1));
         assert_eq!(Micros::ticks(end + Duration::from_micros(1)), None);
