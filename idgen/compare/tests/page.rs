@@ -103,7 +103,15 @@ fn the_page_describes_the_pinned_versions() {
         .collect();
     assert!(pinned.len() > 10, "{pinned:?}");
     let page = page();
+    let clocks = std::fs::read_to_string(folder().join("../../docs/compare-clock.md")).unwrap();
     for (name, version) in pinned {
+        if ["crdts", "uhlc", "vclock"].contains(&name) {
+            assert!(
+                clocks.contains(&format!("{name} {version}")),
+                "the page on clocks lacks {name} {version}"
+            );
+            continue;
+        }
         let row = format!("| {name} {version} |");
         assert!(page.contains(&row), "the page's table has no row {row:?}");
         let name = format!("{name} ");
