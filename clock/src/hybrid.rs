@@ -17,10 +17,10 @@
 //! (2014). The paper lists several cases, which become a single line on packed numbers.
 //!
 //! This module needs 64-bit atomics, but no operating system and no standard library. `HybridClock::system` needs the
-//! feature `std`, and `Keeper` the feature `durable`.
+//! feature `std`, and `Durable` the feature `durable`.
 //!
 //! In reading order: [`Resolution`] and [`Timestamp`] define a stamp; [`TimeSource`] is the source of readings; [`Options`]
-//! and [`HybridClock`]; `Keeper` makes restarts safe; [`NodeTimestamp`] gives a total order.
+//! and [`HybridClock`]; `Durable` makes restarts safe; [`NodeTimestamp`] gives a total order.
 
 mod civil;
 mod clock;

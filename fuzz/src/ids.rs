@@ -1,6 +1,6 @@
 //! Ids as text, as anybody may send them.
 
-use synod_idgen::codec::{CodecError, base32hex, base58, base62, crockford, decimal, hex};
+use synod_idgen::codec::{Base32Hex, Base58, Base62, CodecError, Crockford, Decimal, Hex};
 use synod_idgen::ksuid::Ksuid;
 use synod_idgen::ulid::Ulid;
 use synod_idgen::uuid::Uuid;
@@ -59,24 +59,24 @@ fn assert_reason(text: &str, error: CodecError, is_symbol: impl Fn(char) -> bool
 
 fn numbers(text: &str) {
     macro_rules! alphabet {
-        ($module:ident, $ignore_case:literal, $is_symbol:expr) => {
-            match $module::decode_u128(text) {
-                Ok(number) => assert_same(text, &$module::encode_u128(number), $ignore_case),
+        ($alphabet:ident, $ignore_case:literal, $is_symbol:expr) => {
+            match $alphabet::decode_u128(text) {
+                Ok(number) => assert_same(text, &$alphabet::encode_u128(number), $ignore_case),
                 Err(error) => assert_reason(text, error, $is_symbol),
             }
-            match $module::decode_u64(text) {
-                Ok(number) => assert_same(text, &$module::encode_u64(number), $ignore_case),
+            match $alphabet::decode_u64(text) {
+                Ok(number) => assert_same(text, &$alphabet::encode_u64(number), $ignore_case),
                 Err(error) => assert_reason(text, error, $is_symbol),
             }
         };
     }
     let alphanumeric = |c: char| c.is_ascii_alphanumeric();
-    alphabet!(crockford, true, |c: char| alphanumeric(c) && !"ILOUilou".contains(c));
-    alphabet!(base32hex, true, |c: char| c.is_digit(32));
-    alphabet!(base58, false, |c: char| alphanumeric(c) && !"0IOl".contains(c));
-    alphabet!(base62, false, alphanumeric);
-    alphabet!(hex, true, |c: char| c.is_ascii_hexdigit());
-    alphabet!(decimal, false, |c: char| c.is_ascii_digit());
+    alphabet!(Crockford, true, |c: char| alphanumeric(c) && !"ILOUilou".contains(c));
+    alphabet!(Base32Hex, true, |c: char| c.is_digit(32));
+    alphabet!(Base58, false, |c: char| alphanumeric(c) && !"0IOl".contains(c));
+    alphabet!(Base62, false, alphanumeric);
+    alphabet!(Hex, true, |c: char| c.is_ascii_hexdigit());
+    alphabet!(Decimal, false, |c: char| c.is_ascii_digit());
 }
 
 fn ids(text: &str) {

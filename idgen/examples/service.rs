@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use synod_idgen::generator::{Generator, GeneratorError};
 use synod_idgen::keeper::Durable;
-use synod_idgen::layout::{Id, Snowflake};
+use synod_idgen::layout::{Id, Twitter};
 use synod_idgen::machine::from_environment;
 use synod_idgen::node::NodeId;
 use synod_idgen::wall::{System, TimeSource, from_fn};
 use synod_wal::FileStateStore;
 
 /// Milliseconds count from November 2023, until 2093.
-type Shop = Snowflake<1_700_000_000_000>;
+type Shop = Twitter<1_700_000_000_000>;
 type OrderId = Id<Shop>;
 
 const THREADS: usize = 8;

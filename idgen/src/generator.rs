@@ -9,13 +9,13 @@
 //! A generator can't know two things by itself: which ids an earlier run of the same node made (see
 //! [`Builder::resume`]), and whether another process uses the same node (see [`Ownership`]).
 
-mod block;
+mod buffered;
 mod builder;
 mod error;
-mod lane;
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod limited;
 mod policy;
+mod range;
 mod slot;
 #[cfg(test)]
 mod threads;
@@ -25,11 +25,11 @@ use alloc::boxed::Box;
 use core::fmt;
 use core::time::Duration;
 
-pub use block::Block;
+pub use buffered::Buffered;
 pub use builder::Builder;
 pub use error::{BuildError, GeneratorError};
-pub use lane::Buffered;
 pub use policy::{Backward, Exhausted, Options, Start};
+pub use range::IdRange;
 use slot::{Limits, Refusal, Slot};
 pub use wait::Timer;
 
@@ -45,7 +45,7 @@ use crate::wall::TimeSource;
 ///
 /// * *One id*: [`try_next`](Self::try_next); [`next`](Self::next) and [`next_async`](Self::next_async) wait if
 ///   necessary.
-/// * *Many ids*: [`reserve`](Self::reserve) a block, or give each thread a [`lane`](Self::buffered).
+/// * *Many ids*: [`reserve`](Self::reserve) a block, or give each thread a [buffer](Self::buffered).
 /// * *Its state*: [`high_water`](Self::high_water), [`marks`](Self::marks), [`time_left`](Self::time_left).
 /// * *Changes*: [`raise_ceiling`](Self::raise_ceiling), [`adopt`](Self::adopt).
 ///
@@ -54,13 +54,13 @@ use crate::wall::TimeSource;
 /// ```
 /// use core::time::Duration;
 /// use synod_idgen::generator::Generator;
-/// use synod_idgen::layout::Snowflake;
+/// use synod_idgen::layout::Twitter;
 /// use synod_idgen::node::NodeId;
 /// use synod_idgen::wall;
 ///
-/// type Ours = Snowflake<1_609_459_200_000>; // 2021-01-01
+/// type Ours = Twitter<1_609_459_200_000>; // 2021-01-01
 /// let wall = wall::from_fn(|| Duration::from_millis(1_704_067_200_100)); // 2024-01-01 00:00:00.100
-/// let generator = Generator::new(NodeId::<Ours>::new(1)?, wall)?;
+/// let generator = Generator::with_clock(NodeId::<Ours>::new(1)?, wall)?;
 /// assert_eq!(generator.try_next()?.as_u64(), 396_814_713_251_434_496);
 /// assert_eq!(generator.try_next()?.as_u64(), 396_814_713_251_434_497);
 /// let next_tick = generator.try_next_at(Duration::from_millis(1_704_067_200_101))?;
@@ -78,7 +78,7 @@ pub struct Generator<
     options: Options,
     process: Process,
     wall: W,
-    hold: H,
+    ownership: H,
 }
 
 /// The state that threads share.
@@ -94,11 +94,11 @@ struct Shared<L: Layout> {
 }
 
 impl<L: Layout, W: TimeSource> Generator<L, W> {
-    /// A generator with default options, for a node that has made no ids yet and that is never taken away.
+    /// A generator with your own clock and default options, for a node that has made no ids yet and that is never taken away.
     ///
     /// # Errors
     /// [`BuildError::EpochAhead`].
-    pub fn new(node: NodeId<L>, wall: W) -> Result<Self, BuildError> {
+    pub fn with_clock(node: NodeId<L>, wall: W) -> Result<Self, BuildError> {
         Builder::new(node).build(wall)
     }
 }
@@ -144,22 +144,22 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     ///
     /// # Errors
     /// Any [`GeneratorError`] except `Stalled`.
-    pub fn reserve(&self, count: u32) -> Result<Block<L>, GeneratorError> {
+    pub fn reserve(&self, count: u32) -> Result<IdRange<L>, GeneratorError> {
         self.check()?;
         let count = self.check_length(count)?;
         self.take(count, self.wall.wall())
-            .map(|(first, node)| Block::new(first, count, node, self.process.clone()))
+            .map(|(first, node)| IdRange::new(first, count, node, self.process.clone()))
     }
 
     /// Like [`reserve`](Self::reserve), at a given time since 1970.
     ///
     /// # Errors
     /// Any [`GeneratorError`] except `Stalled`.
-    pub fn reserve_at(&self, count: u32, since_1970: Duration) -> Result<Block<L>, GeneratorError> {
+    pub fn reserve_at(&self, count: u32, since_1970: Duration) -> Result<IdRange<L>, GeneratorError> {
         self.check()?;
         let count = self.check_length(count)?;
         self.take_at(count, since_1970)
-            .map(|(first, node)| Block::new(first, count, node, self.process.clone()))
+            .map(|(first, node)| IdRange::new(first, count, node, self.process.clone()))
     }
 
     /// A handle for one thread. It reserves `length` ids at a time and hands them out without touching shared memory.
@@ -205,7 +205,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// must be below `from`; use [`Position::ZERO`] if it has none. Positions continue above both `from` and the
     /// parent's ids. Spare nodes stay with the parent. If there was a [ceiling](Self::ceiling), it applied to the old
     /// node, so there are no ids until you [raise](Self::raise_ceiling) one for the new node.
-    pub fn adopt(&mut self, node: NodeId<L>, from: Position<L>, hold: H) {
+    pub fn adopt(&mut self, node: NodeId<L>, from: Position<L>, ownership: H) {
         let from = self.high_water().max(from);
         if self.ceiling() < Position::END {
             self.shared.ceiling = AtomicU64::new(from.as_u64());
@@ -213,7 +213,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
         self.shared.first = Slot::new(node, from);
         self.shared.spares = Box::default();
         self.shared.current = AtomicU64::new(0);
-        self.hold = hold;
+        self.ownership = ownership;
         self.process = Process::current();
     }
 
@@ -229,7 +229,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
 
     /// What tells whether the node is held.
     pub fn ownership(&self) -> &H {
-        &self.hold
+        &self.ownership
     }
 
     #[inline]
@@ -237,7 +237,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
         if self.process.is_another() {
             return Err(GeneratorError::Forked);
         }
-        if !self.hold.is_held() {
+        if !self.ownership.is_held() {
             return Err(GeneratorError::NotHeld);
         }
         Ok(())

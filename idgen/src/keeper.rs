@@ -4,13 +4,11 @@
 //! with a stored ceiling. [`synod_transport::ceiling`] explains how.
 //!
 //! ```
-//! use synod_idgen::keeper::Durable;
-//! use synod_idgen::{generator::Generator, layout::Twitter, node::NodeId, wall::System};
+//! use synod_idgen::{Durable, Snowflake};
 //!
 //! # let folder = tempfile::tempdir()?;
 //! let start = || -> Result<_, Box<dyn std::error::Error>> {
-//!     let generator = Generator::new(NodeId::<Twitter>::new(7)?, System)?;
-//!     Ok(Durable::start(generator, synod_wal::FileStateStore::open(folder.path())?)?)
+//!     Ok(Durable::start(Snowflake::new(7)?, synod_wal::FileStateStore::open(folder.path())?)?)
 //! };
 //! let before = start()?.next()?;
 //! assert!(start()?.next()? > before);

@@ -6,18 +6,17 @@
 //!  time, seconds   payload          sorts by time, as text and as bytes
 //! ```
 //!
-//! Seconds count from 2014-05-13 16:53:20 UTC and end in 2150. Ids of the same second have no order. If you need one,
-//! use UUID version 7 or ULID.
+//! Seconds count from 2014-05-13 16:53:20 UTC and end in 2150. The format gives ids of the same second no order.
+//! [`Ksuid::new`] adds one, with a counter at the start of the payload.
 //!
 //! ```
 //! use synod_idgen::ksuid::Ksuid;
-//! use synod_idgen::{random::SystemRandom, wall::System};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let id: Ksuid = "0ujtsYcgvSTl8PAuAdqWYSMnLOv".parse()?;
 //! assert_eq!(id.time().as_secs(), 1_507_608_047); // 2017-10-10 04:00:47 UTC
 //! assert_eq!(id.payload(), 0xb5a1_cd34_b5f9_9d11_54fb_6853_345c_9735);
-//! assert!(Ksuid::generate(&System, &SystemRandom)? > id);
+//! assert!(Ksuid::new() > id);
 //! # Ok(())
 //! # }
 //! ```
@@ -27,22 +26,35 @@ use core::str::FromStr;
 use core::time::Duration;
 
 use crate::codec::{CodecError, Text, decode_base62_160, encode_base62_160};
-use crate::random::{Random, RandomError};
-use crate::wall::TimeSource;
-
-/// The first second of a KSUID, counted from 1970.
-pub const EPOCH_SECONDS: u64 = 1_400_000_000;
+use crate::random::RandomError;
+#[cfg(feature = "generators")]
+use crate::{random::Random, wall::TimeSource};
 
 /// Why there is no id.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum KsuidError {
     /// The clock shows a time before 2014-05-13 16:53:20 UTC or after 2150-06-19 23:21:35 UTC.
-    #[error("a KSUID can only have a time between 2014 and 2150")]
     Time,
     /// The source of random bits failed.
-    #[error(transparent)]
-    Random(#[from] RandomError),
+    Random(RandomError),
+}
+
+impl fmt::Display for KsuidError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Time => f.write_str("a KSUID can only have a time between 2014 and 2150"),
+            Self::Random(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for KsuidError {}
+
+impl From<RandomError> for KsuidError {
+    fn from(error: RandomError) -> Self {
+        Self::Random(error)
+    }
 }
 
 /// 32 bits for seconds and 128 random bits. Sorts like its bytes and its text.
@@ -53,6 +65,8 @@ pub struct Ksuid {
 }
 
 impl Ksuid {
+    /// The first second of a KSUID, counted from 1970.
+    pub const EPOCH_SECONDS: u64 = 1_400_000_000;
     /// The smallest KSUID.
     pub const NIL: Self = Self { seconds: 0, payload: 0 };
     /// The greatest KSUID.
@@ -63,6 +77,7 @@ impl Ksuid {
     /// # Errors
     /// Any [`KsuidError`].
     #[inline]
+    #[cfg(feature = "generators")]
     pub fn generate(wall: &impl TimeSource, random: &impl Random) -> Result<Self, KsuidError> {
         Self::at(wall.wall(), random.next_u128()?)
     }
@@ -73,23 +88,23 @@ impl Ksuid {
     /// [`KsuidError::Time`].
     #[inline]
     pub fn at(time: Duration, payload: u128) -> Result<Self, KsuidError> {
-        let seconds = time.as_secs().checked_sub(EPOCH_SECONDS).ok_or(KsuidError::Time)?;
+        let seconds = time.as_secs().checked_sub(Self::EPOCH_SECONDS).ok_or(KsuidError::Time)?;
         Ok(Self { seconds: u32::try_from(seconds).map_err(|_| KsuidError::Time)?, payload })
     }
 
-    /// Makes an id from seconds since [`EPOCH_SECONDS`] and a payload.
+    /// Makes an id from seconds since [`Self::EPOCH_SECONDS`] and a payload.
     pub const fn from_parts(seconds: u32, payload: u128) -> Self {
         Self { seconds, payload }
     }
 
-    /// Seconds since [`EPOCH_SECONDS`].
+    /// Seconds since [`Self::EPOCH_SECONDS`].
     pub const fn seconds(self) -> u32 {
         self.seconds
     }
 
     /// The time since 1970.
     pub const fn time(self) -> Duration {
-        Duration::from_secs(self.seconds as u64 + EPOCH_SECONDS)
+        Duration::from_secs(self.seconds as u64 + Self::EPOCH_SECONDS)
     }
 
     /// The payload, which is random in most ids.

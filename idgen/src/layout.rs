@@ -33,7 +33,7 @@ use core::hash::Hash;
 pub(crate) use fields::Fields;
 pub use fields::{check, end_of, time_left};
 pub use id::{Id, IdError};
-pub use known::{Discord, Instagram, JavaScript, Mastodon, Snowflake, Sonyflake, Tsid, Twitter};
+pub use known::{Discord, Instagram, JavaScript, Mastodon, Sonyflake, Tsid, Twitter};
 pub use position::Position;
 
 /// The order of node and sequence.

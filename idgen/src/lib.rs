@@ -3,7 +3,7 @@
 //!
 //! Each module starts with the problem it solves, followed by its algorithm and its sources.
 //!
-//! | 64-bit ids | |
+//! | 64-bit ids (feature `generators`) | |
 //! |---|---|
 //! | [`layout`](mod@layout) | what the bits of an id mean: Twitter, Discord, Instagram, Sonyflake, TSID, Mastodon, or your own |
 //! | [`node`] | the number of the generator that makes an id |
@@ -21,6 +21,8 @@
 //! | [`random`] | unpredictable random bits, which differ after a fork |
 //! | [`codec`] | numbers as text that sorts |
 #![cfg_attr(not(feature = "std"), no_std)]
+// The docs describe all features, so some links have no target if a feature is off.
+#![cfg_attr(not(feature = "durable"), allow(rustdoc::broken_intra_doc_links))]
 
 extern crate alloc;
 
@@ -28,19 +30,42 @@ extern crate alloc;
 mod binary;
 mod bits;
 pub mod codec;
+#[cfg(feature = "generators")]
+mod counting;
+#[cfg(feature = "generators")]
 pub mod generator;
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 pub mod keeper;
 pub mod ksuid;
+#[cfg(feature = "generators")]
 pub mod layout;
-#[cfg(feature = "std")]
+#[cfg(feature = "generators")]
 pub mod machine;
+#[cfg(any(feature = "std", feature = "generators"))]
 mod monotonic;
+#[cfg(feature = "generators")]
 pub mod node;
+#[cfg(any(feature = "std", feature = "generators"))]
 mod process;
 pub mod random;
+#[cfg(feature = "generators")]
 pub mod sequence;
+#[cfg(all(feature = "std", not(synod_loom)))]
+mod shared;
+#[cfg(all(feature = "std", feature = "generators"))]
+mod snowflake;
 mod sync;
 pub mod ulid;
 pub mod uuid;
+#[cfg(feature = "generators")]
 pub mod wall;
+
+#[cfg(feature = "durable")]
+pub use crate::sequence::AutoIncrement;
+#[cfg(all(feature = "std", feature = "generators"))]
+pub use crate::snowflake::{Snowflake, SnowflakeId};
+#[cfg(feature = "generators")]
+pub use crate::{generator::Generator, layout::Id, node::NodeId};
+pub use crate::{ksuid::Ksuid, ulid::Ulid, uuid::Uuid};
+#[cfg(feature = "durable")]
+pub use keeper::Durable;

@@ -9,22 +9,31 @@
 //! | [`NodeLock`]: a folder with lock files | the kernel, for processes on one host | a keeper for each node, on the same disk |
 //! | [`Granted`]: a lease | a grantor that implements [`NodeGrants`] | the ceilings that the grantor stores |
 //!
-//! The last two are a [`Ownership`](crate::node::Ownership), which the generator asks before each id. Don't derive nodes from
+//! The last two need the feature `durable`. Each is an [`Ownership`](crate::node::Ownership), which the generator asks before each id. Don't derive nodes from
 //! MAC or IP addresses: virtual machines may share the former, networks reuse the latter, and neither fits into ten
 //! bits.
 
+#[cfg(feature = "durable")]
 mod grant;
+#[cfg(feature = "durable")]
 mod granted;
-#[cfg(unix)]
+#[cfg(all(unix, feature = "durable"))]
 mod lock;
+#[cfg(feature = "durable")]
 mod memory;
 mod text;
 #[cfg(test)]
+#[cfg(feature = "durable")]
 mod threads;
 
+#[cfg(feature = "durable")]
 pub use grant::{Grant, GrantTimer, NodeGrants};
+#[cfg(feature = "durable")]
 pub use granted::{GrantOptions, Granted, GrantedError};
-#[cfg(unix)]
+#[cfg(all(unix, feature = "durable"))]
 pub use lock::{LockError, NodeLock};
+// For tests and examples.
+#[doc(hidden)]
+#[cfg(feature = "durable")]
 pub use memory::{MemGrants, MemGrantsError};
 pub use text::{TextError, from_environment, from_text};

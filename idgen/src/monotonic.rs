@@ -1,6 +1,6 @@
-//! Keeps ids in order across threads, for UUID version 7 and ULID.
+//! Keeps ids in order across threads, for UUID version 7 and ULID. KSUID does the same with seconds and a 32-bit counter.
 //!
-//! Both have a time in milliseconds, followed by random bits. Ids of the same millisecond would be in random order,
+//! These ids have a time in milliseconds, followed by random bits. Ids of the same millisecond would be in random order,
 //! and ids would go back when the clock does. So part of the random bits becomes a counter. Time and counter together
 //! form a *position*, which is one atomic number that only grows.
 //!
@@ -22,9 +22,7 @@
 
 use core::time::Duration;
 
-use crate::random::{Random, RandomError};
 use crate::sync::{AtomicU64, Ordering};
-use crate::wall::TimeSource;
 
 pub(crate) const COUNTER_BITS: u32 = 16;
 pub(crate) const LAST_MS: u64 = u64::MAX >> COUNTER_BITS;
@@ -60,6 +58,7 @@ impl Tick {
 
     /// Uses 12 of the 16 bits for a more precise time, in units of 244 ns, and the other 4 as the counter.
     #[inline]
+    #[cfg(feature = "generators")]
     pub(crate) fn of_fraction(time: Duration) -> Option<Self> {
         let below_ms = u64::from(time.subsec_nanos() % 1_000_000);
         let fraction = below_ms * 4096 / 1_000_000;
@@ -74,7 +73,7 @@ impl Tick {
 
     /// How many positions a position is after this tick's last.
     #[inline]
-    fn lead_of(self, position: u64) -> u64 {
+    pub(crate) fn lead_of(self, position: u64) -> u64 {
         position.saturating_sub(self.end())
     }
 
@@ -99,6 +98,7 @@ pub(crate) struct Limits {
     pub(crate) carries: bool,
 }
 
+#[cfg(feature = "generators")]
 impl Limits {
     pub(crate) fn new(most: Duration, carries: bool) -> Self {
         let ms = u64::try_from(most.as_millis()).unwrap_or(u64::MAX);
@@ -112,6 +112,12 @@ impl Limits {
 pub(crate) struct Last(AtomicU64);
 
 impl Last {
+    #[cfg(all(feature = "std", not(synod_loom)))]
+    pub(crate) const fn for_static() -> Self {
+        Self(AtomicU64::new(0))
+    }
+
+    #[cfg(feature = "generators")]
     pub(crate) fn new() -> Self {
         Self(AtomicU64::new(0))
     }
@@ -121,6 +127,7 @@ impl Last {
     }
 
     /// Later positions will be greater than this one.
+    #[cfg(feature = "generators")]
     pub(crate) fn raise(&self, position: u64) {
         self.0.fetch_max(position, Ordering::Relaxed);
     }
@@ -168,120 +175,10 @@ fn first_of(wall: Tick, random: u64) -> u64 {
 }
 
 /// The time between two positions, rounded up.
-fn duration(positions: u64) -> Duration {
+pub(crate) fn duration(positions: u64) -> Duration {
     Duration::from_millis(positions.div_ceil(1 << COUNTER_BITS))
 }
 
-/// What the generators of both kinds of id have in common.
-#[derive(Debug)]
-pub(crate) struct Counting<W, R> {
-    last: Last,
-    limits: Limits,
-    wall: W,
-    random: R,
-}
-
-impl<W: TimeSource, R: Random> Counting<W, R> {
-    pub(crate) fn new(wall: W, random: R, limits: Limits) -> Self {
-        Self { last: Last::new(), limits, wall, random }
-    }
-
-    /// How far positions are ahead of the clock.
-    pub(crate) fn lead(&self, wall: Tick) -> Duration {
-        duration(wall.lead_of(self.last.position()))
-    }
-
-    /// Makes later positions greater than this one. Returns false, and changes nothing, if it is further ahead of the
-    /// clock than allowed.
-    pub(crate) fn raise(&self, wall: Option<Tick>, position: u64) -> bool {
-        let is_near = wall.is_some_and(|wall| wall.lead_of(position) <= self.limits.lead);
-        if is_near {
-            self.last.raise(position);
-        }
-        is_near
-    }
-
-    pub(crate) fn now(&self) -> Duration {
-        self.wall.wall()
-    }
-
-    /// Takes a position, and 64 random bits to go with it.
-    #[inline]
-    pub(crate) fn draw(&self, tick: Option<Tick>) -> Result<(u64, u64), Refusal<RandomError>> {
-        // Get the bits first. If that fails, no position is lost.
-        let random = self.random.next_u64().map_err(Refusal::Seed)?;
-        Ok((self.advance(tick, 1)?, random))
-    }
-
-    pub(crate) fn reserve(
-        &self,
-        tick: Option<Tick>,
-        count: u16,
-    ) -> Result<Drawn<'_, R>, Refusal<RandomError>> {
-        let next = if count == 0 { 0 } else { self.advance(tick, count.into())? };
-        Ok(Drawn { next, left: count, random: &self.random })
-    }
-
-    #[inline]
-    fn advance(&self, tick: Option<Tick>, count: u64) -> Result<u64, Refusal<RandomError>> {
-        let tick = tick.ok_or(Refusal::End)?;
-        self.last.advance(tick, count, self.limits, || self.random.next_u64())
-    }
-}
-
-/// Positions that were reserved together. Each gets its own random bits.
-#[derive(Debug)]
-pub(crate) struct Drawn<'a, R> {
-    next: u64,
-    left: u16,
-    random: &'a R,
-}
-
-impl<R> Drawn<'_, R> {
-    pub(crate) fn left(&self) -> usize {
-        self.left.into()
-    }
-}
-
-impl<R: Random> Iterator for Drawn<'_, R> {
-    type Item = Result<(u64, u64), RandomError>;
-
-    #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
-        let left = self.left.checked_sub(1)?;
-        let position = self.next;
-        // Count the position even if there are no random bits for it. Otherwise the iterator might never end.
-        (self.left, self.next) = (left, position.wrapping_add(1));
-        Some(self.random.next_u64().map(|random| (position, random)))
-    }
-}
-
-/// Defines the iterator over a block, around a [`Drawn`].
-macro_rules! block {
-    ($block:ident, $id:ty, $id_of:path) => {
-        /// Ids that were reserved together. Ids that you don't take, and ids whose random bits are not available,
-        /// leave a gap in the counter. That is harmless.
-        #[derive(Debug)]
-        pub struct $block<'a, R>($crate::monotonic::Drawn<'a, R>);
-
-        impl<R: Random> Iterator for $block<'_, R> {
-            type Item = Result<$id, RandomError>;
-
-            #[inline]
-            fn next(&mut self) -> Option<Self::Item> {
-                self.0.next().map(|drawn| drawn.map(|(position, random)| $id_of(position, random)))
-            }
-
-            fn size_hint(&self) -> (usize, Option<usize>) {
-                (self.0.left(), Some(self.0.left()))
-            }
-        }
-
-        impl<R: Random> ExactSizeIterator for $block<'_, R> {}
-    };
-}
-pub(crate) use block;
-
 #[cfg(test)]
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod threads;

@@ -1,7 +1,7 @@
 //! Which generator an id comes from.
 //!
 //! Two generators with the same node repeat each other's ids. So no two may use a node at the same time. If a node is
-//! leased, a [`Ownership`] tells the generator whether the lease is still valid. The generator asks it before each id.
+//! leased, an [`Ownership`] tells the generator whether the lease is still valid. The generator asks it before each id.
 
 use core::fmt;
 use core::marker::PhantomData;
@@ -22,8 +22,7 @@ use crate::layout::{Fields, Layout};
 pub struct NodeId<L>(u32, PhantomData<L>);
 
 /// The number does not fit into the layout's node field. Caused by the caller.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("node {node} is out of range: {layout} has nodes 0 to {greatest}")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct NodeError {
     /// The number.
@@ -33,6 +32,15 @@ pub struct NodeError {
     /// The largest node of the layout.
     pub greatest: u32,
 }
+
+impl fmt::Display for NodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { node, layout, greatest } = self;
+        write!(f, "node {node} is out of range: {layout} has nodes 0 to {greatest}")
+    }
+}
+
+impl core::error::Error for NodeError {}
 
 impl<L: Layout> NodeId<L> {
     /// The largest node of the layout. The first is zero.

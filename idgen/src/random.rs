@@ -16,6 +16,8 @@ mod seeded;
 #[cfg(feature = "std")]
 mod system;
 
+use core::fmt;
+
 pub use seeded::SeededRandom;
 #[cfg(feature = "std")]
 pub use system::SystemRandom;
@@ -39,16 +41,25 @@ pub trait Random {
 }
 
 /// The source has no random bits. The next call tries again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum RandomError {
     /// The system has none. It may still be booting, or have no source at all.
-    #[error("the system returned no random bits")]
     System,
     /// A source that you have provided has none.
-    #[error("the source returned no random bits")]
     Source,
 }
+
+impl fmt::Display for RandomError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::System => f.write_str("the system returned no random bits"),
+            Self::Source => f.write_str("the source returned no random bits"),
+        }
+    }
+}
+
+impl core::error::Error for RandomError {}
 
 impl<R: Random + ?Sized> Random for &R {
     #[inline]

@@ -22,20 +22,20 @@
 //!
 //! The idea comes from `INCREMENT … CACHE` of SQL sequences, and the two blocks from Meituan's Leaf-segment.
 
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod auto_increment;
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod counter;
 #[cfg(test)]
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod threads;
 
 use core::fmt;
 use core::num::NonZeroU64;
 
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 pub use auto_increment::{AutoIncrement, NextError};
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 pub use counter::{CounterOptions, StoreCounter, StoreCounterError, overrule};
 
 use crate::process::Process;
@@ -143,27 +143,35 @@ pub enum Answered {
 }
 
 /// Why there is no number.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum SequenceError {
     /// All blocks are used up, and the next one has not arrived. Ask again when it has. Nothing was changed.
-    #[error("no reserved number is left, and the next block has not arrived")]
     Empty,
     /// The counter has no more numbers, and all blocks are used up. This is permanent.
-    #[error("the sequence has no more numbers")]
     End,
     /// This process is a forked child, and the numbers belong to its parent. Create a new sequence. Nothing was changed.
-    #[error("the numbers belong to the parent process")]
     Forked,
 }
 
+impl fmt::Display for SequenceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Empty => f.write_str("no reserved number is left, and the next block has not arrived"),
+            Self::End => f.write_str("the sequence has no more numbers"),
+            Self::Forked => f.write_str("the numbers belong to the parent process"),
+        }
+    }
+}
+
+impl core::error::Error for SequenceError {}
+
 /// Why an answer was rejected. The sequence makes another request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum AnswerError {
     /// The block is below numbers that this process already had. The counter was set back, perhaps by restoring an old
     /// backup. Other processes may get numbers that were given before, so find out what happened.
-    #[error("the counter went back: it returned a block from {first} on, after one up to {reached}")]
     WentBack {
         /// The first number of the block.
         first: u64,
@@ -171,7 +179,6 @@ pub enum AnswerError {
         reached: u64,
     },
     /// The block has more numbers than requested. This is a bug in the counter.
-    #[error("the counter returned {given} numbers instead of {asked}")]
     TooMany {
         /// How many it has.
         given: u64,
@@ -179,9 +186,25 @@ pub enum AnswerError {
         asked: u64,
     },
     /// This process is a forked child, and the request belongs to its parent.
-    #[error("the request belongs to the parent process")]
     Forked,
 }
+
+impl fmt::Display for AnswerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::WentBack { first, reached } => write!(
+                f,
+                "the counter went back: it returned a block from {first} on, after one up to {reached}"
+            ),
+            Self::TooMany { given, asked } => {
+                write!(f, "the counter returned {given} numbers instead of {asked}")
+            }
+            Self::Forked => f.write_str("the request belongs to the parent process"),
+        }
+    }
+}
+
+impl core::error::Error for AnswerError {}
 
 /// What a sequence has done so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -426,7 +449,7 @@ impl Sequence {
         }
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "durable")]
     fn is_another_process(&self) -> bool {
         self.process.is_another()
     }

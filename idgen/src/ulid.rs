@@ -7,14 +7,13 @@
 //! ```
 //!
 //! ```
-//! use synod_idgen::ulid::{Ulid, UlidGenerator};
+//! use synod_idgen::Ulid;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let id: Ulid = "01ARZ3NDEKTSV4RRFFQ69G5FAV".parse()?;
 //! assert_eq!((id.unix_ms(), id.random()), (1_469_922_850_259, 0xd676_4c61_efb9_9302_bd5b));
 //!
-//! let ids = UlidGenerator::new(); // threads can share it
-//! assert!(ids.try_next()? < ids.try_next()?);
+//! assert!(Ulid::new() < Ulid::new());
 //!
 //! // Decoding is strict. Text that needs more than 128 bits is an error, not another id.
 //! assert!("8ZZZZZZZZZZZZZZZZZZZZZZZZZ".parse::<Ulid>().is_err());
@@ -22,25 +21,29 @@
 //! # }
 //! ```
 //!
-//! Ids of the same millisecond have random parts, so they would be in random order. There are two generators that keep
-//! them in order:
+//! Ids of the same millisecond have random parts, so they would be in random order. [`Ulid::new`] keeps them in order.
+//! For your own clock or options, the feature `generators` has two generators:
 //!
 //! * [`UlidGenerator`] works for any number of threads, without a lock. It uses the first 16 of the 80 random bits as
 //!   a counter with a random start. The other 64 are random in each id, so nobody can guess the next id from the last.
 //! * [`UlidStepper`] follows the specification exactly: it adds one to the random part. It is for a single thread,
 //!   since 128 bits don't fit into an atomic number.
 
+#[cfg(feature = "generators")]
 mod generator;
+#[cfg(feature = "generators")]
 mod stepper;
 
-pub use generator::{UlidBlock, UlidGenerator, UlidOptions};
+#[cfg(feature = "generators")]
+pub use generator::{UlidGenerator, UlidOptions};
+#[cfg(feature = "generators")]
 pub use stepper::UlidStepper;
 
 use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 
-use crate::codec::{CodecError, Text, crockford};
+use crate::codec::{CodecError, Crockford, Text};
 use crate::random::{Random, RandomError};
 use crate::uuid::Uuid;
 
@@ -49,19 +52,16 @@ const RANDOM_MASK: u128 = (1 << RANDOM_BITS) - 1;
 const LAST_MS: u64 = (1 << 48) - 1;
 
 /// Why there is no id. Nothing was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum UlidError {
     /// The time does not fit into 48 bits of milliseconds, which end in the year 10889. Either the clock is wrong, or
     /// ids were that far ahead of it.
-    #[error("the time does not fit into 48 bits of milliseconds")]
     TimeOverflow,
     /// This millisecond has no greater id, and the policy is [`OverflowPolicy::Error`]. Try again in the next
     /// millisecond.
-    #[error("this millisecond has no greater id")]
     Overflow,
     /// Ids are further ahead of the clock than allowed. Try again when the clock has caught up.
-    #[error("ids are {lead:?} ahead of the clock, but at most {most:?} is allowed")]
     Ahead {
         /// How far they are ahead.
         lead: Duration,
@@ -69,15 +69,36 @@ pub enum UlidError {
         most: Duration,
     },
     /// The random part has more than 80 bits. Caused by the caller.
-    #[error("the random part has at most 80 bits")]
     RandomOverflow,
     /// The source of random bits failed.
-    #[error(transparent)]
-    Random(#[from] RandomError),
+    Random(RandomError),
+}
+
+impl fmt::Display for UlidError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TimeOverflow => f.write_str("the time does not fit into 48 bits of milliseconds"),
+            Self::Overflow => f.write_str("this millisecond has no greater id"),
+            Self::Ahead { lead, most } => {
+                write!(f, "ids are {lead:?} ahead of the clock, but at most {most:?} is allowed")
+            }
+            Self::RandomOverflow => f.write_str("the random part has at most 80 bits"),
+            Self::Random(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for UlidError {}
+
+impl From<RandomError> for UlidError {
+    fn from(error: RandomError) -> Self {
+        Self::Random(error)
+    }
 }
 
 /// What to do when a millisecond has no greater id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg(feature = "generators")]
 pub enum OverflowPolicy {
     /// Continue with the next millisecond, ahead of the clock.
     #[default]
@@ -119,6 +140,13 @@ impl Ulid {
         Self::from_parts(unix_ms, random.next_u128()? & RANDOM_MASK)
     }
 
+    /// The position becomes the milliseconds and the counter. The rest is random.
+    #[cfg(any(feature = "std", feature = "generators"))]
+    #[inline]
+    pub(crate) fn at_position(position: u64, random: u64) -> Self {
+        Self(u128::from(position) << 64 | u128::from(random))
+    }
+
     /// The next id of the same millisecond, according to the specification: adds one to the random part.
     ///
     /// # Errors
@@ -145,7 +173,7 @@ impl Ulid {
     /// The text: 26 characters.
     #[inline]
     pub fn encode(self) -> Text<26> {
-        crockford::encode_u128(self.0)
+        Crockford::encode_u128(self.0)
     }
 
     /// Reads 26 characters in upper or lower case. Rejects letters that look like digits; see
@@ -155,7 +183,7 @@ impl Ulid {
     /// Any [`CodecError`]. Text above `7ZZZZZZZZZZZZZZZZZZZZZZZZZ` is a [`CodecError::Overflow`].
     #[inline]
     pub fn decode(text: &str) -> Result<Self, CodecError> {
-        crockford::decode_u128(text).map(Self)
+        Crockford::decode_u128(text).map(Self)
     }
 
     /// Like [`decode`](Self::decode), but `I` and `L` can stand for 1, and `O` for 0. Use it for text that people type.
@@ -163,7 +191,7 @@ impl Ulid {
     /// # Errors
     /// Any [`CodecError`].
     pub fn decode_with_aliases(text: &str) -> Result<Self, CodecError> {
-        crockford::decode_u128_with_aliases(text).map(Self)
+        Crockford::decode_u128_with_aliases(text).map(Self)
     }
 }
 

@@ -4,28 +4,25 @@
 //! |---|---|---|
 //! | 1 | ticks of 100 ns, clock sequence, node | [`TimeGenerator::try_next_v1`] |
 //! | 3, 5 | a hash of a name and its namespace | [`Uuid::v3`](Uuid#method.v3), [`Uuid::v5`](Uuid#method.v5) (feature `name-based`) |
-//! | 4 | random bits | [`Uuid::v4`] |
+//! | 4 | random bits | [`Uuid::new_v4`] |
 //! | 6 | like 1, but sorts by time | [`TimeGenerator::try_next_v6`], [`Uuid::to_v6`] |
-//! | 7 | milliseconds, a counter, random bits | [`V7Generator`], or [`V7Random`] for one thread |
+//! | 7 | milliseconds, a counter, random bits | [`Uuid::now_v7`]; [`V7Generator`] for options, or [`V7Random`] for one thread |
 //! | 8 | your own format | [`Uuid::v8`] |
 //!
 //! Use version 7 unless you need another. It sorts by time, which keeps database indexes compact, and it reveals
-//! nothing about the host. Version 4 does not even reveal the time.
+//! nothing about the host. Version 4 does not even reveal the time. Generators need the feature `generators`.
 //!
 //! ```
-//! use synod_idgen::random::SystemRandom;
-//! use synod_idgen::uuid::{Uuid, V7Generator};
+//! use synod_idgen::Uuid;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let ids = V7Generator::new(); // threads can share it
-//! let (first, second) = (ids.try_next()?, ids.try_next()?);
-//! assert!(first < second);
+//! assert!(Uuid::now_v7() < Uuid::now_v7());
 //!
 //! // Many introductions use this example and call it version 1.
 //! let id: Uuid = "550e8400-e29b-41d4-a716-446655440000".parse()?;
 //! assert_eq!(id.version(), Some(4));
 //! assert_eq!(id.to_string(), "550e8400-e29b-41d4-a716-446655440000");
-//! assert_ne!(Uuid::v4(&SystemRandom)?, id);
+//! assert_ne!(Uuid::new_v4(), id);
 //! # Ok(())
 //! # }
 //! ```
@@ -37,18 +34,22 @@ mod interop;
 #[cfg(feature = "name-based")]
 mod name_based;
 mod text;
+#[cfg(feature = "generators")]
 mod time_based;
+#[cfg(feature = "generators")]
 mod v7;
+#[cfg(feature = "generators")]
 mod v7_random;
 
 pub use error::UuidError;
 pub use fields::{Node, Variant};
-#[cfg(feature = "name-based")]
-pub use name_based::namespace;
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 pub use time_based::StateError;
+#[cfg(feature = "generators")]
 pub use time_based::{TimeGenerator, TimeOptions};
-pub use v7::{V7Block, V7Generator, V7Method, V7Options};
+#[cfg(feature = "generators")]
+pub use v7::{V7Generator, V7Method, V7Options};
+#[cfg(feature = "generators")]
 pub use v7_random::V7Random;
 
 use crate::random::{Random, RandomError};

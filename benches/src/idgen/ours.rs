@@ -10,7 +10,7 @@ use synod_idgen::wall::TimeSource;
 
 /// Waits for the next millisecond when the current one is used up. This is the default.
 pub(super) fn waiting<W: TimeSource>(wall: W) -> Result<Generator<Twitter, W>> {
-    Ok(Generator::new(NodeId::new(1)?, wall)?)
+    Ok(Generator::with_clock(NodeId::new(1)?, wall)?)
 }
 
 /// Borrows from the next milliseconds. The limit is high, since a benchmark keeps asking for more ids than fit.

@@ -35,7 +35,7 @@ fn borrowing() -> Result<Vec<Case>> {
     ])
 }
 
-/// Many ids for one atomic operation: blocks, and a lane for each thread.
+/// Many ids for one atomic operation: blocks, and a buffer for each thread.
 fn many_at_once() -> Result<Vec<Case>> {
     let blocks = ours::borrowing(System)?;
     let block = move |count| {
@@ -54,17 +54,17 @@ fn many_at_once() -> Result<Vec<Case>> {
     };
     Ok(vec![
         case("synod-idgen, block of 256", Box::new(block)),
-        case("synod-idgen, lane of 256", lanes(System)?),
-        case("synod-idgen, lane of 256, coarse source", lanes(Coarse)?),
+        case("synod-idgen, buffer of 256", buffers(System)?),
+        case("synod-idgen, buffer of 256, coarse source", buffers(Coarse)?),
         case("a counter of the thread's own", Box::new(counter)),
     ])
 }
 
-fn lanes(wall: impl TimeSource + Sync + 'static) -> Result<Repeat> {
+fn buffers(wall: impl TimeSource + Sync + 'static) -> Result<Repeat> {
     let generator = ours::borrowing(wall)?;
     Ok(Box::new(move |count| {
-        let mut lane = generator.buffered(256);
-        (0..count).all(|_| lane.try_next().map(black_box).is_ok())
+        let mut buffer = generator.buffered(256);
+        (0..count).all(|_| buffer.try_next().map(black_box).is_ok())
     }))
 }
 

@@ -40,6 +40,7 @@ fn time_ordered() -> Vec<Case> {
     vec![
         Case::fallible(Row::new(V7, "synod-idgen"), move || ours.try_next().ok()),
         Case::fallible(Row::new(V7, "synod-idgen, coarse source"), move || coarse.try_next().ok()),
+        Case::infallible(Row::new(V7, "synod-idgen, Uuid::now_v7"), synod_idgen::Uuid::now_v7),
         Case::infallible(Row::new(V7, UUID), Uuid::now_v7),
         Case::infallible(Row::new(V7, "scru128"), scru128::new),
     ]
@@ -49,6 +50,7 @@ fn random() -> Vec<Case> {
     const V4: &str = "idgen UUID v4";
     vec![
         Case::fallible(Row::new(V4, "synod-idgen"), || synod_idgen::uuid::Uuid::v4(&SystemRandom).ok()),
+        Case::infallible(Row::new(V4, "synod-idgen, Uuid::new_v4"), synod_idgen::Uuid::new_v4),
         Case::infallible(Row::new(V4, UUID), Uuid::new_v4),
     ]
 }
@@ -64,6 +66,7 @@ fn ulids() -> Vec<Case> {
     vec![
         Case::fallible(Row::new(ULIDS, "synod-idgen"), move || ours.try_next().ok()),
         Case::fallible(Row::new(ULIDS, "synod-idgen, coarse source"), move || coarse.try_next().ok()),
+        Case::infallible(Row::new(ULIDS, "synod-idgen, Ulid::new"), synod_idgen::Ulid::new),
         Case::fallible(Row::new(ULIDS, "ulid, in a mutex"), move || {
             ulid.lock().unwrap_or_else(PoisonError::into_inner).generate().ok()
         }),
@@ -79,6 +82,7 @@ fn ksuids() -> Vec<Case> {
         Case::fallible(Row::new(KSUIDS, "synod-idgen"), || {
             synod_idgen::ksuid::Ksuid::generate(&System, &SystemRandom).ok()
         }),
+        Case::infallible(Row::new(KSUIDS, "synod-idgen, Ksuid::new"), synod_idgen::Ksuid::new),
         Case::infallible(Row::new(KSUIDS, "ksuid"), ksuid::Ksuid::generate),
         Case::shared(
             Row::new(KSUIDS, "svix-ksuid"),

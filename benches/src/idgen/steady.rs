@@ -22,16 +22,16 @@ pub(super) fn figures(duration: Duration, rounds: usize) -> Result<Vec<Figure>> 
 fn all(duration: Duration) -> Result<Vec<Case>> {
     let (atomic, lock, snowflaked) = (peers::ferroid_atomic(), peers::ferroid_lock(), peers::snowflaked());
     let (idgenerator, tsid) = (peers::idgenerator()?, peers::tsid());
-    let (waiting, lanes) = (ours::waiting(System)?, ours::waiting(System)?);
+    let (waiting, buffers) = (ours::waiting(System)?, ours::waiting(System)?);
     let (borrowing, coarse) = (ours::borrowing(System)?, ours::borrowing(Coarse)?);
     let case = |name: &str, run: Box<Run>| case(duration, name, run);
     Ok(vec![
         case("synod-idgen", each(move || waiting.next().ok())),
         case(
-            "synod-idgen, lanes of 256",
+            "synod-idgen, buffers of 256",
             Box::new(move |stop| {
-                let mut lane = lanes.buffered(256);
-                count(stop, || lane.next().ok())
+                let mut buffer = buffers.buffered(256);
+                count(stop, || buffer.next().ok())
             }),
         ),
         case("synod-idgen, borrows", each(move || borrowing.try_next().ok())),

@@ -131,7 +131,7 @@ impl Default for HybridClock {
 
 impl<P: TimeSource> HybridClock<P> {
     /// A new clock with the default options and the resolution [`Micros`]. For other options or resolutions, use
-    /// [`HybridClock::with_options`]. If the process may restart, use a `Keeper` or [`HybridClock::resume`].
+    /// [`HybridClock::with_options`]. If the process may restart, use `Durable` or [`HybridClock::resume`].
     pub fn new(source: P) -> Self {
         Self::with_options(source, Options::default())
     }

@@ -24,7 +24,7 @@ pub enum OffsetPolicy {
 pub enum JumpPolicy {
     /// Do not check for jumps at all.
     Ignore,
-    /// Count the jump in the statistics, and continue with the new time. This is the default. With a `Keeper`, which
+    /// Count the jump in the statistics, and continue with the new time. This is the default. With `Durable`, which
     /// makes the new time durable, [`Report`](Self::Report) or [`Refuse`](Self::Refuse) is better.
     Count,
     /// Return [`HybridError::Jumped`](super::HybridError::Jumped) once, before any stamp uses the new time. Then

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::Write;
 
-use synod_idgen::codec::crockford;
+use synod_idgen::codec::Crockford;
 use synod_idgen::generator::Generator;
 use synod_idgen::ksuid::Ksuid;
 use synod_idgen::layout::{Id, Layout, Tsid};
@@ -33,7 +33,7 @@ pub(crate) fn numbers<L: Layout>(node: u64, count: u64, out: &mut dyn Write) -> 
 
 /// TSIDs, as text.
 pub(crate) fn tsids(node: u64, count: u64, out: &mut dyn Write) -> Result<(), String> {
-    of_layout::<Tsid, _>(node, count, out, |id| crockford::encode_u64(id.as_u64()))
+    of_layout::<Tsid, _>(node, count, out, |id| Crockford::encode_u64(id.as_u64()))
 }
 
 fn of_layout<L: Layout, T: Display>(
@@ -43,7 +43,7 @@ fn of_layout<L: Layout, T: Display>(
     show: impl Fn(Id<L>) -> T,
 ) -> Result<(), String> {
     let node = NodeId::<L>::new(node).map_err(|error| error.to_string())?;
-    let generator = Generator::new(node, System).map_err(|error| error.to_string())?;
+    let generator = Generator::with_clock(node, System).map_err(|error| error.to_string())?;
     lines(count, out, || generator.next().map(&show))
 }
 
@@ -78,10 +78,9 @@ pub(crate) fn uuids(
 
 #[cfg(feature = "name-based")]
 fn of_name(name: &str, version: Version) -> Result<Uuid, String> {
-    use synod_idgen::uuid::namespace;
     Ok(match version {
-        Version::V3 => Uuid::v3(namespace::URL, name.as_bytes()),
-        _ => Uuid::v5(namespace::URL, name.as_bytes()),
+        Version::V3 => Uuid::v3(Uuid::NAMESPACE_URL, name.as_bytes()),
+        _ => Uuid::v5(Uuid::NAMESPACE_URL, name.as_bytes()),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_idgen::codec::crockford;
+use synod_idgen::codec::Crockford;
 use synod_idgen::layout::{
     Discord, Id, Instagram, JavaScript, Layout, Mastodon, Order, Sonyflake, Tsid, Twitter,
 };
@@ -12,7 +12,7 @@ use super::finding::Finding;
 /// All kinds of id that the text may be.
 pub(crate) fn all(text: &str) -> Vec<Finding> {
     let number = number(text);
-    let in_text = (text.len() == 13).then(|| crockford::decode_u64_with_aliases(text).ok()).flatten();
+    let in_text = (text.len() == 13).then(|| Crockford::decode_u64_with_aliases(text).ok()).flatten();
     let mut found: Vec<Finding> =
         in_text.and_then(|number| tsid(number, "TSID, as text")).into_iter().collect();
     if let Some(number) = number {
@@ -36,7 +36,7 @@ pub(crate) fn own(text: &str, epoch_ms: Option<u64>) -> Result<Vec<Finding>, Str
 pub(crate) fn against(text: &str) -> Option<String> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        let tsid = crockford::decode_u64_with_aliases(text);
+        let tsid = Crockford::decode_u64_with_aliases(text);
         return tsid
             .err()
             .filter(|_| text.chars().count() == 13)
@@ -115,5 +115,5 @@ fn discord(number: u64) -> Option<Finding> {
 
 fn tsid(number: u64, name: &str) -> Option<Finding> {
     let found = of::<Tsid>(number, name, &Shown { node: Some("node"), ..Shown::default() })?;
-    Some(found.with("text", crockford::encode_u64(number)))
+    Some(found.with("text", Crockford::encode_u64(number)))
 }

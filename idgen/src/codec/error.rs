@@ -1,9 +1,10 @@
+use core::fmt;
+
 /// Why a text could not be decoded. Caused by invalid input.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum CodecError {
     /// The text has the wrong length.
-    #[error("expected {expected} characters, but got {actual} bytes")]
     Length {
         /// How many characters the text should have, each of one byte.
         expected: usize,
@@ -11,7 +12,6 @@ pub enum CodecError {
         actual: usize,
     },
     /// A character is not in the alphabet.
-    #[error("invalid character {found:?} at byte {position}")]
     Symbol {
         /// Where the first such character is, in bytes from 0.
         position: usize,
@@ -19,9 +19,22 @@ pub enum CodecError {
         found: char,
     },
     /// All characters are valid, but the number is too large.
-    #[error("the number is too large")]
     Overflow,
 }
+
+impl fmt::Display for CodecError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Length { expected, actual } => {
+                write!(f, "expected {expected} characters, but got {actual} bytes")
+            }
+            Self::Symbol { found, position } => write!(f, "invalid character {found:?} at byte {position}"),
+            Self::Overflow => f.write_str("the number is too large"),
+        }
+    }
+}
+
+impl core::error::Error for CodecError {}
 
 impl CodecError {
     /// Adjusts the position, if the text is part of a longer one whose length was already checked.

@@ -1,6 +1,6 @@
 //! 160-bit numbers in base 62, for KSUID.
 
-use super::base62::Base62;
+use super::Base62;
 use super::digits::{Base, first_wrong, join, limbs, read, symbols, write};
 use super::error::CodecError;
 use super::text::Text;

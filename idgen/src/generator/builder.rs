@@ -36,7 +36,7 @@ use crate::wall::TimeSource;
 #[must_use = "a builder does nothing until you call `build`"]
 pub struct Builder<L: Layout, H = Always> {
     node: NodeId<L>,
-    hold: H,
+    ownership: H,
     options: Options,
     from: Position<L>,
     ceiling: Position<L>,
@@ -48,7 +48,7 @@ impl<L: Layout> Builder<L> {
     pub(super) fn new(node: NodeId<L>) -> Self {
         Self {
             node,
-            hold: Always,
+            ownership: Always,
             options: Options::default(),
             from: Position::ZERO,
             ceiling: Position::END,
@@ -65,9 +65,9 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
     }
 
     /// Sets what tells whether the node is still held. It applies to spare nodes as well.
-    pub fn ownership<K: Ownership>(self, hold: K) -> Builder<L, K> {
-        let Self { node, hold: _, options, from, ceiling, spares, least_left } = self;
-        Builder { node, hold, options, from, ceiling, spares, least_left }
+    pub fn ownership<K: Ownership>(self, ownership: K) -> Builder<L, K> {
+        let Self { node, ownership: _, options, from, ceiling, spares, least_left } = self;
+        Builder { node, ownership, options, from, ceiling, spares, least_left }
     }
 
     /// Makes no ids of this node below `from`. That is the [`high_water`](Generator::high_water) of an earlier run, or
@@ -134,7 +134,7 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
             options: self.options,
             process: Process::current(),
             wall,
-            hold: self.hold,
+            ownership: self.ownership,
         })
     }
 }

@@ -63,8 +63,8 @@ impl IdSource for Generator<Tiny, Settable> {
     }
 }
 
-/// Takes ids from a lane of its own.
-struct Lanes(Arc<Generator<Tiny, Settable>>);
+/// Takes ids from a buffer of its own.
+struct Buffers(Arc<Generator<Tiny, Settable>>);
 
 fn position(at: u64) -> Position<Tiny> {
     Position::from_u64(at).unwrap()
@@ -216,20 +216,20 @@ fn two_threads_reserve_different_blocks() {
     });
 }
 
-impl Lanes {
+impl Buffers {
     fn of(&self, count: usize) -> Vec<u64> {
-        let mut lane = self.0.buffered(2);
-        (0..count).map(|_| lane.try_next().unwrap().as_u64()).collect()
+        let mut buffer = self.0.buffered(2);
+        (0..count).map(|_| buffer.try_next().unwrap().as_u64()).collect()
     }
 }
 
 #[test]
-fn two_lanes_share_no_id() {
-    holds("lane: lanes share no id", Bound::All, || {
+fn two_buffers_share_no_id() {
+    holds("buffer: buffers share no id", Bound::All, || {
         let generator = generator(borrowing(), &Settable::at(TICK));
-        let lanes = Lanes(Arc::clone(&generator));
-        let thread = spawn(move || lanes.of(3));
-        let mine = Lanes(generator).of(3);
+        let buffers = Buffers(Arc::clone(&generator));
+        let thread = spawn(move || buffers.of(3));
+        let mine = Buffers(generator).of(3);
         let theirs = thread.join();
         assert!(mine.is_sorted() && theirs.is_sorted());
         assert_unique([mine, theirs].concat());

@@ -8,7 +8,7 @@ use core::future::Future;
 use core::time::Duration;
 
 use super::error::GeneratorError;
-use super::{Block, Generator};
+use super::{Generator, IdRange};
 use crate::layout::{Id, Layout};
 use crate::node::Ownership;
 use crate::wall::TimeSource;
@@ -34,7 +34,7 @@ const GROWTH: u32 = 16;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let generator = Generator::new(NodeId::<Twitter>::new(7)?, System)?;
+/// let generator = Generator::with_clock(NodeId::<Twitter>::new(7)?, System)?;
 /// let first = generator.next_async(&tokio::time::sleep).await?;
 /// assert!(first < generator.next_async(&tokio::time::sleep).await?);
 /// # Ok(())
@@ -77,7 +77,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// # Errors
     /// Any [`GeneratorError`] except `NotYet`.
     #[cfg(feature = "std")]
-    pub fn reserve_next(&self, count: u32) -> Result<Block<L>, GeneratorError> {
+    pub fn reserve_next(&self, count: u32) -> Result<IdRange<L>, GeneratorError> {
         match self.reserve(count) {
             Err(GeneratorError::NotYet { wait }) => until(wait, || self.reserve(count)),
             other => other,
@@ -101,7 +101,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
         &self,
         count: u32,
         timer: &T,
-    ) -> impl Future<Output = Result<Block<L>, GeneratorError>> {
+    ) -> impl Future<Output = Result<IdRange<L>, GeneratorError>> {
         until_async(timer, move || self.reserve(count))
     }
 }

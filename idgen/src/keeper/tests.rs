@@ -7,7 +7,7 @@ use synod_transport::store::{MemStateStore, StateStore as _};
 
 use super::{Keeper, KeeperError, KeeperOptions};
 use crate::generator::{Generator, GeneratorError};
-use crate::layout::{Discord, Layout, Mastodon, Position, Snowflake, Sonyflake, Twitter};
+use crate::layout::{Discord, Layout, Mastodon, Position, Sonyflake, Twitter};
 use crate::node::NodeId;
 use crate::wall::System;
 
@@ -39,7 +39,7 @@ fn a_ceiling_can_only_be_read_by_its_own_node_and_layout() {
     let value = encode(numbers(4711));
     assert_eq!(read::<Twitter>(7, &value), Ok(4711));
     assert_eq!(read::<Twitter>(8, &value), Err(KeeperError::OtherNode { stored: 7, node: 8 }));
-    for read in [read::<Discord>, read::<Sonyflake>, read::<Snowflake<1_288_834_974_658>>, read::<Turned>] {
+    for read in [read::<Discord>, read::<Sonyflake>, read::<Twitter<1_288_834_974_658>>, read::<Turned>] {
         assert_eq!(read(7, &value), Err(KeeperError::OtherFormat));
     }
 }

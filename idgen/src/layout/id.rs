@@ -23,11 +23,10 @@ use crate::node::NodeId;
 pub struct Id<L>(u64, PhantomData<L>);
 
 /// Why a number or a text is not an id of this layout. Caused by invalid input.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum IdError {
     /// The number is negative, or too large for the layout.
-    #[error("an id of {layout} has {bits} bits; this number is larger or negative")]
     TooWide {
         /// [`Layout::NAME`].
         layout: &'static str,
@@ -35,10 +34,8 @@ pub enum IdError {
         bits: u32,
     },
     /// The text is not a decimal number, or has a sign, spaces or leading zeros.
-    #[error("an id is a decimal number without a sign, spaces or leading zeros")]
     Text,
     /// A part is too large for its field.
-    #[error("the {part} of {layout} has {bits} bits; this number is larger")]
     Part {
         /// `tick` or `sequence`.
         part: &'static str,
@@ -48,6 +45,22 @@ pub enum IdError {
         bits: u32,
     },
 }
+
+impl fmt::Display for IdError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooWide { layout, bits } => {
+                write!(f, "an id of {layout} has {bits} bits; this number is larger or negative")
+            }
+            Self::Text => f.write_str("an id is a decimal number without a sign, spaces or leading zeros"),
+            Self::Part { part, layout, bits } => {
+                write!(f, "the {part} of {layout} has {bits} bits; this number is larger")
+            }
+        }
+    }
+}
+
+impl core::error::Error for IdError {}
 
 impl<L: Layout> Id<L> {
     /// The id with this number.

@@ -23,14 +23,15 @@ macro_rules! known {
 }
 
 known! {
-    /// Snowflake with your own epoch: a zero bit, 41 bits for milliseconds (69 years), 10 for the node and 12 for the
-    /// sequence. Without an epoch, it is Twitter's.
+    /// Twitter's Snowflake: a zero bit, 41 bits for milliseconds (69 years), 10 for the node and 12 for the
+    /// sequence. The default epoch is Twitter's, 2010-11-04 01:42:54.657, which lasts until 2080. Twitter
+    /// divides the node into five bits for the data centre and five for the worker. You can choose your own epoch:
     ///
     /// ```
-    /// use synod_idgen::layout::{Id, Snowflake};
+    /// use synod_idgen::layout::{Id, Twitter};
     /// use synod_idgen::node::NodeId;
     ///
-    /// type Ours = Snowflake<1_609_459_200_000>; // 2021-01-01
+    /// type Ours = Twitter<1_609_459_200_000>; // 2021-01-01
     /// let machine = NodeId::<Ours>::new(1)?;
     /// let tick = 1_704_067_200_100 - 1_609_459_200_000; // 2024-01-01 00:00:00.100
     /// let id = Id::from_parts(tick, machine, 0)?;
@@ -39,12 +40,8 @@ known! {
     /// assert_eq!(Id::from_parts(tick + 1, machine, 0)?.as_u64(), 396_814_713_251_434_496 + 4_194_304);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    Snowflake<EPOCH_MS: u64 = 1_288_834_974_657> "Snowflake" 63 1_000/s 41, 10, 12, NodeThenSequence
+    Twitter<EPOCH_MS: u64 = 1_288_834_974_657> "Snowflake" 63 1_000/s 41, 10, 12, NodeThenSequence
 }
-
-/// Twitter's Snowflake. The epoch is 2010-11-04 01:42:54.657, and it lasts until 2080. The node consists of five bits
-/// for the data centre and five for the worker.
-pub type Twitter = Snowflake;
 
 known! {
     /// Discord: 42 bits for milliseconds since 2015, until 2154; five for the worker and five for the process, which

@@ -1,32 +1,40 @@
 //! serde support. In formats for people, such as JSON, an id is a string, since JavaScript numbers would lose digits.
-//! In binary formats it is a number. Nodes are always numbers, since people write them into configuration files.
+//! Numbers are only read if JavaScript can't have rounded them.
+//!
+//! In binary formats, an id is a tuple of one number. For flattened fields and tagged enums, serde forgets that a format
+//! is binary, so a bare number would look as if it came from JavaScript.
+//!
+//! Nodes are always numbers, since people write them into configuration files.
 
 use core::fmt;
 use core::marker::PhantomData;
 
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use super::{Id, Layout};
 use crate::node::NodeId;
+
+/// The greatest integer that JavaScript rounds no other integer to.
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 impl<L: Layout> Serialize for Id<L> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
             serializer.collect_str(self)
         } else {
-            serializer.serialize_u64(self.as_u64())
+            (self.as_u64(),).serialize(serializer)
         }
     }
 }
 
-/// Formats for people may contain a string or a number.
+/// Formats for people may contain a string, or a number below 2⁵³.
 impl<'de, L: Layout> Deserialize<'de> for Id<L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(Either(PhantomData))
         } else {
-            deserializer.deserialize_u64(Either(PhantomData))
+            deserializer.deserialize_tuple(1, Either(PhantomData))
         }
     }
 }
@@ -47,7 +55,7 @@ impl<'de, L: Layout> Deserialize<'de> for NodeId<L> {
 
 struct Either<L>(PhantomData<L>);
 
-impl<L: Layout> Visitor<'_> for Either<L> {
+impl<'de, L: Layout> Visitor<'de> for Either<L> {
     type Value = Id<L>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,10 +67,20 @@ impl<L: Layout> Visitor<'_> for Either<L> {
     }
 
     fn visit_u64<E: Error>(self, id: u64) -> Result<Id<L>, E> {
+        if id > MAX_SAFE_INTEGER {
+            return Err(E::custom(format_args!(
+                "JavaScript may have rounded the id {id}; send it as a string"
+            )));
+        }
         Id::from_u64(id).map_err(E::custom)
     }
 
     fn visit_i64<E: Error>(self, id: i64) -> Result<Id<L>, E> {
-        Id::try_from(id).map_err(E::custom)
+        self.visit_u64(Id::<L>::try_from(id).map_err(E::custom)?.as_u64())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut tuple: A) -> Result<Id<L>, A::Error> {
+        let id = tuple.next_element()?.ok_or_else(|| A::Error::invalid_length(0, &self))?;
+        Id::from_u64(id).map_err(A::Error::custom)
     }
 }

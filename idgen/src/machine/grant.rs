@@ -26,7 +26,7 @@ pub struct Grant<L: Layout> {
 }
 
 /// Grants nodes. Implement it over a lease in a replicated log or over a database, or use
-/// [`MemGrants`](super::MemGrants).
+/// `MachineIds` of the crate `synod`.
 ///
 /// ```text
 ///  grantor ──────────●───────── term ─────────┐ now the node is free

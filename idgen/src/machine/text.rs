@@ -1,30 +1,60 @@
 //! Reads a node from text, such as a configuration or the name of a pod.
 
 use alloc::string::String;
+use core::fmt;
 
 use crate::layout::Layout;
 use crate::node::{NodeError, NodeId};
 
 /// Why a text does not name a node.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum TextError {
     /// It is neither a number nor a name that ends with `-` and a number. The number must not have a sign, spaces or
     /// leading zeros.
-    #[error("`{text}` is neither a number nor a name with an ordinal, such as `web-7`")]
     Form {
         /// The text.
         text: String,
     },
     /// The number does not fit into the layout's node field.
-    #[error(transparent)]
-    Range(#[from] NodeError),
+    Range(NodeError),
+    /// The number does not even fit into 64 bits.
+    TooLong {
+        /// The text.
+        text: String,
+        /// The largest node of the layout.
+        greatest: u32,
+    },
     /// None of the variables is set.
-    #[error("no environment variable names the node; set one of {names}")]
     Missing {
         /// The names of the variables, separated by commas.
         names: String,
     },
+}
+
+impl fmt::Display for TextError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Form { text } => {
+                write!(f, "`{text}` is neither a number nor a name with an ordinal, such as `web-7`")
+            }
+            Self::Range(error) => error.fmt(f),
+            Self::TooLong { text, greatest } => {
+                write!(f, "the node in `{text}` is out of range: the greatest is {greatest}")
+            }
+            Self::Missing { names } => {
+                write!(f, "no environment variable names the node; set one of {names}")
+            }
+        }
+    }
+}
+
+impl core::error::Error for TextError {}
+
+impl From<NodeError> for TextError {
+    fn from(error: NodeError) -> Self {
+        Self::Range(error)
+    }
 }
 
 /// The node that a text names: a number, or the name of a pod with an ordinal, such as `web-7`.
@@ -45,7 +75,7 @@ pub enum TextError {
 /// ```
 ///
 /// # Errors
-/// [`TextError::Form`], [`TextError::Range`].
+/// [`TextError::Form`], [`TextError::Range`], [`TextError::TooLong`].
 pub fn from_text<L: Layout>(text: &str) -> Result<NodeId<L>, TextError> {
     let form = || TextError::Form { text: text.into() };
     let is_name = |name: &str| {
@@ -61,8 +91,8 @@ pub fn from_text<L: Layout>(text: &str) -> Result<NodeId<L>, TextError> {
     if !is_plain || digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(form());
     }
-    // If there are too many digits for a `u64`, the number is out of range anyway.
-    Ok(NodeId::new(digits.parse().unwrap_or(u64::MAX))?)
+    let too_long = |_| TextError::TooLong { text: text.into(), greatest: NodeId::<L>::GREATEST };
+    Ok(NodeId::new(digits.parse().map_err(too_long)?)?)
 }
 
 /// The node that an environment variable names. Uses the first of the variables that is set.
@@ -107,8 +137,14 @@ mod tests {
 
     #[test]
     fn idgen_p03_ordinals_out_of_range_are_rejected() {
-        for text in ["1024", "web-1024", "18446744073709551616", "web-99999999999999999999999"] {
+        for text in ["1024", "web-1024", "18446744073709551615"] {
             assert!(matches!(from_text::<Twitter>(text), Err(TextError::Range(_))), "{text}");
+        }
+        for text in ["18446744073709551616", "web-99999999999999999999999"] {
+            assert_eq!(
+                from_text::<Twitter>(text),
+                Err(TextError::TooLong { text: text.into(), greatest: 1023 })
+            );
         }
         assert_eq!(from_text::<Twitter>("a-b-1023").map(NodeId::get), Ok(1023));
     }

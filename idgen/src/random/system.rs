@@ -1,7 +1,8 @@
 //! Unpredictable random bits for each thread.
 //!
-//! Asking the system for each id takes 200 ns or more. Each thread therefore has its own ChaCha stream with a seed
-//! from the system. Its bits are as hard to predict and take only a few nanoseconds.
+//! Asking the system for each id takes 200 ns or more. Each thread therefore asks for a whole block at a time.
+//! With the feature `fast-rng`, blocks come from a ChaCha stream with a seed from the system.
+//! Its bits are as hard to predict and take only a few nanoseconds.
 //!
 //! ```text
 //!  getrandom ──256 bits──▶ key ──▶ ChaCha12 ──992 bytes──▶ block ──▶ ids of a thread
@@ -17,7 +18,9 @@
 
 use core::cell::RefCell;
 
+#[cfg(feature = "fast-rng")]
 use chacha20::ChaCha12Rng;
+#[cfg(feature = "fast-rng")]
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
 
 use super::{Random, RandomError};
@@ -26,18 +29,19 @@ use crate::process::Process;
 /// Numbers in a block. Together with the next key they have 1024 bytes, which ChaCha makes in four steps.
 const BLOCK: usize = 124;
 /// Blocks per seed. Together with the keys, that is a MiB.
+#[cfg(feature = "fast-rng")]
 const BLOCKS_OF_A_SEED: u32 = 1024;
 
 thread_local! {
     static STREAM: RefCell<Option<Stream>> = const { RefCell::new(None) };
 }
 
-/// Unpredictable random bits. They come from the system and are extended with ChaCha12. Each thread and each forked
-/// child has its own.
+/// Unpredictable random bits. They come from the system in blocks, and the feature `fast-rng` extends them with ChaCha12.
+/// Each thread and each forked child has its own.
 ///
 /// Two kinds of copies are not detected: children created by a bare `clone` call without the C library, and snapshots
-/// of a virtual machine that are started twice. Both copies then give the same bits until the next seed, which is
-/// after at most a MiB per thread.
+/// of a virtual machine that are started twice. Both copies then give the same bits for up to a KiB per thread, or a MiB
+/// with `fast-rng`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SystemRandom;
 
@@ -56,18 +60,24 @@ impl Random for SystemRandom {
 /// The random bits of a thread.
 struct Stream {
     /// The key of the next block.
+    #[cfg(feature = "fast-rng")]
     key: [u8; 32],
     /// The numbers of the current block. Those before `next` were used and are zero.
     block: [u64; BLOCK],
     next: usize,
+    #[cfg(feature = "fast-rng")]
     blocks_left: u32,
     process: Process,
 }
 
 impl Stream {
-    fn seeded() -> Result<Self, RandomError> {
-        // Get the process before the seed, so that a fork in between is detected.
-        let process = Process::current();
+    #[cfg(not(feature = "fast-rng"))]
+    fn new(process: Process) -> Result<Self, RandomError> {
+        Ok(Self { block: [0; BLOCK], next: BLOCK, process })
+    }
+
+    #[cfg(feature = "fast-rng")]
+    fn new(process: Process) -> Result<Self, RandomError> {
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(|_| RandomError::System)?;
         Ok(Self { key, block: [0; BLOCK], next: BLOCK, blocks_left: BLOCKS_OF_A_SEED, process })
@@ -86,7 +96,20 @@ impl Stream {
         true
     }
 
+    /// Gets a new block from the system. Returns false if that fails, or if the stream belongs to another process.
+    #[cfg(not(feature = "fast-rng"))]
+    fn fill(&mut self) -> bool {
+        let mut bytes = [[0; 8]; BLOCK];
+        if self.process.is_another() || getrandom::fill(bytes.as_flattened_mut()).is_err() {
+            return false;
+        }
+        self.block = bytes.map(u64::from_ne_bytes);
+        self.next = 0;
+        true
+    }
+
     /// Makes a new block. Returns false if the seed is used up, or belongs to another process.
+    #[cfg(feature = "fast-rng")]
     fn fill(&mut self) -> bool {
         if self.process.is_another() || self.blocks_left == 0 {
             return false;
@@ -121,17 +144,19 @@ fn draw_anew<const N: usize>() -> Result<[u64; N], RandomError> {
         if !slot.as_mut().is_some_and(Stream::fill) {
             // If seeding fails, the old stream must not be used any more.
             *slot = None;
-            slot.insert(Stream::seeded()?).fill();
+            // Get the process before the bits, so that a fork in between is detected.
+            let Some(process) = Process::try_current() else { return ask() };
+            slot.insert(Stream::new(process)?).fill();
         }
         let mut numbers = [0; N];
-        // This can't fail, since a new block has room for two numbers.
+        // This only fails if the system had no bits for the block.
         let drawn = slot.as_mut().is_some_and(|stream| stream.take(&mut numbers));
         if drawn { Ok(numbers) } else { Err(RandomError::System) }
     };
     STREAM.try_with(anew).unwrap_or_else(|_| ask())
 }
 
-/// Asks the system. Used when a thread is ending and its stream is already gone.
+/// Asks the system. Used when a thread is ending and its stream is already gone, or if forks can't be detected yet.
 #[cold]
 fn ask<const N: usize>() -> Result<[u64; N], RandomError> {
     let mut numbers = [0; N];
@@ -141,13 +166,17 @@ fn ask<const N: usize>() -> Result<[u64; N], RandomError> {
     Ok(numbers)
 }
 
-#[cfg(all(test, not(synod_loom)))]
+#[cfg(all(test, feature = "fast-rng", not(synod_loom)))]
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
     #[expect(clippy::unwrap_used, reason = "only used by tests")]
     fn numbers(count: usize) -> Vec<u64> {
+        // Another test may just be registering the handler. Until then, there is no stream.
+        while Process::try_current().is_none() {
+            core::hint::spin_loop();
+        }
         (0..count).map(|_| SystemRandom.next_u64().unwrap()).collect()
     }
 

@@ -1,9 +1,11 @@
 //! Makes ULIDs that are in order across threads.
 
+use core::fmt::Debug;
 use core::time::Duration;
 
 use super::{OverflowPolicy, Ulid, UlidError};
-use crate::monotonic::{COUNTER_BITS, Counting, Limits, Refusal, Tick, block};
+use crate::counting::Counting;
+use crate::monotonic::{COUNTER_BITS, Limits, Refusal, Tick};
 use crate::random::{Random, RandomError};
 use crate::wall::TimeSource;
 #[cfg(feature = "std")]
@@ -74,17 +76,23 @@ impl<W: TimeSource, R: Random> UlidGenerator<W, R> {
     #[inline]
     pub fn try_next(&self) -> Result<Ulid, UlidError> {
         let drawn = self.counting.draw(self.tick());
-        drawn.map(|(position, random)| id_of(position, random)).map_err(|refusal| self.error(refusal))
+        drawn
+            .map(|(position, random)| Ulid::at_position(position, random))
+            .map_err(|refusal| self.error(refusal))
     }
 
-    /// Reserves consecutive ids with one atomic operation. They may continue in the next millisecond, even with
+    /// Reserves consecutive ids with one atomic operation.
+    /// Ids that you don't take leave a harmless gap. They may continue in the next millisecond, even with
     /// [`OverflowPolicy::Error`].
     ///
     /// # Errors
     /// Like [`try_next`](Self::try_next).
-    pub fn reserve(&self, count: u16) -> Result<UlidBlock<'_, R>, UlidError> {
-        let drawn = self.counting.reserve(self.tick(), count);
-        drawn.map(UlidBlock).map_err(|refusal| self.error(refusal))
+    pub fn reserve(
+        &self,
+        count: u16,
+    ) -> Result<impl ExactSizeIterator<Item = Result<Ulid, RandomError>> + Debug, UlidError> {
+        let drawn = self.counting.reserve(self.tick(), count).map_err(|refusal| self.error(refusal))?;
+        Ok(drawn.map(|drawn| drawn.map(|(position, random)| Ulid::at_position(position, random))))
     }
 
     /// How far ids are ahead of the clock, or zero.
@@ -99,8 +107,8 @@ impl<W: TimeSource, R: Random> UlidGenerator<W, R> {
     /// clock may have been ahead. Returns false, and changes nothing, if the id is further ahead of the clock than
     /// [`max_lead`](UlidOptions::max_lead).
     ///
-    /// If `max_lead` is unlimited, any id is accepted, and after [`Ulid::MAX`] there are none left. So set a limit if
-    /// ids come from somebody else.
+    /// If `max_lead` is unlimited, as it is by default, the limit here is one hour. Otherwise a single bad id could move
+    /// all later ones into the distant future, or use them all up. To accept more, set `max_lead`.
     #[must_use = "if this returns false, later ids may be smaller"]
     pub fn raise_above(&self, id: Ulid) -> bool {
         self.counting.raise(self.tick(), position_of(id))
@@ -120,14 +128,6 @@ impl<W: TimeSource, R: Random> UlidGenerator<W, R> {
             Refusal::Seed(error) => UlidError::Random(error),
         }
     }
-}
-
-block!(UlidBlock, Ulid, id_of);
-
-/// The position becomes the milliseconds and the counter. The rest is random.
-#[inline]
-fn id_of(position: u64, random: u64) -> Ulid {
-    Ulid::from_u128(u128::from(position) << 64 | u128::from(random))
 }
 
 fn position_of(id: Ulid) -> u64 {

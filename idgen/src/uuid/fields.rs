@@ -134,6 +134,15 @@ impl Uuid {
         Ok(Self::with_version(u128::from(front) << 64 | u128::from(rand_b & RAND_B_MASK), 7))
     }
 
+    /// The position becomes `unix_ts_ms`, `rand_a` and four bits of `rand_b`. The rest of `rand_b` is random.
+    #[cfg(any(feature = "std", feature = "generators"))]
+    #[inline]
+    pub(crate) fn v7_at_position(position: u64, random: u64) -> Self {
+        let front = position >> 16 << 16 | position >> 4 & 0x0fff;
+        let back = (position & 0xf) << 58 | random >> 6;
+        Self::with_version(u128::from(front) << 64 | u128::from(back), 7)
+    }
+
     /// Sets the version, and the RFC's variant.
     #[inline]
     pub(super) const fn with_version(bits: u128, version: u8) -> Self {
@@ -210,6 +219,7 @@ impl Uuid {
 }
 
 /// Converts a time since 1970 to ticks of 100 ns since 1582-10-15.
+#[cfg(feature = "generators")]
 pub(super) fn ticks_of(time: Duration) -> Result<u64, UuidError> {
     let ticks = time.as_nanos() / 100 + u128::from(GREGORIAN_TO_UNIX);
     u64::try_from(ticks).ok().filter(|ticks| *ticks <= LAST_TICK).ok_or(UuidError::TimeOverflow)

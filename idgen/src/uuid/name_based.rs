@@ -7,17 +7,15 @@ use sha1::digest::Digest;
 use super::Uuid;
 
 /// Namespaces from the RFC (section 6.6, table 3).
-pub mod namespace {
-    use crate::uuid::Uuid;
-
+impl Uuid {
     /// For fully qualified domain names.
-    pub const DNS: Uuid = Uuid::from_u128(0x6ba7_b810_9dad_11d1_80b4_00c0_4fd4_30c8);
+    pub const NAMESPACE_DNS: Self = Self::from_u128(0x6ba7_b810_9dad_11d1_80b4_00c0_4fd4_30c8);
     /// For URLs.
-    pub const URL: Uuid = Uuid::from_u128(0x6ba7_b811_9dad_11d1_80b4_00c0_4fd4_30c8);
+    pub const NAMESPACE_URL: Self = Self::from_u128(0x6ba7_b811_9dad_11d1_80b4_00c0_4fd4_30c8);
     /// For object identifiers.
-    pub const OID: Uuid = Uuid::from_u128(0x6ba7_b812_9dad_11d1_80b4_00c0_4fd4_30c8);
+    pub const NAMESPACE_OID: Self = Self::from_u128(0x6ba7_b812_9dad_11d1_80b4_00c0_4fd4_30c8);
     /// For X.500 distinguished names, in DER or as text.
-    pub const X500: Uuid = Uuid::from_u128(0x6ba7_b814_9dad_11d1_80b4_00c0_4fd4_30c8);
+    pub const NAMESPACE_X500: Self = Self::from_u128(0x6ba7_b814_9dad_11d1_80b4_00c0_4fd4_30c8);
 }
 
 impl Uuid {

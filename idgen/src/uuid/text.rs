@@ -4,7 +4,7 @@ use core::fmt;
 use core::str::FromStr;
 
 use super::Uuid;
-use crate::codec::{CodecError, Text, hex};
+use crate::codec::{CodecError, Hex, Text};
 
 /// The positions of the hyphens, and for each group of digits its start, its end and where its digits go.
 const HYPHENS: [usize; 4] = [8, 13, 18, 23];
@@ -15,7 +15,7 @@ impl Uuid {
     /// `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx`, in lower case (section 4).
     pub fn to_hyphenated(self) -> Text<36> {
         const HYPHEN: u64 = b'-' as u64;
-        let [a, b, c, d, ..] = hex::words_u128(self.as_u128());
+        let [a, b, c, d, ..] = Hex::words_u128(self.as_u128());
         // Each word has eight characters, the first in the lowest byte. This spreads the digits of four words around
         // four hyphens.
         Text::from_words([
@@ -30,7 +30,7 @@ impl Uuid {
 
     /// 32 digits without hyphens, in lower case.
     pub fn to_simple(self) -> Text<32> {
-        hex::encode_u128(self.as_u128())
+        Hex::encode_u128(self.as_u128())
     }
 
     /// The standard form after `urn:uuid:`.
@@ -68,7 +68,7 @@ impl Uuid {
             }
         }
         let hyphens = HYPHENS.iter().all(|at| bytes.get(*at) == Some(&b'-'));
-        let number = core::str::from_utf8(&digits).ok().and_then(|digits| hex::decode_u128(digits).ok());
+        let number = core::str::from_utf8(&digits).ok().and_then(|digits| Hex::decode_u128(digits).ok());
         match number.filter(|_| hyphens) {
             Some(number) => Ok(Self(number)),
             None => Err(first_wrong(text)),
@@ -80,7 +80,7 @@ impl Uuid {
     /// # Errors
     /// [`CodecError::Length`] or [`CodecError::Symbol`].
     pub fn parse_simple(text: &str) -> Result<Self, CodecError> {
-        hex::decode_u128(text).map(Self)
+        Hex::decode_u128(text).map(Self)
     }
 
     /// Reads `urn:uuid:` and the standard form, both in upper or lower case (RFC 8141 section 3.1).

@@ -21,10 +21,10 @@
 
 use core::time::Duration;
 
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod state;
 
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 pub use state::StateError;
 
 use super::Uuid;
@@ -180,5 +180,5 @@ fn random_run(random: &impl Random) -> Result<u16, RandomError> {
 }
 
 #[cfg(test)]
-#[cfg(feature = "std")]
+#[cfg(feature = "durable")]
 mod threads;

@@ -1,10 +1,12 @@
 //! Makes UUIDs of version 7 (section 5.7) that are in order across threads.
 
+use core::fmt::Debug;
 use core::time::Duration;
 
 use super::Uuid;
 use super::error::UuidError;
-use crate::monotonic::{COUNTER_BITS, Counting, Limits, Refusal, Tick, block};
+use crate::counting::Counting;
+use crate::monotonic::{COUNTER_BITS, Limits, Refusal, Tick};
 use crate::random::{Random, RandomError};
 use crate::wall::TimeSource;
 #[cfg(feature = "std")]
@@ -92,10 +94,13 @@ impl<W: TimeSource, R: Random> V7Generator<W, R> {
     #[inline]
     pub fn try_next(&self) -> Result<Uuid, UuidError> {
         let drawn = self.counting.draw(self.tick());
-        drawn.map(|(position, random)| id_of(position, random)).map_err(|refusal| self.error(refusal))
+        drawn
+            .map(|(position, random)| Uuid::v7_at_position(position, random))
+            .map_err(|refusal| self.error(refusal))
     }
 
     /// Reserves consecutive ids with one atomic operation.
+    /// Ids that you don't take leave a harmless gap.
     ///
     /// # Errors
     /// Like [`try_next`](Self::try_next).
@@ -107,9 +112,12 @@ impl<W: TimeSource, R: Random> V7Generator<W, R> {
     /// assert!(rows.len() == 1000 && rows.is_sorted());
     /// # Ok::<(), synod_idgen::uuid::UuidError>(())
     /// ```
-    pub fn reserve(&self, count: u16) -> Result<V7Block<'_, R>, UuidError> {
-        let drawn = self.counting.reserve(self.tick(), count);
-        drawn.map(V7Block).map_err(|refusal| self.error(refusal))
+    pub fn reserve(
+        &self,
+        count: u16,
+    ) -> Result<impl ExactSizeIterator<Item = Result<Uuid, RandomError>> + Debug, UuidError> {
+        let drawn = self.counting.reserve(self.tick(), count).map_err(|refusal| self.error(refusal))?;
+        Ok(drawn.map(|drawn| drawn.map(|(position, random)| Uuid::v7_at_position(position, random))))
     }
 
     /// How far ids are ahead of the clock, or zero.
@@ -124,8 +132,8 @@ impl<W: TimeSource, R: Random> V7Generator<W, R> {
     /// clock may have been ahead. Returns false, and changes nothing, if the id has another version or is further
     /// ahead of the clock than [`max_lead`](V7Options::max_lead).
     ///
-    /// If `max_lead` is unlimited, any id is accepted, and after one from the year 10889 there are none left. So set a
-    /// limit if ids come from somebody else.
+    /// If `max_lead` is unlimited, as it is by default, the limit here is one hour. Otherwise a single bad id could move
+    /// all later ones into the distant future, or use them all up. To accept more, set `max_lead`.
     #[must_use = "if this returns false, later ids may be smaller"]
     pub fn raise_above(&self, id: Uuid) -> bool {
         position_of(id).is_some_and(|position| self.counting.raise(self.tick(), position))
@@ -151,16 +159,6 @@ impl<W: TimeSource, R: Random> V7Generator<W, R> {
     }
 }
 
-block!(V7Block, Uuid, id_of);
-
-/// The position becomes `unix_ts_ms`, `rand_a` and four bits of `rand_b`. The rest of `rand_b` is random.
-#[inline]
-fn id_of(position: u64, random: u64) -> Uuid {
-    let front = position >> COUNTER_BITS << 16 | position >> 4 & 0x0fff;
-    let back = (position & 0xf) << 58 | random >> 6;
-    Uuid::with_version(u128::from(front) << 64 | u128::from(back), 7)
-}
-
 fn position_of(id: Uuid) -> Option<u64> {
     let bits = id.as_u128();
     let counter = (bits >> 64 & 0x0fff) << 4 | bits >> 58 & 0xf;
@@ -175,14 +173,14 @@ mod tests {
     proptest! {
         #[test]
         fn idgen_p14_positions_never_change_version_and_variant(position: u64, random: u64) {
-            let id = id_of(position, random);
+            let id = Uuid::v7_at_position(position, random);
             prop_assert_eq!((id.version(), id.variant()), (Some(7), crate::uuid::Variant::Rfc));
             prop_assert_eq!(position_of(id), Some(position));
             prop_assert_eq!(id.unix_ms(), Some(position >> 16));
             prop_assert_eq!(id.as_u128() & u128::from(u64::MAX >> 6), u128::from(random >> 6));
             // The next position always gives a greater id.
             if let Some(next) = position.checked_add(1) {
-                prop_assert!(id_of(position, u64::MAX) < id_of(next, 0));
+                prop_assert!(Uuid::v7_at_position(position, u64::MAX) < Uuid::v7_at_position(next, 0));
             }
         }
     }

@@ -20,11 +20,11 @@ fn ids(generator: &Generator<Twitter>, count: usize) -> Vec<u128> {
     (0..count).map(|_| generator.try_next().unwrap().as_u64().into()).collect()
 }
 
-/// This includes blocks and lanes that still have ids.
+/// This includes blocks and buffers that still have ids.
 pub(super) fn a_child_gets_no_ids_from_its_parents_generator() {
     let generator = generator();
-    let mut lane = generator.buffered(1_000);
-    lane.try_next().unwrap();
+    let mut buffer = generator.buffered(1_000);
+    buffer.try_next().unwrap();
     let mut block = generator.reserve(1_000).unwrap();
     let child = || {
         assert_eq!(generator.try_next(), Err(GeneratorError::Forked));
@@ -32,12 +32,12 @@ pub(super) fn a_child_gets_no_ids_from_its_parents_generator() {
         assert_eq!(generator.try_next_at(Duration::from_secs(1_767_225_600)), Err(GeneratorError::Forked));
         assert_eq!(generator.reserve(1).err(), Some(GeneratorError::Forked));
         assert_eq!(generator.buffered(8).try_next(), Err(GeneratorError::Forked));
-        block.by_ref().chain(lane.try_next().ok()).map(|id| id.as_u64().into()).collect()
+        block.by_ref().chain(buffer.try_next().ok()).map(|id| id.as_u64().into()).collect()
     };
     let (theirs, own) = make_ids(child, || ids(&generator, 1_000));
     assert_eq!((theirs.len(), own.len()), (0, 1_000));
     assert_eq!(block.count(), 1_000, "the parent's block is complete");
-    assert!(lane.try_next().is_ok());
+    assert!(buffer.try_next().is_ok());
 }
 
 pub(super) fn a_child_with_its_own_node_shares_no_ids() {

@@ -38,6 +38,9 @@ pub(super) fn a_child_shares_no_random_bits() {
     (0..10).for_each(|_| assert!(SystemRandom.next_u64().is_ok()));
     let check = |name: &str, repeated: usize| assert_eq!(repeated, 0, "{name}");
     check("random numbers", repeated(|| SystemRandom.next_u128().unwrap()));
+    check("Uuid::now_v7", repeated(|| Uuid::now_v7().as_u128() << 70));
+    check("Ulid::new", repeated(|| synod_idgen::Ulid::new().as_u128() << 64));
+    check("Ksuid::new", repeated(|| Ksuid::new().payload() << 32));
     check("UUID v4", repeated(|| Uuid::v4(&SystemRandom).unwrap().as_u128()));
 
     let ids = V7Generator::with(frozen(), SystemRandom, V7Options::default());

@@ -1,7 +1,7 @@
 //! Codecs: order, strictness and errors. Tests next to the code check the numbers themselves.
 
 use proptest::prelude::*;
-use synod_idgen::codec::{CodecError, Text, base32hex, base58, base62, crockford, decimal, hex};
+use synod_idgen::codec::{Base32Hex, Base58, Base62, CodecError, Crockford, Decimal, Hex, Text};
 use synod_idgen::ksuid::Ksuid;
 use synod_idgen::ulid::Ulid;
 use synod_idgen::uuid::Uuid;
@@ -18,11 +18,11 @@ struct Codec {
 }
 
 macro_rules! codec {
-    ($module:ident, $either_case:literal, $greatest:literal, $next:expr) => {
+    ($alphabet:ident, $either_case:literal, $greatest:literal, $next:expr) => {
         Codec {
-            name: stringify!($module),
-            encode: |number| $module::encode_u128(number).into(),
-            decode: $module::decode_u128,
+            name: stringify!($alphabet),
+            encode: |number| $alphabet::encode_u128(number).into(),
+            decode: $alphabet::decode_u128,
             greatest: $greatest,
             next: $next,
             either_case: $either_case,
@@ -31,13 +31,13 @@ macro_rules! codec {
 }
 
 const CODECS: [Codec; 6] = [
-    codec!(crockford, true, "7ZZZZZZZZZZZZZZZZZZZZZZZZZ", Some("80000000000000000000000000")),
-    codec!(base32hex, true, "7VVVVVVVVVVVVVVVVVVVVVVVVV", Some("80000000000000000000000000")),
-    codec!(base58, false, "YcVfxkQb6JRzqk5kF2tNLv", Some("YcVfxkQb6JRzqk5kF2tNLw")),
-    codec!(base62, false, "7n42DGM5Tflk9n8mt7Fhc7", Some("7n42DGM5Tflk9n8mt7Fhc8")),
-    codec!(hex, true, "ffffffffffffffffffffffffffffffff", None),
+    codec!(Crockford, true, "7ZZZZZZZZZZZZZZZZZZZZZZZZZ", Some("80000000000000000000000000")),
+    codec!(Base32Hex, true, "7VVVVVVVVVVVVVVVVVVVVVVVVV", Some("80000000000000000000000000")),
+    codec!(Base58, false, "YcVfxkQb6JRzqk5kF2tNLv", Some("YcVfxkQb6JRzqk5kF2tNLw")),
+    codec!(Base62, false, "7n42DGM5Tflk9n8mt7Fhc7", Some("7n42DGM5Tflk9n8mt7Fhc8")),
+    codec!(Hex, true, "ffffffffffffffffffffffffffffffff", None),
     codec!(
-        decimal,
+        Decimal,
         false,
         "340282366920938463463374607431768211455",
         Some("340282366920938463463374607431768211456")
@@ -57,8 +57,8 @@ fn idgen_codec_numbers_above_the_greatest_are_rejected() {
 
 #[test]
 fn idgen_codec_text_must_have_the_exact_length() {
-    assert_eq!(hex::decode_u64("abc"), Err(CodecError::Length { expected: 16, actual: 3 }));
-    assert_eq!(hex::decode_u64("00000000000000abc"), Err(CodecError::Length { expected: 16, actual: 17 }));
+    assert_eq!(Hex::decode_u64("abc"), Err(CodecError::Length { expected: 16, actual: 3 }));
+    assert_eq!(Hex::decode_u64("00000000000000abc"), Err(CodecError::Length { expected: 16, actual: 17 }));
     for codec in &CODECS {
         let text = (codec.encode)(12345);
         for wrong in [&text[1..], &format!("0{text}"), &format!("{text} "), &format!(" {text}"), ""] {
@@ -70,7 +70,7 @@ fn idgen_codec_text_must_have_the_exact_length() {
 
 #[test]
 fn idgen_codec_errors_contain_the_position() {
-    let wrong = |text| base58::decode_u64(text).unwrap_err();
+    let wrong = |text| Base58::decode_u64(text).unwrap_err();
     assert_eq!(wrong("1111O11l111"), CodecError::Symbol { position: 4, found: 'O' });
     // Two bytes make one character.
     assert_eq!(wrong("11111é1111"), CodecError::Symbol { position: 5, found: 'é' });
@@ -84,15 +84,15 @@ fn idgen_codec_errors_contain_the_position() {
 #[test]
 fn idgen_codec_aliases_are_only_accepted_on_request() {
     let typed = "o1ARZ3NDEKTSV4RRFFQ69G5FAV";
-    assert_eq!(crockford::decode_u128(typed), Err(CodecError::Symbol { position: 0, found: 'o' }));
+    assert_eq!(Crockford::decode_u128(typed), Err(CodecError::Symbol { position: 0, found: 'o' }));
     assert_eq!(
-        crockford::decode_u128_with_aliases(typed),
-        crockford::decode_u128("01ARZ3NDEKTSV4RRFFQ69G5FAV")
+        Crockford::decode_u128_with_aliases(typed),
+        Crockford::decode_u128("01ARZ3NDEKTSV4RRFFQ69G5FAV")
     );
-    assert_eq!(crockford::decode_u64_with_aliases("OoIiLl0000000").unwrap(), 0b1_00001_00001_00001 << 35);
+    assert_eq!(Crockford::decode_u64_with_aliases("OoIiLl0000000").unwrap(), 0b1_00001_00001_00001 << 35);
     for typed in ["000000000000U", "000000000000u", "00000-0000000"] {
         assert!(
-            matches!(crockford::decode_u64_with_aliases(typed), Err(CodecError::Symbol { .. })),
+            matches!(Crockford::decode_u64_with_aliases(typed), Err(CodecError::Symbol { .. })),
             "{typed}"
         );
     }
@@ -110,10 +110,10 @@ fn idgen_codec_ids_support_width_and_alignment() {
 
 #[test]
 fn idgen_codec_text_works_like_a_str() {
-    let text: Text<16> = hex::encode_u64(0xbeef);
+    let text: Text<16> = Hex::encode_u64(0xbeef);
     assert!(text.ends_with("beef"));
     assert_eq!(format!("{text:>18}|{text:?}"), "  000000000000beef|\"000000000000beef\"");
-    assert_eq!(text.as_bytes().len(), hex::WIDTH_U64);
+    assert_eq!(text.as_bytes().len(), Hex::WIDTH_U64);
 }
 
 proptest! {
@@ -176,7 +176,7 @@ proptest! {
 fn idgen_codec_text_as_a_key_can_be_found_by_its_str() {
     let mut counts = std::collections::HashMap::new();
     for number in [7_u64, 7, u64::MAX] {
-        *counts.entry(crockford::encode_u64(number)).or_insert(0) += 1;
+        *counts.entry(Crockford::encode_u64(number)).or_insert(0) += 1;
     }
     assert_eq!(
         (counts.get("0000000000007"), counts.get("FZZZZZZZZZZZZ"), counts.len()),

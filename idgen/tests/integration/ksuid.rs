@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use synod_idgen::codec::CodecError;
-use synod_idgen::ksuid::{EPOCH_SECONDS, Ksuid, KsuidError};
+use synod_idgen::ksuid::{Ksuid, KsuidError};
 use synod_idgen::random::{SeededRandom, SystemRandom};
 use synod_idgen::wall::{System, from_fn};
 
@@ -23,7 +23,7 @@ fn idgen_ksuid_the_examples_of_its_specification() {
         assert_eq!(id.to_string(), text);
         assert_eq!(text.parse(), Ok(id));
         assert_eq!((id.seconds(), id.payload()), (seconds, payload));
-        assert_eq!(id.time(), Duration::from_secs(EPOCH_SECONDS + u64::from(seconds)));
+        assert_eq!(id.time(), Duration::from_secs(Ksuid::EPOCH_SECONDS + u64::from(seconds)));
     }
     assert_eq!(Ksuid::NIL.to_string(), "0".repeat(27));
     assert_eq!(Ksuid::MAX.to_string(), "aWgEPTl1tmebfsQzFP4bxwgy80V");
@@ -34,10 +34,10 @@ fn idgen_ksuid_the_examples_of_its_specification() {
 #[test]
 fn idgen_p12_a_time_that_does_not_fit_into_a_ksuid_is_an_error() {
     let at = |seconds| Ksuid::at(Duration::from_secs(seconds), 0);
-    assert_eq!(at(EPOCH_SECONDS - 1), Err(KsuidError::Time));
-    assert_eq!(at(EPOCH_SECONDS), Ok(Ksuid::NIL));
-    assert_eq!(at(EPOCH_SECONDS + u64::from(u32::MAX)).map(Ksuid::seconds), Ok(u32::MAX));
-    assert_eq!(at(EPOCH_SECONDS + (1 << 32)), Err(KsuidError::Time));
+    assert_eq!(at(Ksuid::EPOCH_SECONDS - 1), Err(KsuidError::Time));
+    assert_eq!(at(Ksuid::EPOCH_SECONDS), Ok(Ksuid::NIL));
+    assert_eq!(at(Ksuid::EPOCH_SECONDS + u64::from(u32::MAX)).map(Ksuid::seconds), Ok(u32::MAX));
+    assert_eq!(at(Ksuid::EPOCH_SECONDS + (1 << 32)), Err(KsuidError::Time));
     let unset = from_fn(|| Duration::ZERO);
     assert_eq!(Ksuid::generate(&unset, &SystemRandom), Err(KsuidError::Time));
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use synod_idgen::layout::{
-    Discord, Id, IdError, Instagram, JavaScript, Layout, Mastodon, Order, Position, Snowflake, Sonyflake,
-    Tsid, Twitter, end_of, time_left,
+    Discord, Id, IdError, Instagram, JavaScript, Layout, Mastodon, Order, Position, Sonyflake, Tsid, Twitter,
+    end_of, time_left,
 };
 use synod_idgen::node::NodeId;
 
@@ -74,7 +74,7 @@ fn idgen_p02_signed_ids_are_never_negative() {
     let node = NodeId::<Twitter>::new(1).unwrap();
     let part = IdError::Part { part: "tick", layout: "Snowflake", bits: 41 };
     assert_eq!(Id::from_parts(tick, node, 0), Err(part));
-    let at = Position::<Twitter>::at(Duration::from_millis(Twitter::EPOCH_MS + tick));
+    let at = Position::<Twitter>::at(Duration::from_millis(<Twitter>::EPOCH_MS + tick));
     assert_eq!((at, at.id(node)), (Position::END, None));
 }
 
@@ -103,7 +103,7 @@ fn idgen_p01_the_end_of_a_layout_is_known_in_advance() {
     let end = end_of::<Twitter>();
     assert_eq!(time_left::<Twitter>(end - year), year);
     assert_eq!(time_left::<Twitter>(end + year), Duration::ZERO);
-    assert_eq!(end_of::<Snowflake<0>>(), Duration::from_millis(1 << 41));
+    assert_eq!(end_of::<Twitter<0>>(), Duration::from_millis(1 << 41));
     assert_eq!(end_of::<Bare>(), Duration::from_millis(1 << 63));
 }
 

@@ -9,9 +9,11 @@
 )]
 
 mod codec;
+mod defaults;
 mod generator;
 mod layouts;
 mod no_std;
+mod one_liners;
 #[cfg(feature = "serde")]
 mod serialize;
 

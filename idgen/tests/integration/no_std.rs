@@ -29,12 +29,12 @@ fn complaint(name: &str, features: &str) -> String {
 
 #[test]
 fn core_and_alloc_are_enough() {
-    assert_eq!(complaint("bare", ""), "");
-    assert_eq!(complaint("bare-serde", "'serde'"), "");
+    assert_eq!(complaint("bare", "'generators'"), "");
+    assert_eq!(complaint("bare-serde", "'generators', 'serde'"), "");
 }
 
 #[test]
 fn the_check_notices_the_standard_library() {
-    let said = complaint("with-std", "'std'");
+    let said = complaint("with-std", "'generators', 'std'");
     assert!(said.contains("found duplicate lang item `panic_impl`"), "{said}");
 }

@@ -17,9 +17,19 @@ fn idgen_p31_ids_are_strings_in_json_and_can_also_be_read_from_numbers() {
     // Where JSON numbers are doubles, this id would change.
     assert_eq!(from_str::<f64>("9007199254740993").unwrap().to_string(), "9007199254740992");
     assert_eq!(from_str::<Id<Twitter>>("\"9007199254740993\"").unwrap(), id);
-    assert_eq!(from_str::<Id<Twitter>>("9007199254740993").unwrap(), id);
+    assert_eq!(from_str::<Id<Twitter>>("4711").unwrap().as_u64(), 4711);
     let discord = Id::<Discord>::from_u64(u64::MAX).unwrap();
     assert_eq!(from_str::<Id<Discord>>(&to_string(&discord).unwrap()).unwrap(), discord);
+}
+
+#[test]
+fn idgen_p31_large_ids_are_read_even_if_serde_forgets_that_the_format_is_binary() {
+    let id = Id::<Twitter>::from_u64(1 << 60).unwrap();
+    let tokens = [Token::Tuple { len: 1 }, Token::U64(1 << 60), Token::TupleEnd];
+    assert_tokens(&id.compact(), &tokens);
+    assert_de_tokens(&id.readable(), &tokens);
+    let error = "JavaScript may have rounded the id 1152921504606846976; send it as a string";
+    assert_de_tokens_error::<serde_test::Readable<Id<Twitter>>>(&[Token::I64(1 << 60)], error);
 }
 
 #[test]

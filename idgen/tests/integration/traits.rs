@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_idgen::generator::Generator;
 use synod_idgen::keeper::{Keeper, KeeperOptions};
 use synod_idgen::ksuid::Ksuid;
-use synod_idgen::layout::{Id, Snowflake, Twitter};
+use synod_idgen::layout::{Id, Twitter};
 use synod_idgen::machine::{GrantOptions, Granted, MemGrants};
 use synod_idgen::node::NodeId;
 use synod_idgen::ulid::{Ulid, UlidGenerator};
@@ -24,7 +24,7 @@ static ORDERS: OnceLock<Arc<Generator<Twitter>>> = OnceLock::new();
 #[test]
 fn generators_can_be_statics() {
     let node = NodeId::new(7).unwrap();
-    let orders = ORDERS.get_or_init(|| Arc::new(Generator::new(node, System).unwrap()));
+    let orders = ORDERS.get_or_init(|| Arc::new(Generator::with_clock(node, System).unwrap()));
     let threads = [(); 4].map(|()| std::thread::spawn(|| (V7.try_next(), ULIDS.try_next(), orders.next())));
     let ids = threads.map(|thread| thread.join().unwrap());
     let uuids: BTreeSet<Uuid> = ids.iter().map(|(uuid, ..)| uuid.unwrap()).collect();
@@ -86,7 +86,7 @@ fn generators_can_be_printed_even_if_their_clock_or_grantor_cannot() {
 
 #[test]
 fn ids_can_be_converted_to_database_columns_and_back() {
-    type Shop = Snowflake<1_700_000_000_000>;
+    type Shop = Twitter<1_700_000_000_000>;
     let id = Id::<Shop>::from_u64(i64::MAX.unsigned_abs()).unwrap();
     assert_eq!(i64::from(id), i64::MAX);
     assert_eq!(Id::<Shop>::try_from(i64::from(id)), Ok(id));

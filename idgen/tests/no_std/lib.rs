@@ -15,12 +15,12 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     loop {}
 }
 
-/// Makes an id with the clock of a board, and another with a lane.
+/// Makes an id with the clock of a board, and another with a buffer.
 pub fn ids(
     node: NodeId<Twitter>,
     board_clock: fn() -> Duration,
 ) -> Option<Result<[Id<Twitter>; 2], GeneratorError>> {
-    let generator = Generator::new(node, wall::from_fn(board_clock)).ok()?;
+    let generator = Generator::with_clock(node, wall::from_fn(board_clock)).ok()?;
     let first = generator.try_next();
     Some(first.and_then(|first| Ok([first, generator.buffered(16).try_next()?])))
 }

@@ -69,6 +69,9 @@ const LIBRARIES: &[(&str, &str)] = &[
     ("eprintln!", "use tracing, or record a trace event"),
 ];
 
+/// `Uuid::new_v4` and the other one-liners return an id, not a `Result`. They panic if the system has no random bits, which no input can cause.
+const DOCUMENTED_PANIC: (&str, &str) = ("idgen/src/shared.rs", ".expect(");
+
 /// Folders with test suites for users. They may panic, because that is how a test fails.
 const TEST_SUITES: &[&str] = &["transport/src/testing", "synod/src/sim"];
 
@@ -109,7 +112,8 @@ pub(super) fn check_sources(tree: &Tree, findings: &mut Findings) {
         tree.library_sources().filter(|file| !TEST_SUITES.iter().any(|suite| file.path.starts_with(suite)))
     {
         for (pattern, instead) in LIBRARIES {
-            for line in file.find(pattern).into_iter().filter(|line| !file.is_test(*line)) {
+            let allowed = usize::from((file.path.as_str(), *pattern) == DOCUMENTED_PANIC);
+            for line in file.find(pattern).into_iter().filter(|line| !file.is_test(*line)).skip(allowed) {
                 findings.add(RULE, (&file.path, line), format!("`{pattern}` in a library"), *instead);
             }
         }

@@ -36,6 +36,11 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("idgen/src/generator/wait.rs", "async fn"),
     // Each thread buffers random bytes from the system.
     ("idgen/src/random/system.rs", "thread_local!"),
+    // One-liners read the clock themselves, so that they don't need `synod-transport`.
+    ("idgen/src/shared.rs", "SystemTime::now"),
+    ("idgen/src/shared.rs", "std::time::SystemTime"),
+    // `Snowflake::new("$NODE_ID")`.
+    ("idgen/src/snowflake.rs", "std::env"),
 ];
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {

@@ -32,8 +32,8 @@ pub(super) fn run() -> Result<()> {
         .collect();
     println!("ferroid 2.0.0: {} ids, {} distinct", ids.len(), distinct(ids.iter().copied()));
 
-    let wall = wall::from_fn(|| Duration::from_millis(Twitter::EPOCH_MS + LATE));
-    let ours = Generator::new(NodeId::<Twitter>::new(1)?, wall)?;
+    let wall = wall::from_fn(|| Duration::from_millis(<Twitter>::EPOCH_MS + LATE));
+    let ours = Generator::with_clock(NodeId::<Twitter>::new(1)?, wall)?;
     println!("synod-idgen: {}", outcome(ours.try_next()));
     Ok(())
 }

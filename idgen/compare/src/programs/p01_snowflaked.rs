@@ -20,7 +20,7 @@ pub(super) fn run() -> Result<()> {
 
     // Discord's layout also has 42 bits for the time.
     let wall = wall::from_fn(|| Duration::from_millis(<Discord>::EPOCH_MS) + YEAR * 206);
-    let ours = Ours::new(NodeId::<Discord>::new(1)?, wall)?;
+    let ours = Ours::with_clock(NodeId::<Discord>::new(1)?, wall)?;
     println!("synod-idgen: {}", outcome(ours.try_next()));
     Ok(())
 }

@@ -17,7 +17,7 @@ pub(super) fn run() -> Result<()> {
     println!("sonyflake 0.5.1: {}", outcome(sonyflake.next_id()));
 
     let wall = wall::from_fn(|| Duration::from_millis(<Ours>::EPOCH_MS) + YEAR * 186);
-    let ours = Generator::new(NodeId::<Ours>::new(1)?, wall)?;
+    let ours = Generator::with_clock(NodeId::<Ours>::new(1)?, wall)?;
     println!("synod-idgen: {}", outcome(ours.try_next()));
     Ok(())
 }

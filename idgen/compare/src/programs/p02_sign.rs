@@ -24,8 +24,8 @@ pub(super) fn run() -> Result<()> {
     let sign = if id < 0 { "negative" } else { "positive" };
     println!("snowflaked 1.0.4: a {sign} id, whose time is {years} years after the epoch");
 
-    let wall = wall::from_fn(|| Duration::from_millis(Twitter::EPOCH_MS) + YEAR * 96);
-    let ours = Ours::new(NodeId::<Twitter>::new(1)?, wall)?;
+    let wall = wall::from_fn(|| Duration::from_millis(<Twitter>::EPOCH_MS) + YEAR * 96);
+    let ours = Ours::with_clock(NodeId::<Twitter>::new(1)?, wall)?;
     println!("synod-idgen: {}", outcome(ours.try_next()));
     Ok(())
 }

@@ -33,7 +33,7 @@ pub(super) fn run() -> Result<()> {
     println!("idgenerator 2.0.0: an error: {}", CoreIdGenerator::default().init(options).is_err());
 
     let wall = wall::from_fn(|| Duration::ZERO);
-    let made = Ours::new(NodeId::<Discord>::new(1)?, wall).map(|_| "a generator");
+    let made = Ours::with_clock(NodeId::<Discord>::new(1)?, wall).map(|_| "a generator");
     println!("synod-idgen: {}", outcome(made));
     Ok(())
 }

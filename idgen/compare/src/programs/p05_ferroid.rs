@@ -33,8 +33,8 @@ pub(super) fn run() -> Result<()> {
         _ => println!("ferroid 2.0.0: an id"),
     }
 
-    let now = wall::from_fn(|| Duration::from_millis(Twitter::EPOCH_MS + wall.get()));
-    let ours = Generator::new(NodeId::<Twitter>::new(1)?, now)?;
+    let now = wall::from_fn(|| Duration::from_millis(<Twitter>::EPOCH_MS + wall.get()));
+    let ours = Generator::with_clock(NodeId::<Twitter>::new(1)?, now)?;
     let first = ours.try_next()?;
     wall.set(wall.get() - 5_000);
     println!("synod-idgen, 5 s back: a greater id: {}", ours.try_next()? > first);

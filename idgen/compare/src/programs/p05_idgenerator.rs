@@ -30,7 +30,7 @@ pub(super) fn run() -> Result<()> {
     );
 
     let now = Cell::new(Duration::from_secs(1_700_000_000));
-    let ours = Generator::new(NodeId::<Twitter>::new(1)?, wall::from_fn(|| now.get()))?;
+    let ours = Generator::with_clock(NodeId::<Twitter>::new(1)?, wall::from_fn(|| now.get()))?;
     let mut ids = Vec::new();
     for _ in 0..5 {
         ids.push(ours.try_next()?);

@@ -20,7 +20,7 @@ pub(super) fn run() -> Result<()> {
     let sonyflake = Sonyflake::builder().machine_id(&|| Ok(1)).finalize()?;
     let mut of_rs_snowflake = || (0..400_000).map(|_| rs_snowflake.real_time_generate()).collect::<Vec<_>>();
     let now = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let ours = Ours::new(NodeId::<Twitter>::new(1)?, wall::from_fn(now))?;
+    let ours = Ours::with_clock(NodeId::<Twitter>::new(1)?, wall::from_fn(now))?;
     let first = of_rs_snowflake();
     step("-0.05s")?;
     println!("rs-snowflake 0.6.0: some ids repeated: {}", shared(&first, &of_rs_snowflake()) > 0);

@@ -17,7 +17,7 @@ pub(super) fn run() -> Result<()> {
     let mut rs_snowflake = SnowflakeIdGenerator::new(1, 1);
     compare("rs-snowflake 0.6.0", || rs_snowflake.real_time_generate())?;
 
-    let ours = Ours::new(NodeId::<Twitter>::new(1)?, System)?;
+    let ours = Ours::with_clock(NodeId::<Twitter>::new(1)?, System)?;
     let (_, child) = parent_and_child(|| Ok(vec![outcome(ours.try_next())]))?;
     println!("synod-idgen, in the child: {}", child.concat());
     Ok(())

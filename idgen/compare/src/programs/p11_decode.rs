@@ -6,7 +6,7 @@ use anyhow::Result;
 use ferroid::base32::Base32UlidExt as _;
 use ferroid::id::ULID;
 use svix_ksuid::KsuidLike as _;
-use synod_idgen::codec::crockford;
+use synod_idgen::codec::Crockford;
 use tsid::TSID;
 use ulid::Ulid;
 
@@ -22,7 +22,7 @@ pub(super) fn run() -> Result<()> {
     }
     let text = "ZZZZZZZZZZZZZ";
     println!("tsid 0.3.4: {text}: {}", read(TSID::try_from(text)));
-    println!("synod-idgen: {text}: {}", outcome(crockford::decode_u64(text)));
+    println!("synod-idgen: {text}: {}", outcome(Crockford::decode_u64(text)));
     let text = "aWgEPTl1tmebfsQzFP4bxwgy80W";
     println!("ksuid 0.2.0: {text}: {}", read(ksuid::Ksuid::from_base62(text).map(|it| it.to_base62())));
     println!(

@@ -114,19 +114,19 @@ proptest! {
 
     #[test]
     fn idgen_codec_all_alphabets_agree_with_the_reference(number in edges()) {
-        use super::super::{base32hex, base58, base62, crockford, decimal, hex};
+        use super::super::{Base32Hex, Base58, Base62, Crockford, Decimal, Hex};
         let short = limbs(number).1;
         macro_rules! agree {
-            ($($module:ident $base:ident),*) => {$({
-                let symbols = $module::$base::SYMBOLS;
-                let text = $module::encode_u128(number);
-                prop_assert_eq!(text.as_str(), slow(symbols, $module::WIDTH_U128, number));
-                prop_assert_eq!($module::decode_u128(&text), Ok(number));
-                let text = $module::encode_u64(short);
-                prop_assert_eq!(text.as_str(), slow(symbols, $module::WIDTH_U64, short.into()));
-                prop_assert_eq!($module::decode_u64(&text), Ok(short));
+            ($($alphabet:ident),*) => {$({
+                let symbols = $alphabet::SYMBOLS;
+                let text = $alphabet::encode_u128(number);
+                prop_assert_eq!(text.as_str(), slow(symbols, $alphabet::WIDTH_U128, number));
+                prop_assert_eq!($alphabet::decode_u128(&text), Ok(number));
+                let text = $alphabet::encode_u64(short);
+                prop_assert_eq!(text.as_str(), slow(symbols, $alphabet::WIDTH_U64, short.into()));
+                prop_assert_eq!($alphabet::decode_u64(&text), Ok(short));
             })*};
         }
-        agree!(crockford Crockford, base32hex Base32Hex, base58 Base58, base62 Base62, hex Hex, decimal Decimal);
+        agree!(Crockford, Base32Hex, Base58, Base62, Hex, Decimal);
     }
 }

@@ -221,8 +221,8 @@ fn the_checks_find_every_flaw() {
     breaks("naive block: in two steps", Bound::All, "an id was given twice", || {
         blocks_are_disjoint(&begun(Naive::borrowing(Flaw::BlockInTwoSteps)));
     });
-    breaks("naive lane: blocks in two steps", Bound::All, "an id was given twice", || {
-        // A lane reserves one block after the other.
+    breaks("naive buffer: blocks in two steps", Bound::All, "an id was given twice", || {
+        // A buffer reserves one block after the other.
         ids_are_unique(&begun(Naive::borrowing(Flaw::BlockInTwoSteps)), 2);
     });
     breaks("naive generator: the ceiling once", Bound::All, "a ceiling that is not stored", || {

@@ -1,4 +1,4 @@
-//! Blocks and lanes: which ids they contain, and how old these may be.
+//! Blocks and buffers: which ids they contain, and how old these may be.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -87,7 +87,7 @@ fn blocks_at_the_end_of_a_64_bit_layout_do_not_overflow() {
 
 #[test]
 fn impossible_block_lengths_are_errors() {
-    let generator = Generator::new(node(), wall::from_fn(|| START)).unwrap();
+    let generator = Generator::with_clock(node(), wall::from_fn(|| START)).unwrap();
     for count in [0, 4_097, u32::MAX] {
         let error = GeneratorError::Length { count: count.into(), most: 4_096 };
         assert_eq!(generator.reserve(count).err(), Some(error));
@@ -103,28 +103,28 @@ fn impossible_block_lengths_are_errors() {
 }
 
 #[test]
-fn lane_ids_are_as_old_as_their_block_but_not_older_than_allowed() {
+fn buffer_ids_are_as_old_as_their_block_but_not_older_than_allowed() {
     let now = Cell::new(START);
-    let generator = Generator::new(node(), wall::from_fn(|| now.get())).unwrap();
-    let mut lane = generator.buffered(100);
-    assert_eq!(lane.try_next().unwrap().time(), START);
+    let generator = Generator::with_clock(node(), wall::from_fn(|| now.get())).unwrap();
+    let mut buffer = generator.buffered(100);
+    assert_eq!(buffer.try_next().unwrap().time(), START);
     let second = Duration::from_secs(1);
     now.set(START + second);
-    assert_eq!(lane.try_next().unwrap().time(), START, "the block is a second old");
-    assert_eq!(lane.try_next_within(second).unwrap().time(), START);
+    assert_eq!(buffer.try_next().unwrap().time(), START, "the block is a second old");
+    assert_eq!(buffer.try_next_within(second).unwrap().time(), START);
     let a_tick_less = second - Duration::from_millis(1);
-    assert_eq!(lane.try_next_within(a_tick_less).unwrap().time(), START + second);
-    assert_eq!((lane.block().left(), lane.block().start().sequence()), (99, 1));
+    assert_eq!(buffer.try_next_within(a_tick_less).unwrap().time(), START + second);
+    assert_eq!((buffer.block().left(), buffer.block().start().sequence()), (99, 1));
     now.set(START + 2 * second);
-    lane.discard();
-    assert_eq!(lane.try_next().unwrap().time(), START + 2 * second);
+    buffer.discard();
+    assert_eq!(buffer.try_next().unwrap().time(), START + 2 * second);
     // The next 100 ids are the rest of this block and the start of the next.
-    let ids: Vec<_> = (0..100).map(|_| lane.try_next().unwrap()).collect();
+    let ids: Vec<_> = (0..100).map(|_| buffer.try_next().unwrap()).collect();
     assert!(ids.is_sorted() && ids[99].as_u64() == ids[0].as_u64() + 99);
 }
 
 #[test]
-fn idgen_p32_lanes_check_the_lease_before_each_id_and_respect_the_ceiling() {
+fn idgen_p32_buffers_check_the_lease_before_each_id_and_respect_the_ceiling() {
     struct Lease(Cell<bool>);
     impl Ownership for Lease {
         fn is_held(&self) -> bool {
@@ -134,13 +134,13 @@ fn idgen_p32_lanes_check_the_lease_before_each_id_and_respect_the_ceiling() {
     let lease = Lease(Cell::new(true));
     let builder = Generator::builder(node()).ownership(&lease).ceiling(Position::at(START).plus(15));
     let generator = builder.build(wall::from_fn(|| START)).unwrap();
-    let mut lane = generator.buffered(10);
-    lane.try_next().unwrap();
+    let mut buffer = generator.buffered(10);
+    buffer.try_next().unwrap();
     lease.0.set(false);
-    assert_eq!(lane.try_next(), Err(GeneratorError::NotHeld));
+    assert_eq!(buffer.try_next(), Err(GeneratorError::NotHeld));
     lease.0.set(true);
-    assert_eq!((1..10).filter(|_| lane.try_next().is_ok()).count(), 9);
-    assert_eq!(lane.try_next(), Err(GeneratorError::Ceiling));
+    assert_eq!((1..10).filter(|_| buffer.try_next().is_ok()).count(), 9);
+    assert_eq!(buffer.try_next(), Err(GeneratorError::Ceiling));
     generator.raise_ceiling(Position::at(START).plus(20));
-    assert_eq!(lane.try_next().unwrap().sequence(), 10);
+    assert_eq!(buffer.try_next().unwrap().sequence(), 10);
 }

@@ -226,7 +226,7 @@ fn idgen_p05_a_task_does_not_sleep_in_nanoseconds_forever() {
     // The clock has stopped a nanosecond before the next tick. The task must not sleep 10⁹ times for a nanosecond.
     let frozen = Sim { frozen: true, ..Sim::new() };
     frozen.step_back(Duration::from_nanos(1));
-    let generator = Generator::new(node(7), &frozen).unwrap();
+    let generator = Generator::with_clock(node(7), &frozen).unwrap();
     assert_eq!(generator.reserve(4_096).unwrap().count(), 4_096);
     struct Counted<'a>(&'a Sim, Cell<u32>);
     impl Timer for Counted<'_> {
@@ -246,7 +246,7 @@ fn idgen_p05_a_task_does_not_sleep_in_nanoseconds_forever() {
 #[test]
 fn a_block_of_a_whole_tick_fails_if_others_take_ids_of_each_tick() {
     let sim = Sim::new();
-    let generator = Generator::new(node(7), &sim).unwrap();
+    let generator = Generator::with_clock(node(7), &sim).unwrap();
     generator.try_next().unwrap();
     // The clock advances, but somebody else always takes the first id of a tick.
     struct Greedy<'a>(&'a Sim, &'a Generator<Twitter, &'a Sim>);
@@ -267,7 +267,7 @@ fn a_block_of_a_whole_tick_fails_if_others_take_ids_of_each_tick() {
 fn idgen_p34_a_clock_before_the_epoch_counts_as_a_step_back() {
     for now in [Duration::ZERO, Duration::from_millis(1_288_834_974_656)] {
         let sim = Sim::new();
-        let generator = Generator::new(node(7), &sim).unwrap();
+        let generator = Generator::with_clock(node(7), &sim).unwrap();
         generator.try_next().unwrap();
         assert!(matches!(generator.try_next_at(now), Err(GeneratorError::Backward { .. })));
         assert!(generator.try_next().is_ok());

@@ -160,11 +160,11 @@ fn check<L: Layout>(scenario: &Scenario) -> u32 {
                 given.0.insert(block.node().get(), end);
             }),
             Call::Buffered(length) => {
-                let mut lane = generator.buffered(*length);
-                let outcome = lane.try_next_within(Duration::from_nanos(*some)).map(|id| given.push(id));
+                let mut buffer = generator.buffered(*length);
+                let outcome = buffer.try_next_within(Duration::from_nanos(*some)).map(|id| given.push(id));
                 given.0.insert(
-                    lane.block().node().get(),
-                    lane.block().end().max(given.0[&generator.node().get()]),
+                    buffer.block().node().get(),
+                    buffer.block().end().max(given.0[&generator.node().get()]),
                 );
                 outcome
             }

@@ -45,8 +45,8 @@ fn idgen_p01_the_end_of_time_is_a_permanent_error() {
 
 #[test]
 fn idgen_p04_an_epoch_in_the_future_is_rejected_when_the_generator_is_created() {
-    let early = Duration::from_millis(Twitter::EPOCH_MS - 1);
-    let made = Generator::new(node(7), wall::from_fn(|| early));
+    let early = Duration::from_millis(<Twitter>::EPOCH_MS - 1);
+    let made = Generator::with_clock(node(7), wall::from_fn(|| early));
     let ahead = Duration::from_millis(1);
     assert_eq!(made.err(), Some(BuildError::EpochAhead { ahead, layout: "Snowflake" }));
 }
@@ -148,8 +148,8 @@ fn contradictory_options_are_rejected() {
 
 #[test]
 fn ids_range_from_the_epoch_to_the_last_tick() {
-    let epoch = Duration::from_millis(Twitter::EPOCH_MS);
-    let generator = Generator::new(node(7), wall::from_fn(|| epoch)).unwrap();
+    let epoch = Duration::from_millis(<Twitter>::EPOCH_MS);
+    let generator = Generator::with_clock(node(7), wall::from_fn(|| epoch)).unwrap();
     assert_eq!(
         (generator.try_next().unwrap().tick(), generator.time_left()),
         (0, end_of::<Twitter>() - epoch)

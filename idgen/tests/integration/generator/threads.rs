@@ -84,17 +84,17 @@ fn eight_threads_make_50_million_different_ids() {
 }
 
 #[test]
-fn eight_lanes_and_blocks_share_no_id() {
+fn eight_buffers_and_blocks_share_no_id() {
     let generator: &'static _ =
         Box::leak(Box::new(Generator::builder(node()).options(borrowing()).build(System).unwrap()));
     let start = generator.try_next().unwrap().position().plus(1);
     let given = Given::new(start, 1 << 30);
     let length = AtomicU64::new(0);
     let make = || -> Box<dyn FnMut() -> Ids + Send> {
-        let mut lane = generator.buffered(
+        let mut buffer = generator.buffered(
             [1, 7, 256, 5_000][usize::try_from(length.fetch_add(1, Ordering::Relaxed) % 4).unwrap()],
         );
-        Box::new(move || lane.try_next().unwrap())
+        Box::new(move || buffer.try_next().unwrap())
     };
     eight_threads(500_000, &given, make).unwrap();
     assert_eq!(given.count(), 8 * 500_000);
@@ -120,7 +120,7 @@ fn the_check_rejects_a_generator_that_loads_and_stores() {
 fn idgen_p07_two_threads_get_exactly_the_ids_of_a_frozen_tick() {
     let millis = AtomicU64::new(1_767_225_600_000);
     let wall = wall::from_fn(|| Duration::from_millis(millis.load(Ordering::Relaxed)));
-    let generator = Generator::new(node(), wall).unwrap();
+    let generator = Generator::with_clock(node(), wall).unwrap();
     let barrier = Barrier::new(2);
     let mut all: Vec<Ids> = Vec::new();
     for tick in 0..3 {
@@ -152,7 +152,8 @@ fn idgen_p07_two_threads_get_exactly_the_ids_of_a_frozen_tick() {
 
 #[test]
 fn idgen_p05_a_thread_does_not_wait_forever_for_a_clock_that_has_stopped() {
-    let generator = Generator::new(node(), wall::from_fn(|| Duration::from_secs(1_767_225_600))).unwrap();
+    let generator =
+        Generator::with_clock(node(), wall::from_fn(|| Duration::from_secs(1_767_225_600))).unwrap();
     assert_eq!(generator.reserve_next(4_096).unwrap().count(), 4_096);
     let Err(GeneratorError::Stalled { waited }) = generator.next() else {
         panic!("an id from a used-up tick")
@@ -165,7 +166,7 @@ fn threads_that_wait_get_all_ids_of_each_tick_in_order() {
     // The system's clock may step back during the test.
     let start = Instant::now();
     let now = move || Duration::from_secs(1_767_225_600) + start.elapsed();
-    let generator = Generator::new(node(), wall::from_fn(now)).unwrap();
+    let generator = Generator::with_clock(node(), wall::from_fn(now)).unwrap();
     let given = Given::new(Position::at(now()), 1 << 30);
     std::thread::scope(|scope| {
         for _ in 0..2 {

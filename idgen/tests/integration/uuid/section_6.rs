@@ -243,21 +243,20 @@ fn idgen_rfc9562_6_3_without_a_store_the_node_is_random_each_time() {
 #[cfg(feature = "name-based")]
 #[test]
 fn idgen_rfc9562_6_5_the_same_name_and_namespace_give_the_same_id() {
-    use synod_idgen::uuid::namespace::{DNS, URL};
     for make in [Uuid::v3 as fn(_, &[u8]) -> _, Uuid::v5 as fn(_, &[u8]) -> _] {
-        let id: Uuid = make(DNS, b"example.com");
-        assert_eq!(make(DNS, b"example.com"), id);
+        let id: Uuid = make(Uuid::NAMESPACE_DNS, b"example.com");
+        assert_eq!(make(Uuid::NAMESPACE_DNS, b"example.com"), id);
         // Another name or another namespace gives another id.
-        assert_ne!(make(DNS, b"example.org"), id);
-        assert_ne!(make(URL, b"example.com"), id);
+        assert_ne!(make(Uuid::NAMESPACE_DNS, b"example.org"), id);
+        assert_ne!(make(Uuid::NAMESPACE_URL, b"example.com"), id);
     }
 }
 
 #[cfg(feature = "name-based")]
 #[test]
 fn idgen_rfc9562_6_6_the_namespaces_of_table_3() {
-    use synod_idgen::uuid::namespace::{DNS, OID, URL, X500};
-    let texts = [DNS, URL, OID, X500].map(|id| id.to_string());
+    let texts = [Uuid::NAMESPACE_DNS, Uuid::NAMESPACE_URL, Uuid::NAMESPACE_OID, Uuid::NAMESPACE_X500]
+        .map(|id| id.to_string());
     let expected = ["0", "1", "2", "4"].map(|digit| format!("6ba7b81{digit}-9dad-11d1-80b4-00c04fd430c8"));
     assert_eq!(texts, expected);
 }

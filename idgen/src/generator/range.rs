@@ -17,7 +17,7 @@ use crate::process::Process;
 /// use synod_idgen::node::NodeId;
 /// use synod_idgen::wall::System;
 ///
-/// let generator = Generator::new(NodeId::<Twitter>::new(7)?, System)?;
+/// let generator = Generator::with_clock(NodeId::<Twitter>::new(7)?, System)?;
 /// let ids: Vec<_> = generator.reserve(100)?.collect();
 /// assert_eq!(ids.len(), 100);
 /// assert!(ids.is_sorted() && generator.try_next()? > ids[99]);
@@ -25,7 +25,7 @@ use crate::process::Process;
 /// ```
 #[derive(Debug)]
 #[must_use = "ids that are not used are lost"]
-pub struct Block<L: Layout> {
+pub struct IdRange<L: Layout> {
     /// The next id and the end of its tick's ids, as numbers. After the largest possible id, `run_end` wraps around.
     id: u64,
     run_end: u64,
@@ -36,7 +36,7 @@ pub struct Block<L: Layout> {
     process: Process,
 }
 
-impl<L: Layout> Block<L> {
+impl<L: Layout> IdRange<L> {
     /// A block of positions that are all below the end.
     pub(super) fn new(first: u64, count: u64, node: NodeId<L>, process: Process) -> Self {
         let mut block = Self { id: 0, run_end: 0, next: first, end: first + count, node, process };
@@ -89,7 +89,7 @@ fn next_run<L: Layout>(next: u64, end: u64, node: NodeId<L>) -> (u64, u64) {
     (L::join(next, u64::from(node.get())), run)
 }
 
-impl<L: Layout> Iterator for Block<L> {
+impl<L: Layout> Iterator for IdRange<L> {
     type Item = Id<L>;
 
     #[inline]
@@ -109,4 +109,4 @@ impl<L: Layout> Iterator for Block<L> {
     }
 }
 
-impl<L: Layout> FusedIterator for Block<L> {}
+impl<L: Layout> FusedIterator for IdRange<L> {}

@@ -1,22 +1,22 @@
 //! Ids for one thread, reserved in blocks.
 
 use super::error::GeneratorError;
-use super::{Block, Generator};
+use super::{Generator, IdRange};
 use crate::layout::{Fields as _, Id, Layout};
 use crate::node::Ownership;
 use crate::wall::TimeSource;
 use core::fmt;
 use core::time::Duration;
 
-/// Hands out ids to one thread. Threads only touch shared memory once per block. Created by [`Generator::lane`].
+/// Hands out ids to one thread. Threads only touch shared memory once per block. Created by [`Generator::buffered`].
 ///
-/// Each id is greater than the earlier ones of the same lane and node. But ids contain the time at which their block
-/// was reserved, so a newer id may be smaller than an older one from another lane. A block is used until it is empty,
+/// Each id is greater than the earlier ones of the same buffer and node. But ids contain the time at which their block
+/// was reserved, so a newer id may be smaller than an older one from another buffer. A block is used until it is empty,
 /// however long that takes. If that is too long for you, [`try_next_within`](Self::try_next_within) limits the age of
 /// ids, and [`discard`](Self::discard) starts a new block right away. The rest of a discarded block is never used, and
-/// neither is the last block when you drop the lane.
+/// neither is the last block when you drop the buffer.
 ///
-/// A lane borrows its generator. If you need a value that owns an `Arc` of the generator,
+/// A buffer borrows its generator. If you need a value that owns an `Arc` of the generator,
 /// [`reserve`](Generator::reserve) blocks yourself. Then nothing checks between the ids of a block whether the node is
 /// still held.
 ///
@@ -26,12 +26,12 @@ use core::time::Duration;
 /// use synod_idgen::node::NodeId;
 /// use synod_idgen::wall::System;
 ///
-/// let generator = Generator::new(NodeId::<Twitter>::new(7)?, System)?;
+/// let generator = Generator::with_clock(NodeId::<Twitter>::new(7)?, System)?;
 /// std::thread::scope(|scope| {
 ///     for _ in 0..2 {
 ///         scope.spawn(|| {
-///             let mut lane = generator.buffered(64);
-///             (0..1_000).map(|_| lane.next()).collect::<Result<Vec<_>, _>>()
+///             let mut buffer = generator.buffered(64);
+///             (0..1_000).map(|_| buffer.next()).collect::<Result<Vec<_>, _>>()
 ///         });
 ///     }
 /// });
@@ -40,7 +40,7 @@ use core::time::Duration;
 pub struct Buffered<'g, L: Layout, W, H> {
     generator: &'g Generator<L, W, H>,
     length: u32,
-    block: Block<L>,
+    block: IdRange<L>,
 }
 
 impl<L: Layout, W, H> fmt::Debug for Buffered<'_, L, W, H> {
@@ -54,7 +54,7 @@ impl<L: Layout, W, H> fmt::Debug for Buffered<'_, L, W, H> {
 
 impl<'g, L: Layout, W: TimeSource, H: Ownership> Buffered<'g, L, W, H> {
     pub(super) fn new(generator: &'g Generator<L, W, H>, length: u32) -> Self {
-        let block = Block::empty(generator.node(), generator.process.clone());
+        let block = IdRange::empty(generator.node(), generator.process.clone());
         Self { generator, length, block }
     }
 
@@ -64,7 +64,7 @@ impl<'g, L: Layout, W: TimeSource, H: Ownership> Buffered<'g, L, W, H> {
     /// Any [`GeneratorError`] except `Stalled`.
     #[inline]
     pub fn try_next(&mut self) -> Result<Id<L>, GeneratorError> {
-        if !self.generator.hold.is_held() {
+        if !self.generator.ownership.is_held() {
             return Err(GeneratorError::NotHeld);
         }
         match self.block.next() {
@@ -109,11 +109,11 @@ impl<'g, L: Layout, W: TimeSource, H: Ownership> Buffered<'g, L, W, H> {
 
     /// Discards the rest of the block.
     pub fn discard(&mut self) {
-        self.block = Block::empty(self.block.node(), self.generator.process.clone());
+        self.block = IdRange::empty(self.block.node(), self.generator.process.clone());
     }
 
     /// The rest of the block.
-    pub fn block(&self) -> &Block<L> {
+    pub fn block(&self) -> &IdRange<L> {
         &self.block
     }
 }
@@ -124,6 +124,6 @@ impl<'g, L: Layout, W: TimeSource, H: Ownership> Buffered<'g, L, W, H> {
 fn begin<L: Layout, W: TimeSource, H: Ownership>(
     generator: &Generator<L, W, H>,
     length: u32,
-) -> Result<Block<L>, GeneratorError> {
+) -> Result<IdRange<L>, GeneratorError> {
     generator.reserve(length)
 }
