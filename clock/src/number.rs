@@ -1,5 +1,8 @@
 //! Serialization of 64-bit integers. Readable formats use a string, because many JSON parsers round integers above
-//! 2^53. Other formats use the number itself. Readable formats also accept numbers that are too small to be rounded.
+//! 2^53. They also accept numbers that are too small to be rounded.
+//!
+//! Other formats use a tuple of one number. For flattened fields and tagged enums, serde forgets that a format is binary,
+//! so a bare number would look as if it came from JavaScript.
 //!
 //! For fields, use `#[serde(with = "crate::number")]`.
 
@@ -8,7 +11,7 @@ use core::fmt;
 use core::marker::PhantomData;
 use core::str::FromStr;
 
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 /// A number as a part of other types.
@@ -28,7 +31,7 @@ pub(crate) fn serialize<T: Whole, S: Serializer>(number: &T, serializer: S) -> R
     if serializer.is_human_readable() {
         serializer.serialize_str(&number.to_string())
     } else {
-        number.serialize(serializer)
+        (number,).serialize(serializer)
     }
 }
 
@@ -40,7 +43,7 @@ where
     if deserializer.is_human_readable() {
         deserializer.deserialize_any(NumberOrText(PhantomData))
     } else {
-        T::deserialize(deserializer)
+        <(T,)>::deserialize(deserializer).map(|(number,)| number)
     }
 }
 
@@ -68,7 +71,7 @@ pub(crate) fn check_exact<E: Error>(number: i128) -> Result<(), E> {
 
 struct NumberOrText<T>(PhantomData<T>);
 
-impl<T: Whole> Visitor<'_> for NumberOrText<T> {
+impl<'de, T: Whole + Deserialize<'de>> Visitor<'de> for NumberOrText<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -83,6 +86,10 @@ impl<T: Whole> Visitor<'_> for NumberOrText<T> {
     fn visit_u64<E: Error>(self, value: u64) -> Result<T, E> {
         check_exact(value.into())?;
         T::try_from(value).map_err(|_| E::custom("the number is out of range"))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut tuple: A) -> Result<T, A::Error> {
+        tuple.next_element()?.ok_or_else(|| A::Error::invalid_length(0, &self))
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<T, E> {

@@ -113,15 +113,21 @@ fn clock_numbers_from_older_versions_are_still_read() {
 
 #[test]
 fn clock_numbers_are_numbers_in_binary_formats() {
-    assert_tokens(&Epoch(7).compact(), &[Token::U64(7)]);
+    assert_tokens(&Epoch(7).compact(), &[Token::Tuple { len: 1 }, Token::U64(7), Token::TupleEnd]);
     assert_tokens(&Epoch(7).readable(), &[Token::Str("7")]);
-    assert_tokens(&TaiTime::from_nanos(-7).compact(), &[Token::I64(-7)]);
-    let counted = |counter| {
+    assert_tokens(
+        &TaiTime::from_nanos(-7).compact(),
+        &[Token::Tuple { len: 1 }, Token::I64(-7), Token::TupleEnd],
+    );
+    let counted = |counter: &[Token]| {
         let (seq, pair) = (Token::Seq { len: Some(1) }, Token::Tuple { len: 2 });
-        [seq, pair, Token::U8(1), counter, Token::TupleEnd, Token::SeqEnd]
+        [&[seq, pair, Token::U8(1)], counter, &[Token::TupleEnd, Token::SeqEnd]].concat()
     };
-    assert_tokens(&clock(&[(1, 4)]).compact(), &counted(Token::U64(4)));
-    assert_tokens(&clock(&[(1, 4)]).readable(), &counted(Token::Str("4")));
+    assert_tokens(
+        &clock(&[(1, 4)]).compact(),
+        &counted(&[Token::Tuple { len: 1 }, Token::U64(4), Token::TupleEnd]),
+    );
+    assert_tokens(&clock(&[(1, 4)]).readable(), &counted(&[Token::Str("4")]));
 }
 
 #[test]
@@ -202,5 +208,16 @@ fn numbers_that_javascript_may_have_rounded_are_rejected() {
     assert_eq!(nanos("9007199254740991"), (1 << 53) - 1);
     assert_eq!(nanos("-9007199254740991"), 1 - (1 << 53));
     assert_eq!(nanos("\"9007199254740993\""), (1 << 53) + 1);
-    assert_tokens(&<Timestamp>::MAX.compact(), &[Token::U64(u64::MAX)]);
+    assert_tokens(
+        &<Timestamp>::MAX.compact(),
+        &[Token::Tuple { len: 1 }, Token::U64(u64::MAX), Token::TupleEnd],
+    );
+}
+
+/// serde treats flattened fields and tagged enums as readable, even if they were written in a binary format.
+#[test]
+fn what_a_binary_format_wrote_is_not_taken_for_a_rounded_number() {
+    let written = [Token::Tuple { len: 1 }, Token::U64(u64::MAX), Token::TupleEnd];
+    serde_test::assert_de_tokens(&<Timestamp>::MAX.readable(), &written);
+    serde_test::assert_de_tokens(&Epoch(u64::MAX).readable(), &written);
 }

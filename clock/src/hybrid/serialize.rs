@@ -3,7 +3,7 @@
 use core::fmt;
 use core::marker::PhantomData;
 
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use super::resolution::Resolution;
@@ -14,7 +14,7 @@ impl<L: Resolution> Serialize for Timestamp<L> {
         if serializer.is_human_readable() {
             serializer.collect_str(self)
         } else {
-            serializer.serialize_u64(self.as_u64())
+            crate::number::serialize(&self.as_u64(), serializer)
         }
     }
 }
@@ -25,18 +25,22 @@ impl<'de, L: Resolution> Deserialize<'de> for Timestamp<L> {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(Either(PhantomData))
         } else {
-            u64::deserialize(deserializer).map(Self::from_u64)
+            crate::number::deserialize(deserializer).map(Self::from_u64)
         }
     }
 }
 
 struct Either<L>(PhantomData<L>);
 
-impl<L: Resolution> Visitor<'_> for Either<L> {
+impl<'de, L: Resolution> Visitor<'de> for Either<L> {
     type Value = Timestamp<L>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a hybrid timestamp")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut tuple: A) -> Result<Timestamp<L>, A::Error> {
+        tuple.next_element()?.map(Timestamp::from_u64).ok_or_else(|| A::Error::invalid_length(0, &self))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Timestamp<L>, E> {

@@ -11,7 +11,7 @@ const TEXT: &str = "2024-01-01T00:00:00.000000Z#0042";
 fn a_stamp_is_text_in_readable_formats_and_a_number_in_binary_ones() {
     let stamp = stamp(NOW, 42);
     assert_tokens(&stamp.readable(), &[Token::Str(TEXT)]);
-    assert_tokens(&stamp.compact(), &[Token::U64(NOW << 12 | 42)]);
+    assert_tokens(&stamp.compact(), &[Token::Tuple { len: 1 }, Token::U64(NOW << 12 | 42), Token::TupleEnd]);
     // Readable formats only accept numbers that JavaScript cannot have rounded.
     assert_de_tokens(&<Timestamp>::from_u64(42).readable(), &[Token::U64(42)]);
     assert_de_tokens_error::<serde_test::Readable<Timestamp>>(
