@@ -1,0 +1,8 @@
+// cargo add ulid@=3.0.0
+use ulid::Ulid;
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let id: Ulid = "01ARZ3NDEKTSV4RRFFQ69G5FAV".parse()?;
+    assert_eq!(id.timestamp_ms(), 1_469_922_850_259);
+    Ok(())
+}
