@@ -7,6 +7,7 @@ mod banned;
 mod cycles;
 mod dependencies;
 mod lengths;
+mod links;
 mod manifests;
 mod paths;
 mod purity;
@@ -75,6 +76,7 @@ const RULES: &[Rule] = &[
     lengths::check,
     cycles::check,
     paths::check,
+    links::check,
 ];
 
 fn main() -> std::process::ExitCode {
