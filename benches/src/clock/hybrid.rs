@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use hlc_gen::HlcGenerator;
+use rustix::time::{ClockId, clock_gettime};
 use synod_clock::hybrid::{HybridClock, Keeper, KeeperOptions, Micros, Options, TimeSource, Timestamp};
 use synod_transport::store::MemStateStore;
 use synod_transport::time::ManualTime;

@@ -12,6 +12,7 @@ use synod_clock::ntp::{Client, ClientOptions};
 use synod_clock::source::{
     Clamped, Coarse, Stopwatch, boot_ns, monotonic_ns, raw_ns, realtime, realtime_coarse,
 };
+use synod_transport::time::TimeSource as _;
 
 use crate::case::{Case, in_turns, repeat};
 use crate::figure::{Figure, Row};
@@ -23,7 +24,7 @@ pub(super) fn figures() -> Result<Vec<Figure>> {
 fn all() -> Result<Vec<Case>> {
     let bounded = Kernel::new(Synchronised);
     ensure!(bounded.now().is_ok(), "a bound of one millisecond is rejected");
-    let tick_ns = i64::try_from(Coarse::tick_ns()).unwrap_or(i64::MAX);
+    let tick_ns = i64::try_from(Coarse.lag().as_nanos() / 2).unwrap_or(i64::MAX);
     let clamped = Clamped::new(realtime, realtime_coarse, 4 * tick_ns);
     let fixed = Fixed::new(realtime, Duration::from_millis(1));
     let client = Client::new(ClientOptions::default(), 1, raw_ns(), realtime());
