@@ -76,6 +76,8 @@ pub struct Generator<
     shared: Shared<L>,
     limits: Limits,
     options: Options,
+    /// Whether another thread raises the ceiling.
+    waits_at_ceiling: bool,
     process: Process,
     wall: W,
     ownership: H,
@@ -329,6 +331,9 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
             }
             Refusal::Backward { by, until: None } => GeneratorError::Backward { by: L::span_of(by) },
             Refusal::Exhausted { until: None } => GeneratorError::Exhausted,
+            Refusal::Ceiling if self.waits_at_ceiling => {
+                GeneratorError::NotYet { wait: Duration::from_millis(2) }
+            }
             Refusal::Ceiling => GeneratorError::Ceiling,
             Refusal::End => GeneratorError::EpochExhausted,
         }

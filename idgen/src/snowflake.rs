@@ -26,7 +26,7 @@ impl<L: Layout> Generator<L> {
     ///
     /// * a number: `7` or `"7"`;
     /// * the name of a pod in a StatefulSet: `"web-7"` (see [`from_text`]);
-    /// * an environment variable that contains either: `"$NODE_ID"` or `"$HOSTNAME"`.
+    /// * an environment variable that contains either: `"$NODE_ID"` or, in a StatefulSet, `"$HOSTNAME"`.
     ///
     /// # Errors
     /// [`BuildError::Node`], [`BuildError::EpochAhead`].

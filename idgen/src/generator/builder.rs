@@ -132,6 +132,7 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
             },
             limits: Limits::new::<L>(&self.options),
             options: self.options,
+            waits_at_ceiling: false,
             process: Process::current(),
             wall,
             ownership: self.ownership,

@@ -40,7 +40,7 @@ pub enum GeneratorError {
         most: u64,
     },
     /// The call waited longer than it should have had to. Either the clock did not advance, or was set back
-    /// repeatedly, or other threads took all ids of each new tick.
+    /// repeatedly, or other threads took all ids of each new tick, or `Durable` could not store a new ceiling.
     Stalled {
         /// How long the call waited.
         waited: Duration,
@@ -62,7 +62,7 @@ impl fmt::Display for GeneratorError {
             Self::Length { count, most } => write!(f, "a block can't have {count} ids, only 1 to {most}"),
             Self::Stalled { waited } => write!(
                 f,
-                "still no id after {waited:?}: the wall clock did not advance, or other threads were faster"
+                "still no id after {waited:?}: no ceiling was stored, the wall clock did not advance, or other threads were faster"
             ),
         }
     }

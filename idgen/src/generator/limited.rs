@@ -43,6 +43,10 @@ impl<L: Layout, W: TimeSource, H: Ownership> Limited for Generator<L, W, H> {
         self.shared.ceiling = AtomicU64::new(stored.as_u64());
     }
 
+    fn expect_extensions(&mut self) {
+        self.waits_at_ceiling = true;
+    }
+
     fn allow(&self, ceiling: Position<L>) {
         self.raise_ceiling(ceiling);
     }

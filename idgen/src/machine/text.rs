@@ -68,7 +68,7 @@ impl From<NodeError> for TextError {
 ///
 /// assert_eq!(from_text::<Twitter>("web-7")?.get(), 7);
 /// assert_eq!(from_text::<Twitter>("7")?.get(), 7);
-/// for text in ["", "web", "web-", "web--7", "-7", "+7", "07", "web-07", "7 ", "web-7.local", "web_7", "web-5d4f8-x2x4z", "1024"] {
+/// for text in ["", "web", "web-", "web--7", "-7", "+7", "07", "web-07", "7 ", "web-7.local", "web_7", "web-5d4f8-x2x4z", "ip-10-0-1-7", "1024"] {
 ///     assert!(from_text::<Twitter>(text).is_err(), "{text}");
 /// }
 /// # Ok::<(), synod_idgen::machine::TextError>(())
@@ -82,6 +82,10 @@ pub fn from_text<L: Layout>(text: &str) -> Result<NodeId<L>, TextError> {
         let is_known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         name.starts_with(|first: char| first.is_ascii_lowercase()) && name.bytes().all(is_known)
     };
+    // Host names such as `ip-10-0-1-7` and `ip-10-0-2-7` would get the same node.
+    if text.rsplit('-').take_while(|part| part.parse::<u8>().is_ok()).count() >= 4 {
+        return Err(form());
+    }
     let digits = match text.rsplit_once('-') {
         Some((name, ordinal)) if is_name(name) && !name.ends_with('-') => ordinal,
         Some(_) => return Err(form()),

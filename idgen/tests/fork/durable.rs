@@ -89,7 +89,7 @@ pub(super) fn a_child_extends_nothing_and_takes_no_number() {
     let ticket = sequence.request().unwrap().ticket;
 
     let status = in_child(|| {
-        assert!(matches!(durable.take().unwrap().close(), Err(KeeperError::Thread(_))));
+        assert!(matches!(durable.take().unwrap().close(), Err(KeeperError::Forked)));
         assert_eq!(keeper.extend(), Err(KeeperError::Source(GeneratorError::Forked)));
         let mut granted = tenant.take().unwrap();
         assert_eq!(granted.renew(), Err(GrantedError::Over { node: 0 }));

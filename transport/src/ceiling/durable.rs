@@ -18,11 +18,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// An id generator or a hybrid clock that never repeats a value, even after a crash. Use it like the generator or clock itself, and share it with
 /// an `Arc` or a reference.
 ///
-/// It owns a thread that stores a new ceiling about once a second. Calls never wait for the disk. They fail at the ceiling instead: while the disk is
-/// stalled or broken, and for a moment after the process was paused or the clock was set ahead by more than a second. Try again then, and see
-/// [`last_error`](Self::last_error).
+/// It owns a thread that stores a new ceiling about once a second. Values can reach the ceiling while the disk is stalled or broken, and briefly after
+/// the process was paused or the clock was set ahead. Then a generator's `next` waits for up to a second. A hybrid clock never waits: it returns an
+/// error, and you can try again.
 ///
-/// Dropping it [closes](Self::close) it, but can't report errors.
+/// * [`last_error`](Self::last_error) shows writes that have failed, but not one that hangs. `FileStateStore` doesn't retry a failed write, so
+///   open it again and restart.
+/// * Dropping it [closes](Self::close) it. That waits for the disk, and can't report errors.
+/// * Don't raise the ceiling yourself.
+/// * Start it after you fork. In a child process, a generator fails, but a hybrid clock would repeat its parent's timestamps.
 pub struct Durable<T: Limited> {
     /// Invariant: dropped before `worker`, whose keeper closes only if nobody else can take values.
     shared: Arc<T>,
@@ -50,14 +54,15 @@ where
     /// # Errors
     /// See [`KeeperError`]. Nothing keeps running then.
     pub fn start_with(
-        source: T,
+        mut source: T,
         store: impl StateStore + Send + 'static,
         options: KeeperOptions,
     ) -> Result<Self, KeeperError<T::Error>> {
         let longest_wait = Reach::<T::Position>::max_ahead(options.window, Duration::ZERO);
+        source.expect_extensions();
         let mut keeper = Keeper::start(source, store, options)?;
         thread::sleep(keeper.ahead().min(longest_wait));
-        keeper.extend_over_jump()?;
+        keeper.extend()?;
 
         let (shared, last_error) = (Arc::clone(keeper.shared()), Arc::new(Mutex::new(None)));
         let (report, (stop, stopped)) = (Arc::clone(&last_error), channel());
@@ -128,7 +133,7 @@ struct Worker<E> {
 impl<E> Worker<E> {
     fn failure(&self) -> Option<KeeperError<E>> {
         if self.process != process::id() {
-            return Some(KeeperError::Thread("it belongs to the parent process".to_owned()));
+            return Some(KeeperError::Forked);
         }
         self.running.as_ref().filter(|(_, thread)| thread.is_finished()).map(|_| panicked())
     }

@@ -13,7 +13,7 @@ pub enum KeeperError<E> {
     #[error(transparent)]
     Source(E),
     /// The stored value is not a ceiling, or its checksum is wrong. Nothing was changed.
-    #[error("the stored value is not a ceiling, or damaged")]
+    #[error("the stored value is damaged, has disappeared, or is not a ceiling")]
     Damaged,
     /// Two generators use the same name, or the node's number was changed. In the latter case, use a new name. Nothing was changed.
     #[error("the stored ceiling belongs to node {stored}, not to node {node}")]
@@ -74,7 +74,10 @@ pub enum KeeperError<E> {
     /// The keeper was closed while others could still take values. Nothing was written, so the next start is like one after a crash.
     #[error("can't store the exact position, because the generator or clock is still in use")]
     InUse,
-    /// The background thread couldn't start, has panicked, or belongs to a parent process.
+    /// This process is a forked child, and the ceiling belongs to its parent. Nothing was written.
+    #[error("the ceiling belongs to the parent process")]
+    Forked,
+    /// The background thread couldn't start, or has panicked.
     #[error("the thread that extends the ceiling isn't running: {0}")]
     Thread(String),
 }

@@ -42,6 +42,9 @@ pub trait Limited {
 
     /// Allows values up to a higher ceiling, which is durable.
     fn allow(&self, ceiling: Self::Position);
+
+    /// From now on, another thread extends the ceiling. So calls that may wait can wait for that.
+    fn expect_extensions(&mut self) {}
 }
 
 /// Where the ceiling is stored, and how far it reaches.
@@ -53,7 +56,7 @@ pub struct KeeperOptions {
     /// further ahead after a crash. For a hybrid clock, it should be more than twice `max_offset`, so that remote timestamps stay below the ceiling.
     pub window: Duration,
     /// How far the clock may be past the ceiling when that is extended. Unlimited by default, since a process may have been asleep. A limit keeps
-    /// most wrong readings out of the store: see [`KeeperError::Jumped`].
+    /// most wrong readings out of the store, but also rejects long pauses: see [`KeeperError::Jumped`].
     pub max_jump: Duration,
 }
 
@@ -88,6 +91,7 @@ pub struct Keeper<T: Limited, S> {
     reach: Reach<T::Position>,
     /// How many keepers have started on this store so far, including this one.
     turn: u64,
+    process: u32,
 }
 
 impl<T: Limited, S: StateStore> Keeper<T, S> {
@@ -108,8 +112,14 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
         let (stored, turn) = stored.unwrap_or((Scaled::from_number(0), 0));
         source.restore(stored);
         let reach = Reach::new(window, source.free().0);
-        let mut keeper =
-            Self { shared: Arc::new(source), store, options, reach, turn: turn.saturating_add(1) };
+        let mut keeper = Self {
+            shared: Arc::new(source),
+            store,
+            options,
+            reach,
+            turn: turn.saturating_add(1),
+            process: std::process::id(),
+        };
         let ahead = keeper.ahead();
         if ahead > most {
             return Err(KeeperError::Future { ahead, most });
@@ -227,7 +237,8 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
     }
 
     fn checked_time(&self) -> Result<Duration, KeeperError<T::Error>> {
-        self.shared.checked_time().map_err(KeeperError::Source)
+        let time = self.shared.checked_time().map_err(KeeperError::Source)?;
+        if self.process == std::process::id() { Ok(time) } else { Err(KeeperError::Forked) }
     }
 
     fn check_turn(&self) -> Result<(), KeeperError<T::Error>> {

@@ -24,9 +24,13 @@ impl<P: Scaled> Reach<P> {
     }
 
     /// How far a stored ceiling may be ahead of the clock at the start: as far as values may. If values may never be ahead, it is as far as an
-    /// ordinary crash causes, and the caller has to wait.
+    /// ordinary crash causes, up to an hour, and the caller has to wait.
     pub fn max_ahead(window: Duration, max_lead: Duration) -> Duration {
-        if max_lead.is_zero() { window.saturating_add(window / 8) } else { max_lead }
+        if max_lead.is_zero() {
+            window.saturating_add(window / 8).min(Duration::from_secs(3600))
+        } else {
+            max_lead
+        }
     }
 
     /// For a run whose values start at `started`.

@@ -330,6 +330,7 @@ fn a_durable_generator_goes_on_by_itself_and_says_when_it_cannot() {
     for minutes in 1..3 {
         time.set_wall(Duration::from_millis(NOON + HOUR_MS));
         eventually(&|| matches!(ids.last_error(), Some(KeeperError::Jumped { .. })));
+        assert!(matches!(ids.try_next(), Err(GeneratorError::NotYet { .. })), "`next` would wait");
         time.set_wall(Duration::from_millis(NOON + minutes * 60_000));
         eventually(&|| ids.try_next().is_ok() && ids.last_error().is_none());
     }
