@@ -22,6 +22,7 @@ use synod_tcp::{ConnectionError, Peers, Refusal, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
 use synod_transport::machine;
+use synod_transport::net::Class;
 use synod_transport::store::{LogStore as _, StoreError};
 use tokio::sync::{Mutex, watch};
 
@@ -165,17 +166,15 @@ impl Registers {
         options(&mut tcp);
         // A message that lists registers contains two keys.
         let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
-        let network = match TcpTransport::bind(tcp).await {
+        let network = match connect(tcp, &folder).await {
             Ok(network) => network,
             Err(error) => {
                 drop(store);
                 finish(syncing).await;
-                return Err(error.into());
+                return Err(error);
             }
         };
         let (peers, address) = (network.peers(), network.local_addr());
-        folder.check(&peers);
-        peers.pin_stores();
 
         let first_added = founders.next_id();
         let members = if id < first_added {
@@ -235,7 +234,7 @@ impl Registers {
                     Some(ConnectionError::RefusedByPeer(Refusal::Cluster)) => {
                         return Err(RegistersError::OtherList);
                     }
-                    Some(ConnectionError::RefusedByPeer(Refusal::Store)) if is_alone => {
+                    Some(ConnectionError::RefusedByPeer(Refusal::Store)) => {
                         return Err(RegistersError::Lost);
                     }
                     _ => {}
@@ -326,6 +325,28 @@ impl Registers {
             Err(_) => Err(ChangeError::Stopped),
         }
     }
+}
+
+/// Greets the founders before this node answers anybody. If it has lost its disk, some of them may not know, so one refusal is enough to stop it.
+async fn connect(options: TcpOptions, folder: &Folder) -> Result<TcpTransport, RegistersError> {
+    let founders: Vec<_> = options.peers.keys().copied().collect();
+    let mut network = TcpTransport::bind(options).await?;
+    folder.check(&network.peers());
+    network.peers().pin_stores();
+    let greeted = network.wait_for(|it| {
+        founders.iter().all(|id| it.is_connected(*id, Class::Data) || it.last_error(*id).is_some())
+    });
+    if tokio::time::timeout(Duration::from_secs(2), greeted).await.is_err() {
+        tracing::info!("starting without the nodes that don't answer");
+    }
+    if founders
+        .iter()
+        .any(|id| network.last_error(*id) == Some(ConnectionError::RefusedByPeer(Refusal::Store)))
+    {
+        network.shutdown().await;
+        return Err(RegistersError::Lost);
+    }
+    Ok(network)
 }
 
 /// The name of a founder that is gone may no longer exist. If that node does connect, it says where it is.

@@ -2,6 +2,7 @@
 #![cfg(feature = "registers")]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
@@ -9,8 +10,11 @@ use bytes::Bytes;
 use synod::{ChangeError, NodesError, Registers, RegistersError};
 
 fn addresses() -> Vec<SocketAddr> {
+    // Nodes stop and start again. With an IP address of their own, nobody takes their ports in between.
+    let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
+    let ip = if cfg!(target_os = "linux") { [127, x, y, 2] } else { [127, 0, 0, 1] };
     // All are in use at the same time, so they are different.
-    let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+    let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap()).collect();
     listeners.iter().map(|listener| listener.local_addr().unwrap()).collect()
 }
 
@@ -60,7 +64,7 @@ async fn registers_survive_when_every_node_is_replaced() {
     let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
     let join =
         |number: u64, address| Registers::join(data.path().join(number.to_string()), number, address, &nodes);
-    let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
+    let anywhere = SocketAddr::new(addresses()[0].ip(), 0);
     // Node 3 never starts.
     let (one, two) = tokio::join!(open(data.path(), 1, &nodes), open(data.path(), 2, &nodes));
     for key in 0..20 {
@@ -130,4 +134,14 @@ async fn a_new_node_refuses_a_wiped_one_that_it_has_never_met() {
         two = Registers::open(data.path().join("2"), 2, &nodes) => assert!(two.is_err(), "{two:?}"),
         value = four.get("key") => assert_eq!(value, Err(ChangeError::Unknown)),
     }
+}
+
+#[tokio::test]
+async fn a_wiped_node_cannot_form_a_majority_with_one_that_has_never_met_it() {
+    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let (_one, two) = tokio::join!(open(data.path(), 1, &nodes), open(data.path(), 2, &nodes));
+    two.stop().await;
+    let _three = open(data.path(), 3, &nodes).await;
+    let two = Registers::open(data.path().join("empty"), 2, &nodes).await;
+    assert!(matches!(two, Err(RegistersError::Lost)), "{two:?}");
 }
