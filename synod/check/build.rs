@@ -7,7 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let edits: Vec<_> = fault::Fault::ALL.iter().flat_map(|fault| fault.edits()).copied().collect();
     synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits }
         .write("planted.rs")?;
-    println!(r#"cargo::rustc-check-cfg=cfg(feature, values("idgen"))"#);
+    println!(r#"cargo::rustc-check-cfg=cfg(feature, values("config", "http", "idgen", "tls"))"#);
     let copy = std::path::Path::new(&std::env::var("OUT_DIR")?).join("planted");
     std::fs::copy("../src/locks/recipes.md", copy.join("locks/recipes.md"))?;
     Ok(())

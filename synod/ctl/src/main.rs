@@ -1,0 +1,2 @@
+//! Operates any cluster that is built on synod.
+fn main() {}
