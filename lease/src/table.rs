@@ -34,6 +34,7 @@ mod limits;
 mod operation;
 mod slots;
 
+use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -221,6 +222,12 @@ impl Table {
     pub fn claims(&self, name: &str) -> impl Iterator<Item = (Id, &Entry)> {
         let slots = self.queues.get(name).into_iter().flatten();
         slots.filter_map(|slot| self.entry(*slot).map(|entry| (entry.claim(*slot).id, entry)))
+    }
+
+    /// The names that have claims, in order: all of them, or those that sort after a name.
+    pub fn names(&self, after: Option<&str>) -> impl Iterator<Item = &str> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.queues.range::<str, _>((start, Bound::Unbounded)).map(|(name, _)| &**name)
     }
 
     /// What is known about a claim. `None` if it has ended.

@@ -84,3 +84,6 @@ pub use {
 #[cfg(all(doctest, unix, feature = "paxos"))]
 #[doc = include_str!("../../docs/compose.md")]
 struct Compose;
+
+#[cfg(feature = "raft")]
+pub use locks::{LockInfo, LockPage};

@@ -5,6 +5,7 @@ mod error;
 mod grants;
 mod in_process;
 mod lease;
+mod list;
 mod lock;
 #[cfg(feature = "idgen")]
 mod machine_ids;
@@ -46,6 +47,7 @@ pub use error::LockError;
 use grants::{Cluster, Grants, POLL, retry};
 use in_process::InProcess;
 use lease::{Clock, End, Lease};
+pub use list::{LockInfo, LockPage};
 pub use lock::{Held, Lock};
 #[cfg(feature = "idgen")]
 pub use machine_ids::MachineIds;
@@ -263,6 +265,17 @@ impl Locks {
     /// If nobody answers.
     pub async fn holders(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
         self.grants.find(name).await.map_err(LockError::Unavailable)
+    }
+
+    /// A page of all held locks, ordered by name. Begin with `None`, and continue with [`LockPage::next`]. Each page is a linearizable read
+    /// of its own.
+    ///
+    /// A page ends with the lock that brings it to `limit` holders, which counts as 1 to 1000. The holders of a shared lock are never split.
+    ///
+    /// # Errors
+    /// If nobody answers.
+    pub async fn list(&self, after: Option<&str>, limit: usize) -> Result<LockPage, LockError> {
+        self.grants.list(after.map(str::to_owned), limit).await.map_err(LockError::Unavailable)
     }
 
     /// Follows who has a lock, or who leads an election: first the current holders, then each change. A holder that comes and goes between two

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::error::LockError;
+use super::list::LockPage;
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
 use super::table::{LockCommand, LockHolder, LockReply, LockTable};
 use crate::retry::{DEFAULT_TIMEOUT, Retry};
@@ -46,6 +47,8 @@ pub(super) trait Grants: Send + Sync {
     async fn wait(&self, id: Id) -> Answer;
     /// Who has a lock.
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String>;
+    /// A page of the held locks.
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String>;
     /// Returns when a lock may have other holders than these.
     async fn await_holders(&self, _name: &str, _known: &[LockHolder]) {
         sleep(POLL).await;
@@ -113,6 +116,17 @@ impl Grants for Cluster {
         match self.query(|| LockCommand::Find(name.to_owned())).await? {
             LockReply::Found(holders) => Ok(holders),
             _ => Err(unexpected()),
+        }
+    }
+
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+        let (request, mut retry) = (LockRequest::List { after, limit }, Retry::within(DEFAULT_TIMEOUT));
+        loop {
+            match send_request(&*self.rpc, &request).await {
+                Response::Done(page) => return postcard::from_bytes(&page).map_err(|_| unexpected()),
+                response if response.is_temporary() && retry.pause().await => {}
+                response => return Err(response.to_string()),
+            }
         }
     }
 

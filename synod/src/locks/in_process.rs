@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 use super::clock::read;
 use super::grants::{Answer, Grants};
+use super::list::{LockPage, page};
 use super::table::{LockHolder, SavedValues, holders};
 use crate::environment::Environment;
 
@@ -117,6 +118,13 @@ impl Grants for InProcess {
         let find =
             move |state: &mut State, now| state.local.poll(now).map(|_| holders(state.local.table(), &name));
         self.with(find).await.map_err(|error| error.to_string())
+    }
+
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+        let list = move |state: &mut State, now| {
+            state.local.poll(now).map(|_| page(state.local.table(), after.as_deref(), limit))
+        };
+        self.with(list).await.map_err(|error| error.to_string())
     }
 
     async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer {

@@ -20,6 +20,8 @@ pub(super) enum LockRequest {
     Query(LockCommand),
     /// Return nothing, once this lock may have other holders than these, or after a while.
     AwaitHolders(String, Vec<LockHolder>),
+    /// Return a page of the held locks, with a linearizable read.
+    List { after: Option<String>, limit: usize },
 }
 
 /// The answers to the first three, in order. `None` if an outcome is unknown, or if a claim still waits. It's safe to ask again.

@@ -14,9 +14,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::list::page;
 use super::measure::{Asked, measure};
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
-use super::table::{LockCommand, LockReply, holders};
+use super::table::{LockCommand, LockReply, LockTable, holders};
 use crate::environment::Environment;
 use crate::node::shared_log::SharedLog;
 use crate::rpc::Response;
@@ -67,6 +68,10 @@ impl<A: App> LockServer<A> {
                 let reply =
                     self.log.read_locks(Consistency::Linearizable, |locks| locks.query(query)).await?;
                 return Ok(postcard::to_stdvec(&reply));
+            }
+            LockRequest::List { after, limit } => {
+                let list = move |locks: &LockTable| page(&locks.table, after.as_deref(), limit);
+                return Ok(postcard::to_stdvec(&self.log.read_locks(Consistency::Linearizable, list).await?));
             }
             LockRequest::AwaitHolders(name, known) => {
                 timeout(LONG_POLL, self.await_holders(name, known)).await.unwrap_or(Ok(()))?;

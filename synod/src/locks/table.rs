@@ -155,7 +155,7 @@ pub(super) fn holders(table: &Table, name: &str) -> Vec<LockHolder> {
     let holder = |(id, entry): (Id, &synod_lease::table::Entry)| {
         let owner = entry.owner();
         Some(LockHolder {
-            name: owner.rsplit_once('#').map_or(owner, |(name, _)| name).to_owned(),
+            name: display_name(owner).to_owned(),
             owner: owner.to_owned(),
             token: entry.token()?,
             mode: entry.mode(),
@@ -164,6 +164,11 @@ pub(super) fn holders(table: &Table, name: &str) -> Vec<LockHolder> {
         })
     };
     table.claims(name).filter_map(holder).collect()
+}
+
+/// An owner without its random suffix.
+pub(super) fn display_name(owner: &str) -> &str {
+    owner.rsplit_once('#').map_or(owner, |(name, _)| name)
 }
 
 /// The claims whose time has started since the leader looked at them. All copies of a table share this.

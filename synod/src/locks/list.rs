@@ -1,0 +1,51 @@
+//! All held locks, page by page.
+
+use serde::{Deserialize, Serialize};
+use synod_lease::table::{Mode, Table};
+
+use super::table::display_name;
+
+/// The highest limit of a page. It bounds the response, and the time for which a listing delays commands.
+const MAX_PAGE: usize = 1000;
+
+/// A page of [`Locks::list`](crate::Locks::list).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LockPage {
+    /// Ordered by name. A shared lock appears once for each holder.
+    pub locks: Vec<LockInfo>,
+    /// The `after` of the next page. `None` on the last page.
+    pub next: Option<String>,
+}
+
+/// A lock and one of its holders.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LockInfo {
+    /// The name of the lock.
+    pub name: String,
+    /// The holder; see [`Locks::named`](crate::Locks::named). Empty during the lock delay after a holder has disappeared.
+    pub owner: String,
+    /// The fencing token.
+    pub token: u64,
+    /// Whether the lock is shared or exclusive.
+    pub mode: Mode,
+}
+
+pub(super) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage {
+    let mut locks = Vec::<LockInfo>::new();
+    for name in table.names(after) {
+        if locks.len() >= limit.clamp(1, MAX_PAGE) {
+            return LockPage { next: locks.last().map(|lock| lock.name.clone()), locks };
+        }
+        locks.extend(table.claims(name).map_while(|(_, entry)| {
+            Some(LockInfo {
+                token: entry.token()?,
+                name: name.to_owned(),
+                owner: display_name(entry.owner()).to_owned(),
+                mode: entry.mode(),
+            })
+        }));
+    }
+    LockPage { locks, next: None }
+}
