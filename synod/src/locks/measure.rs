@@ -10,6 +10,7 @@ use synod_lease::grantor::{Clock, Grantor, Renewal};
 use synod_lease::table::{Claim, Id, Refused, Upkeep};
 use synod_node::Consistency;
 use synod_service::App;
+use synod_transport::ids::NodeId;
 use synod_transport::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -41,7 +42,7 @@ pub(super) async fn measure<A: App>(
     mut asked: mpsc::Receiver<Asked>,
 ) {
     while let Some(term) = log.group.elected().await {
-        let reign = Reign::new(term, environment.clone());
+        let reign = Reign::new(term, log.group.status.borrow().id, environment.clone());
         if let Some(Err(failure)) = log.group.during(term, lead(&log, reign, &in_use, &mut asked)).await {
             // A new grantor begins. It gives every lease a full TTL, so nothing is lost.
             tracing::debug!("leases aren't measured at the moment: {failure}");
@@ -93,6 +94,7 @@ async fn lead<A: App>(
 /// What a leader knows about running leases.
 struct Reign {
     number: u64,
+    node: NodeId,
     environment: Environment,
     clock: Clock,
     grantor: Grantor,
@@ -104,12 +106,19 @@ struct Reign {
     late: Duration,
 }
 
+impl Drop for Reign {
+    fn drop(&mut self) {
+        self.report_claims(0);
+    }
+}
+
 impl Reign {
-    fn new(number: u64, environment: Environment) -> Self {
+    fn new(number: u64, node: NodeId, environment: Environment) -> Self {
         let grantor = Grantor::new(number, Instant::ZERO);
         let (pause, late) = (Duration::ZERO, Duration::ZERO);
         Self {
             number,
+            node,
             clock: Clock::new(environment.lease_clock()),
             environment,
             grantor,
@@ -117,6 +126,10 @@ impl Reign {
             pause,
             late,
         }
+    }
+
+    fn report_claims(&self, claims: usize) {
+        gauge!("synod_lock_claims", "node" => self.node.get().to_string()).set(claims as f64);
     }
 
     fn now(&mut self) -> Instant {
@@ -147,7 +160,7 @@ impl Reign {
                 renewed => drop(answer.send(renewed)),
             }
         }
-        gauge!("synod_lock_claims").set(table.len() as f64);
+        self.report_claims(table.len());
         let due = self.grantor.next_poll(table);
         self.late = due.map_or(Duration::ZERO, |due| now.since(due));
         let ended = self.grantor.poll(now, table);
