@@ -17,6 +17,8 @@ mod endpoint;
 mod environment;
 #[cfg(feature = "raft")]
 mod error;
+#[cfg(feature = "http")]
+pub mod http;
 #[cfg(feature = "raft")]
 mod identity;
 #[cfg(feature = "raft")]

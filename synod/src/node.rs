@@ -18,9 +18,12 @@ mod folder;
 #[cfg(feature = "membership")]
 mod gossip;
 pub(crate) mod group;
+#[cfg(feature = "http")]
+pub(crate) mod health;
 mod joining;
 mod launch;
 mod lifecycle;
+pub(crate) mod metrics;
 mod notes;
 mod options;
 mod protocol;

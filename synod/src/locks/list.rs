@@ -49,3 +49,10 @@ pub(super) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage
     }
     LockPage { locks, next: None }
 }
+
+#[cfg(feature = "http")]
+impl super::table::LockTable {
+    pub(crate) fn first_page(&self, limit: usize) -> LockPage {
+        page(&self.table, None, limit)
+    }
+}

@@ -18,6 +18,7 @@ use synod_transport::trace::Value;
 use tokio::sync::watch;
 
 use super::autopilot::Autopilot;
+use super::metrics::meter::ProtocolMeter;
 
 /// What this node knows about the cluster.
 #[derive(Clone, Debug)]
@@ -45,6 +46,7 @@ pub(super) struct Connected<L> {
     /// Members that are gone once the latest configuration is committed.
     leaving: Vec<NodeId>,
     autopilot: Option<Autopilot>,
+    meter: ProtocolMeter,
 }
 
 type Told = News<Configuration, ChangeError>;
@@ -67,11 +69,12 @@ impl<L: ReplicatedLog<History>> Connected<L> {
         protocol: L,
         peers: Peers,
         autopilot: Option<Autopilot>,
+        meter: ProtocolMeter,
     ) -> (Self, watch::Receiver<View>) {
         let (at, configuration) = protocol.history().latest();
         let members = (at, configuration.clone());
         let (view, reader) = watch::channel(View { members, matched: BTreeMap::new(), advice: None });
-        let mut connected = Self { protocol, peers, view, leaving: Vec::new(), autopilot };
+        let mut connected = Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter };
         connected.reach_members();
         (connected, reader)
     }
@@ -157,6 +160,7 @@ impl<L: ReplicatedLog<History>> Machine for Connected<L> {
                 self.change_members((*at, configuration.clone()));
             }
         }
+        self.meter.observe(now, effects.events.get(before..).unwrap_or_default(), self.protocol.commit());
         self.forget_former_members();
         if is_heartbeat {
             self.show_progress(now);

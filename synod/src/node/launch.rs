@@ -21,6 +21,7 @@ use super::connected::{Connected, Operate, View};
 use super::directory::{Directory, Parts};
 use super::group::Group;
 use super::lifecycle::Lifecycle;
+use super::metrics::{self, meter::Meter};
 use super::options::NodeOptions;
 use super::protocol::{Mark, Protocol};
 use super::record::SharedRecord;
@@ -34,7 +35,7 @@ use crate::storage::{Log, Snapshots, Threads};
 /// A protocol, whatever its type.
 pub(super) struct Engine<V> {
     pub(super) mark: Mark,
-    drive: fn(Setup<'_, V>) -> Result<Driven<V>, RestoreError>,
+    drive: fn(Setup<'_, V>, &Meter) -> Result<Driven<V>, RestoreError>,
 }
 
 impl<V: Service + Send + 'static> Engine<V> {
@@ -143,7 +144,8 @@ impl<V: Service + Send + 'static> Launch<V> {
         let (options, is_inline) = (&self.options, self.environment.is_simulated());
         let setup =
             Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
-        let Driven { handle, control, view, driver, threads } = (self.engine.drive)(setup)?;
+        let Driven { handle, control, view, driver, threads } =
+            (self.engine.drive)(setup, &Meter::new(place))?;
         let group = Group {
             changes: Changes { id: place.id, control, view, status: handle.watch(), peers },
             status: handle.watch(),
@@ -193,6 +195,11 @@ impl<V: Service + Send + 'static> Launch<V> {
             options,
             environment: environment.clone(),
         };
+        launched.lifecycle.spawn(metrics::sample(
+            Arc::clone(&launched.group),
+            record.clone(),
+            environment.clone(),
+        ));
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
         tokio::spawn(async move {
             for task in [driver, notes] {
@@ -244,7 +251,7 @@ struct Driven<V> {
     threads: Vec<JoinHandle<()>>,
 }
 
-fn drive<L, V>(setup: Setup<'_, V>) -> Result<Driven<V>, RestoreError>
+fn drive<L, V>(setup: Setup<'_, V>, meter: &Meter) -> Result<Driven<V>, RestoreError>
 where
     L: ReplicatedLog<History> + Send + 'static,
     V: Service + Send + 'static,
@@ -263,13 +270,14 @@ where
     } = setup;
     let protocol = L::restore(config, history, &stored)?;
     let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
-    let (machine, view) = Connected::new(protocol, network.peers(), options.autopilot.map(Autopilot::new));
-    let mut host = Host::new(machine, log, service.applied());
+    let autopilot = options.autopilot.map(Autopilot::new);
+    let (machine, view) = Connected::new(protocol, network.peers(), autopilot, meter.protocol());
+    let mut host = Host::new(machine, meter.log(log), service.applied());
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));
     }
     let (handle, driver) = synod_node::start(host, network, service, options.driver);
-    let driver = driver.with_snapshots(snapshots);
+    let driver = driver.with_snapshots(meter.snapshots(snapshots));
     let driver = if is_inline { driver.without_threads() } else { driver };
     let control = Arc::new(driver.control());
     // The driver logs errors, and the status names them.

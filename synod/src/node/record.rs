@@ -41,7 +41,8 @@ pub(super) struct Record {
     pub(super) place: Option<Place>,
     /// Everything up to here is committed. While a node runs, this is a few seconds old.
     pub(super) committed: LogIndex,
-    sentinel: Option<PathBuf>,
+    /// A path in the data directory, if there is one.
+    pub(super) sentinel: Option<PathBuf>,
 }
 
 impl Record {

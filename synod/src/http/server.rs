@@ -1,0 +1,98 @@
+//! A small HTTP server in which silent connections can't crowd out a probe.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+const MAX_CONNECTIONS: usize = 64;
+const MAX_HEADER_BYTES: usize = 32 << 10;
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Includes the response, so a client that doesn't read can't stay either.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a connection has for its request while others wait for its place.
+const GRACE: Duration = Duration::from_millis(50);
+/// The pause after an error such as too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Dropping it closes the connection.
+struct Connection {
+    task: AbortOnDropHandle<()>,
+    accepted: Instant,
+    has_request: Arc<AtomicBool>,
+}
+
+/// Serves until it is dropped.
+pub(super) async fn run(listener: TcpListener, router: Router) {
+    let mut open = Vec::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                make_room(&mut open).await;
+                let has_request = Arc::new(AtomicBool::new(false));
+                let task = tokio::spawn(answer(stream, router.clone(), Arc::clone(&has_request)));
+                open.push(Connection {
+                    task: AbortOnDropHandle::new(task),
+                    accepted: Instant::now(),
+                    has_request,
+                });
+            }
+            Err(error)
+                if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset) =>
+            {
+                tracing::debug!(%error, "an HTTP client has gone");
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept an HTTP connection");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Waits until a connection has ended, or closes the oldest silent one.
+async fn make_room(open: &mut Vec<Connection>) {
+    loop {
+        open.retain(|connection| !connection.task.is_finished());
+        if open.len() < MAX_CONNECTIONS {
+            return;
+        }
+        match open
+            .iter()
+            .position(|it| !it.has_request.load(Ordering::Relaxed) && it.accepted.elapsed() >= GRACE)
+        {
+            Some(silent) => drop(open.remove(silent)),
+            None => sleep(GRACE / 10).await,
+        }
+    }
+}
+
+async fn answer(stream: TcpStream, router: Router, has_request: Arc<AtomicBool>) {
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(|request| {
+        has_request.store(true, Ordering::Relaxed);
+        router.call(request)
+    });
+    // With `half_close`, a client that leaves doesn't cancel a check that others are waiting for.
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(MAX_HEADER_BYTES)
+        .keep_alive(false)
+        .half_close(true)
+        .serve_connection(TokioIo::new(stream), service);
+    match timeout(CONNECTION_TIMEOUT, connection).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%error, "an HTTP connection has failed"),
+        Err(_) => tracing::debug!("closed an HTTP connection after {CONNECTION_TIMEOUT:?}"),
+    }
+}

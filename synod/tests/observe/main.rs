@@ -1,0 +1,50 @@
+//! Metrics, health checks and the status page.
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a test's failure is a panic"
+)]
+
+mod checks;
+mod measurements;
+mod server;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use serde::{Deserialize, Serialize};
+use synod::App;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum(u64);
+
+impl App for Sum {
+    type Command = u64;
+    type Reply = u64;
+
+    fn apply(&mut self, number: u64, _index: u64) -> u64 {
+        self.0 += number;
+        self.0
+    }
+}
+
+/// The status and the body, without a socket.
+async fn get(router: &Router, path: &str) -> (u16, String) {
+    let request = Request::get(path).body(Body::empty()).unwrap();
+    let response = TowerToHyperService::new(router.clone()).call(request).await.unwrap();
+    let status = response.status().as_u16();
+    (status, String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().into()).unwrap())
+}
+
+/// The value of the only series with this name and these labels.
+fn value(metrics: &str, name: &str, labels: &[(&str, &str)]) -> f64 {
+    let has_labels =
+        |line: &&str| labels.iter().all(|(key, value)| line.contains(&format!("{key}=\"{value}\"")));
+    let lines: Vec<_> =
+        metrics.lines().filter(|it| it.starts_with(&format!("{name}{{"))).filter(has_labels).collect();
+    assert_eq!(lines.len(), 1, "{name} with {labels:?} in\n{metrics}");
+    lines[0].rsplit_once(' ').unwrap().1.parse().unwrap()
+}

@@ -1,0 +1,125 @@
+//! A simulated cluster runs on one thread, so each test has a recorder of its own. It is always installed after the start.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use metrics::set_default_local_recorder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
+use synod::testing::Cluster;
+use synod::{Node, Protocol};
+use tokio::time::sleep;
+
+use crate::{Sum, value};
+
+/// Long enough for an election and a sample.
+const SETTLE: Duration = Duration::from_secs(10);
+
+struct Scraper(PrometheusRecorder);
+
+/// Nodes are numbered as in [`Cluster`].
+impl Scraper {
+    fn new() -> Self {
+        Self(PrometheusBuilder::new().build_recorder())
+    }
+
+    fn of(&self, at: usize, name: &str) -> f64 {
+        value(&self.0.handle().render(), name, &[("node", &(at + 1).to_string())])
+    }
+
+    fn lag(&self, leader: usize, peer: usize) -> f64 {
+        let (node, peer) = ((leader + 1).to_string(), (peer + 1).to_string());
+        value(&self.0.handle().render(), "synod_follower_lag_entries", &[("node", &node), ("peer", &peer)])
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn gauges_follow_the_leadership() {
+    for protocol in [Protocol::Raft, Protocol::Paxos] {
+        let build = move |storage| Node::builder(storage, Sum(0)).options(|it| it.protocol = protocol);
+        let (cluster, scraper) = (Cluster::start_with(3, build).await.unwrap(), Scraper::new());
+        let _recorder = set_default_local_recorder(&scraper.0);
+        let old = cluster.leader().await;
+        let (new, other) = ((old + 1) % 3, (old + 2) % 3);
+        let _lock = cluster.node(old).locks().lock("job").await.unwrap();
+        sleep(SETTLE).await;
+        assert_eq!([old, new, other].map(|at| scraper.of(at, "synod_is_leader")), [1.0, 0.0, 0.0]);
+        assert_eq!([new, other].map(|at| scraper.lag(old, at)), [0.0; 2]);
+        assert_eq!(scraper.of(old, "synod_lock_claims"), 1.0);
+
+        cluster.node(old).transfer(Some(new as u64 + 1)).await.unwrap();
+        sleep(SETTLE).await;
+        assert_eq!([old, new, other].map(|at| scraper.of(at, "synod_is_leader")), [0.0, 1.0, 0.0]);
+        assert!(scraper.lag(old, new).is_nan() && scraper.lag(old, other).is_nan());
+        assert_eq!([old, new].map(|at| scraper.of(at, "synod_lock_claims")), [0.0, 1.0]);
+        for at in 0..3 {
+            let status = cluster.node(at).status();
+            assert_eq!(scraper.of(at, "synod_has_leader"), 1.0);
+            assert_eq!(scraper.of(at, "synod_leader_changes_total"), 1.0);
+            assert_eq!(scraper.of(at, "synod_term"), status.term as f64);
+            assert_eq!(scraper.of(at, "synod_commit_index"), status.committed as f64);
+            assert_eq!(scraper.of(at, "synod_applied_index"), status.applied as f64);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_lags_until_it_is_removed_and_a_stopped_node_has_no_values() {
+    let (mut cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
+    let _recorder = set_default_local_recorder(&scraper.0);
+    sleep(SETTLE).await;
+    cluster.crash(2);
+    let (leader, before) = (cluster.node(0), cluster.node(0).status().committed);
+    for number in 0..20 {
+        leader.call(&number).await.unwrap();
+    }
+    sleep(SETTLE).await;
+    assert_eq!([1, 2].map(|at| scraper.lag(0, at)), [0.0, (leader.status().committed - before) as f64]);
+    leader.admin().remove(3).await.unwrap();
+    sleep(SETTLE).await;
+    assert!(scraper.lag(0, 2).is_nan());
+    leader.stop().await;
+    assert_eq!(["synod_is_leader", "synod_has_leader"].map(|name| scraper.of(0, name)), [0.0; 2]);
+    assert!(scraper.lag(0, 1).is_nan() && scraper.of(0, "synod_commit_index").is_nan());
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_has_a_leader_without_a_quorum() {
+    for survivor in [0, 1] {
+        let (mut cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
+        let _recorder = set_default_local_recorder(&scraper.0);
+        (0..3).filter(|at| *at != survivor).for_each(|at| cluster.crash(at));
+        sleep(SETTLE).await;
+        assert_eq!(scraper.of(survivor, "synod_has_leader"), 0.0, "node {survivor}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_takes_a_round_trip_and_is_timed_once_per_batch() {
+    let (cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
+    let leader = cluster.node(cluster.leader().await);
+    leader.call(&1).await.unwrap();
+    cluster.network(0).set_latency(Duration::from_millis(20));
+    sleep(SETTLE).await;
+    let _recorder = set_default_local_recorder(&scraper.0);
+    assert!(join_all((0..50).map(|_| leader.call(&1))).await.iter().all(Result::is_ok));
+    let batches = scraper.of(0, "synod_commit_duration_seconds_count");
+    let mean = scraper.of(0, "synod_commit_duration_seconds_sum") / batches;
+    assert!((1.0..10.0).contains(&batches) && (0.039..0.1).contains(&mean), "{batches} batches of {mean} s");
+    assert!((1.0..10.0).contains(&scraper.of(1, "synod_fsync_duration_seconds_count")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshots_are_counted_and_all_metrics_are_described() {
+    let (cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
+    let _recorder = set_default_local_recorder(&scraper.0);
+    cluster.node(0).call(&1).await.unwrap();
+    let snapshot = cluster.node(0).handle().snapshot().await.unwrap();
+    sleep(SETTLE).await;
+    assert_eq!([0, 1].map(|at| scraper.of(at, "synod_snapshots_total")), [1.0, 0.0]);
+    assert_eq!(scraper.of(0, "synod_snapshot_bytes_total"), snapshot.len as f64);
+    assert_eq!(scraper.of(0, "synod_snapshot_duration_seconds_count"), 1.0);
+    let text = scraper.0.handle().render();
+    for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
+        assert!(text.contains(&format!("# HELP {name} ")), "{name} has no description");
+    }
+}

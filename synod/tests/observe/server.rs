@@ -1,0 +1,87 @@
+//! `serve`, with real sockets and a real disk.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod::http::serve;
+use synod::{MemoryStorage, Node, Replica, Start, Storage};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{Sum, value};
+
+async fn start(storage: impl Into<Storage>) -> (Node<Replica<Sum>>, SocketAddr) {
+    let node = Node::builder(storage, Sum(0)).listen("127.0.0.1:0").start(Start::Found).await.unwrap();
+    let address = serve("127.0.0.1:0", &node).await.unwrap();
+    (node, address)
+}
+
+async fn request(address: SocketAddr, line: &str) -> String {
+    let (mut stream, mut response) = (TcpStream::connect(address).await.unwrap(), String::new());
+    stream.write_all(format!("{line} HTTP/1.1\r\nHost: test\r\n\r\n").as_bytes()).await.unwrap();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+/// Whether the server closes the connection in this time.
+async fn is_closed(stream: &mut TcpStream, within: Duration) -> bool {
+    timeout(within, stream.read_to_end(&mut Vec::new())).await.is_ok()
+}
+
+#[tokio::test]
+async fn a_node_on_a_disk_is_scraped_until_it_stops() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, address) = start(directory.path()).await;
+    node.call(&1).await.unwrap();
+    let (cluster, begun) = (node.status().cluster, Instant::now());
+    let metrics = loop {
+        let metrics = request(address, "GET /metrics").await;
+        if metrics.contains(&format!("synod_disk_size_bytes{{cluster_id=\"{cluster}\"")) {
+            break metrics;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "{metrics}");
+        sleep(Duration::from_millis(100)).await;
+    };
+    let of = |name| value(&metrics, name, &[("cluster_id", &cluster)]);
+    assert!(
+        0.0 < of("synod_disk_available_bytes")
+            && of("synod_disk_available_bytes") < of("synod_disk_size_bytes")
+    );
+    assert!(of("synod_fsync_duration_seconds_sum") > 0.0 && of("synod_commit_duration_seconds_sum") > 0.0);
+    assert!(metrics.contains("# TYPE synod_fsync_duration_seconds histogram"), "{metrics}");
+
+    assert!(request(address, "GET /").await.contains("content-security-policy: default-src 'none';"));
+    assert!(request(address, "POST /").await.starts_with("HTTP/1.1 405"));
+    assert!(request(address, "GET /other").await.starts_with("HTTP/1.1 404"));
+    let taken = serve(address, &node).await.unwrap_err();
+    assert!(
+        taken.kind() == ErrorKind::AddrInUse && taken.to_string().contains(&address.to_string()),
+        "{taken}"
+    );
+    assert_eq!(serve("no port", &node).await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    node.stop().await;
+    assert_eq!(
+        serve(address, &start(MemoryStorage::new()).await.0).await.unwrap(),
+        address,
+        "the port is free"
+    );
+}
+
+#[tokio::test]
+async fn silent_connections_do_not_crowd_out_probes_and_are_closed() {
+    let (_node, address) = start(MemoryStorage::new()).await;
+    let (mut silent, begun) = (Vec::new(), Instant::now());
+    for _ in 0..128 {
+        silent.push(TcpStream::connect(address).await.unwrap());
+    }
+    let probes = join_all((0..100).map(|_| request(address, "GET /readyz"))).await;
+    assert!(probes.iter().all(|response| response.starts_with("HTTP/1.1 200")), "{probes:?}");
+    assert!(is_closed(&mut silent[0], Duration::from_secs(4)).await);
+    assert!(begun.elapsed() < Duration::from_secs(5), "this must not need the header timeout");
+    let mut slow = TcpStream::connect(address).await.unwrap();
+    slow.write_all(b"GET /livez HTTP/1.1\r\nHost:").await.unwrap();
+    assert!(is_closed(&mut slow, Duration::from_secs(9)).await);
+}
