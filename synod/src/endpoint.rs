@@ -1,133 +1,102 @@
-//! One listener for everything that a process hosts. The first byte of a connection selects its [`Channel`].
+//! One listener for everything that a process hosts. It authenticates callers, and hands each connection to its [`Channel`].
 
-use std::collections::BTreeMap;
+mod accept;
+mod route;
+
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use synod_tcp::{Listener, Network, Stream};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use synod_tcp::{Listener, Network, Stream, TcpError};
+use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 
-/// How many connections may wait for their first byte. Further ones stay in the listener's backlog.
-const MAX_UNROUTED: usize = 256;
-/// How long that may take.
-const ROUTE_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::limits::Limits;
+use crate::rpc::Clients;
+use crate::security::Security;
+use route::Routes;
+pub(crate) use route::{Accepted, Channel};
+
 /// How many connections may wait for a channel.
 const BACKLOG: usize = 64;
-/// The pause after the system has failed to accept a connection, for example because too many files are open.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
-/// A protocol on the shared port. `0x16` is reserved, because a TLS handshake begins with it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Channel {
-    /// Raft or Multi-Paxos.
-    Consensus,
-    /// Clients, administration, joining and forwarding.
-    Rpc,
-    /// The member list.
-    #[cfg(feature = "membership")]
-    Gossip,
-}
-
-impl Channel {
-    fn first_byte(self) -> u8 {
-        match self {
-            Self::Consensus => b'S',
-            Self::Rpc => b'g',
-            #[cfg(feature = "membership")]
-            Self::Gossip => b'M',
-        }
-    }
-
-    /// Whether the first byte comes before the protocol's handshake, and isn't part of it.
-    fn is_prefixed(self) -> bool {
-        !matches!(self, Self::Consensus | Self::Rpc)
-    }
-}
-
-pub(crate) type Accepted = (Box<dyn Stream>, SocketAddr);
-type Routes = Arc<Mutex<BTreeMap<u8, (Channel, mpsc::Sender<Accepted>)>>>;
+/// How often the expiry of the certificate is reported.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Listens until it is dropped. Connections to a channel on which nobody listens are closed.
 pub(crate) struct Endpoint {
-    network: Arc<dyn Network>,
-    address: SocketAddr,
-    routes: Routes,
-    acceptor: JoinSet<()>,
+    ports: Ports,
+    tasks: JoinSet<()>,
+}
+
+/// The way into and out of an endpoint. It doesn't keep the listener open.
+#[derive(Clone)]
+pub(crate) struct Ports {
+    /// For outgoing connections.
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) address: SocketAddr,
+    routes: Arc<Routes>,
+    limits: Limits,
 }
 
 impl Endpoint {
-    pub(crate) async fn bind(network: Arc<dyn Network>, address: SocketAddr) -> io::Result<Self> {
-        let listener = network.listen(address).await?;
-        let (address, routes, mut acceptor) = (listener.local_addr()?, Routes::default(), JoinSet::new());
-        acceptor.spawn(accept(listener, Arc::clone(&routes)));
-        Ok(Self { network, address, routes, acceptor })
+    pub(crate) async fn bind(
+        network: Arc<dyn Network>,
+        listen: SocketAddr,
+        security: Security,
+        limits: Limits,
+    ) -> Result<Self, TcpError> {
+        if !security.may_listen_on(listen) {
+            return Err(TcpError::PlaintextListen { listen });
+        }
+        if !security.fits_a_node() {
+            return Err(TcpError::Option { field: "tls", reason: "must have a certificate with the role peer" });
+        }
+        let failed = |source| TcpError::Listen { listen, source };
+        let listener = network.listen(listen).await.map_err(failed)?;
+        let (address, mut tasks) = (listener.local_addr().map_err(failed)?, JoinSet::new());
+        let (network, routes) = (security.dialling(network), Arc::new(Routes::new(security.clone())));
+        tasks.spawn(accept::accept(listener, Arc::clone(&routes), limits.handshakes));
+        tasks.spawn(report_expiry(security));
+        Ok(Self { ports: Ports { network, address, routes, limits }, tasks })
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// The network for outgoing requests.
-    pub(crate) fn network(&self) -> Arc<dyn Network> {
-        Arc::clone(&self.network)
-    }
-
-    /// The network as one protocol sees it. It can listen only on the endpoint's address.
-    pub(crate) fn channel(&self, channel: Channel) -> Arc<dyn Network> {
-        Arc::new(Port {
-            network: self.network(),
-            address: self.address,
-            routes: Arc::clone(&self.routes),
-            channel,
-        })
+    pub(crate) fn ports(&self) -> &Ports {
+        &self.ports
     }
 
     /// Waits until the address is free.
     pub(crate) async fn close(mut self) {
-        self.acceptor.shutdown().await;
+        self.tasks.shutdown().await;
     }
 }
 
-async fn accept(mut listener: Box<dyn Listener>, routes: Routes) {
-    let mut unrouted = JoinSet::new();
-    loop {
-        tokio::select! {
-            biased;
-            Some(routed) = unrouted.join_next() => {
-                if !matches!(routed, Ok(Ok(Some(())))) {
-                    tracing::debug!("closed a connection that is silent, or speaks a protocol that isn't served");
-                }
-            }
-            accepted = listener.accept(), if unrouted.len() < MAX_UNROUTED => match accepted {
-                Ok(accepted) => drop(unrouted.spawn(timeout(ROUTE_TIMEOUT, route(accepted, Arc::clone(&routes))))),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            },
-        }
+impl Ports {
+    /// The network as one protocol between peers sees it. It can listen only on the endpoint's address.
+    pub(crate) fn channel(&self, channel: Channel) -> Arc<dyn Network> {
+        Arc::new(Port { ports: self.clone(), channel })
+    }
+
+    /// The connections for RPC from now on. An earlier result gets no more.
+    pub(crate) fn clients(&self) -> Clients {
+        let (sender, accepted) = mpsc::channel(BACKLOG);
+        self.routes.set_clients(sender);
+        Clients { accepted, limits: self.limits, refusals: Arc::clone(&self.routes.refusals) }
     }
 }
 
-async fn route((stream, from): Accepted, routes: Routes) -> Option<()> {
-    // Later reads bypass a buffer as short as this.
-    let mut stream = BufReader::with_capacity(1, stream);
-    let first = *stream.fill_buf().await.ok()?.first()?;
-    let (channel, listener) = routes.lock().unwrap_or_else(PoisonError::into_inner).get(&first)?.clone();
-    stream.consume(usize::from(channel.is_prefixed()));
-    listener.send((Box::new(stream), from)).await.ok()
+async fn report_expiry(security: Security) {
+    while let Some(expiry) = security.expires_at() {
+        let since_1970 = expiry.duration_since(UNIX_EPOCH).unwrap_or_default();
+        metrics::gauge!("synod_certificate_expiry_timestamp_seconds").set(since_1970);
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+    }
 }
 
 struct Port {
-    network: Arc<dyn Network>,
-    address: SocketAddr,
-    routes: Routes,
+    ports: Ports,
     channel: Channel,
 }
 
@@ -135,17 +104,18 @@ struct Port {
 impl Network for Port {
     async fn listen(&self, _: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let (sender, accepted) = mpsc::channel(BACKLOG);
-        let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
-        routes.insert(self.channel.first_byte(), (self.channel, sender));
-        Ok(Box::new(Backlog { address: self.address, accepted }))
+        self.ports.routes.set_peers(self.channel, sender);
+        Ok(Box::new(Backlog { address: self.ports.address, accepted }))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
-        let mut stream = self.network.connect(address).await?;
-        if self.channel.is_prefixed() {
-            stream.write_u8(self.channel.first_byte()).await?;
-        }
+        let mut stream = self.ports.network.connect(address).await?;
+        stream.write_all(self.channel.prefix()).await?;
         Ok(stream)
+    }
+
+    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        self.ports.network.resolve(name).await
     }
 }
 

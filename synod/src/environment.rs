@@ -2,12 +2,19 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use synod_lease::holder::Reading;
 use synod_transport::rng::Rng;
 use synod_transport::time::Instant;
 
 use crate::locks::clock;
+
+/// The system's wall clock, in microseconds since 1970. It is never simulated.
+pub(crate) fn wall_time() -> u64 {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX)
+}
 
 /// By default, the system's.
 #[derive(Clone, Debug, Default)]

@@ -31,7 +31,7 @@ pub enum StartError {
     #[error("{0} is not an address such as 127.0.0.1:7000")]
     Address(String),
     /// The address isn't one that others can connect to.
-    #[error("others can't connect to {0}; set `NodeOptions::advertise` to an address of this computer")]
+    #[error("others can't connect to {0}; advertise a name or an address of this host")]
     Unspecified(SocketAddr),
     /// The cluster doesn't accept this node.
     #[error("the cluster doesn't accept this node: {0}")]
@@ -92,6 +92,9 @@ pub enum StartError {
     /// [`snapshot_store`](crate::NodeBuilder::snapshot_store) can't be opened.
     #[error("cannot open a store: {0}")]
     Open(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The advertised address or a peer's isn't `host:port`, or the advertised name can't be resolved.
+    #[error(transparent)]
+    InvalidAddress(std::io::Error),
 }
 
 /// Shows the message, because `main` prints an error in this way if it returns one.

@@ -20,11 +20,15 @@ mod error;
 #[cfg(feature = "raft")]
 mod identity;
 #[cfg(feature = "raft")]
+mod limits;
+#[cfg(feature = "raft")]
 mod locks;
 #[cfg(feature = "membership")]
 mod members;
 #[cfg(feature = "raft")]
 mod node;
+#[cfg(feature = "raft")]
+mod permissions;
 #[cfg(feature = "raft")]
 mod register_client;
 #[cfg(feature = "registers")]
@@ -35,6 +39,8 @@ mod remote;
 mod retry;
 #[cfg(feature = "raft")]
 mod rpc;
+#[cfg(feature = "raft")]
+mod security;
 #[cfg(feature = "sim")]
 pub mod sim;
 #[cfg(feature = "raft")]
@@ -56,6 +62,8 @@ pub use synod_idgen as idgen;
 pub use synod_membership as membership;
 #[cfg(any(feature = "paxos", feature = "registers"))]
 pub use synod_paxos as paxos;
+#[cfg(feature = "tls")]
+pub use synod_tcp::{Authority, Credentials, Issued, Tls, TlsError, TlsMode};
 pub use synod_transport as transport;
 #[cfg(feature = "membership")]
 pub use synod_udp::{Keys, Unauthenticated};
@@ -64,6 +72,7 @@ pub use {
     admin::{Admin, AdminError},
     compat::Opening,
     error::{OperationError, StartError},
+    limits::Limits,
     locks::{Held, Lock, LockError, LockHolder, LockTable, Locks},
     node::{Folder, Node, NodeBuilder, NodeOptions, Place, Protocol, Recovered, Start, UnknownProtocol},
     register_client::{ChangeError, RegisterClient},
@@ -77,7 +86,7 @@ pub use {
         self as service, App, CallError, Change, Client, Diverged, Fence, Queries, Query, Replica, State,
         Watch, WatchError,
     },
-    synod_tcp::{Listener, Network, Plaintext, Stream, Tcp},
+    synod_tcp::{Listener, Network, Plaintext, Role, Stream, Tcp, parse_address},
 };
 
 /// Tests the examples on this page.

@@ -9,7 +9,7 @@ mod lock;
 #[cfg(feature = "idgen")]
 mod machine_ids;
 mod measure;
-mod request;
+pub(crate) mod request;
 pub(crate) mod server;
 #[cfg(feature = "idgen")]
 mod snowflakes;
@@ -141,7 +141,7 @@ impl Locks {
         self
     }
 
-    /// Changes how long a crashed holder keeps a lock. Default: 15 seconds. See [Choose a term](#choose-a-term).
+    /// Changes how long a crashed holder keeps a lock. Default: 15 seconds, and at least 3 in a cluster. See [Choose a term](#choose-a-term).
     #[must_use]
     pub fn with_term(mut self, term: Duration) -> Self {
         self.wanted.term = term;
@@ -420,8 +420,8 @@ impl Locks {
                     }
                 }
                 Ok(Err(refused)) => return Err(refused.into()),
-                Err(_) if retry.pause().await => continue,
-                Err(why) => return Err(LockError::Unavailable(why)),
+                Err(failure) if !failure.is_final && retry.pause().await => continue,
+                Err(failure) => return Err(LockError::Unavailable(failure.why)),
             }
             retry = Retry::within(DEFAULT_TIMEOUT);
         }

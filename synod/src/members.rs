@@ -3,24 +3,27 @@
 mod connected;
 mod error;
 mod options;
+mod seeds;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Options};
 use synod_node::{Control, Handle};
+use synod_tcp::split_addresses;
 use synod_transport::host::Host;
 use synod_transport::ids::{Incarnation, LogIndex, NodeId};
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::store::MemLogStore;
-use synod_udp::{Peers, UdpOptions, UdpTransport};
+use synod_udp::{UdpOptions, UdpTransport};
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 
 use connected::{AddressBook, Connected, View};
 pub use error::{JoinError, MembersError};
 pub use options::MemberOptions;
+use seeds::Seeds;
 
 /// What has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -94,20 +97,19 @@ impl Members {
         let network = UdpTransport::bind(udp).await?;
         let address = options.advertise.unwrap_or_else(|| reachable(network.local_addr()));
 
-        let aliases: Vec<(NodeId, String)> =
-            (0..).map(|at| NodeId::new(u64::MAX - at)).zip(options.seeds.clone()).collect();
+        let mut seeds = Seeds::look_up(split_addresses(&options.seeds), listen).await;
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let incarnation = Incarnation::new(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX));
         let mut gossip = Options::new(id, incarnation, address);
         gossip.cluster = options.cluster_id();
-        gossip.seeds = aliases.iter().map(|(alias, _)| *alias).collect();
+        gossip.seeds = seeds.aliases();
         gossip.metadata = options.metadata.clone();
         gossip.period = options.period;
 
         let peers = network.peers();
-        find_seeds(&peers, &aliases).await?;
+        seeds.apply(&peers)?;
         let mut members = Self::run(gossip, network, Box::new(peers.clone()), false);
-        members.seeds = Some(tokio::spawn(follow_seeds(peers, aliases)));
+        members.seeds = Some(tokio::spawn(seeds.follow(peers)));
         members.wait_for_others(options.period).await;
         Ok(members)
     }
@@ -236,36 +238,18 @@ async fn resolve(address: &str) -> Result<SocketAddr, JoinError> {
         .map_err(|source| JoinError::Address { address: address.to_owned(), source })
 }
 
-/// Names can change their meaning, for example when a container moves.
-async fn follow_seeds(peers: Peers, aliases: Vec<(NodeId, String)>) {
-    loop {
-        tokio::time::sleep(Duration::from_secs(10)).await;
-        if let Err(error) = find_seeds(&peers, &aliases).await {
-            tracing::warn!("a seed can't be used: {error}");
-        }
-    }
-}
-
-/// Looks up the addresses of the seeds. Those that are unknown are tried again later.
-async fn find_seeds(peers: &Peers, aliases: &[(NodeId, String)]) -> Result<(), JoinError> {
-    for (alias, name) in aliases {
-        match resolve(name).await {
-            Ok(address) => peers.set(*alias, address)?,
-            Err(error) => tracing::warn!("{error}"),
-        }
-    }
-    Ok(())
-}
-
 /// An address that others can use. If this process listens on all of its addresses, that is the one from which it would send.
 fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
-        // Connecting a UDP socket sends nothing. This network is reserved for documentation.
-        let outgoing = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|socket| {
-            socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9))?;
-            socket.local_addr()
-        });
-        address.set_ip(outgoing.map_or(IpAddr::from(Ipv4Addr::LOCALHOST), |address| address.ip()));
+        // Connecting a UDP socket sends nothing. These networks are reserved for documentation.
+        let source = |any: IpAddr, far: IpAddr| {
+            let socket = UdpSocket::bind((any, 0)).ok()?;
+            socket.connect((far, 9)).and_then(|()| socket.local_addr()).ok().map(|it| it.ip())
+        };
+        let v4 = source(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
+        let v6 = || source(Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
+        let outgoing = v4.or_else(|| address.is_ipv6().then(v6).flatten());
+        address.set_ip(outgoing.unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }
     address
 }

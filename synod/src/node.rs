@@ -4,16 +4,18 @@
 //! |---|---|---|
 //! | facade | this file, `app`, `builder`, `startup` | what users call |
 //! | services | `services`, `shared_log`, `gossip` | the application, watches, locks, registers, the member list |
-//! | group | `group`, `changes`, `joining`, `launch`, `directory` | one protocol instance, its stores and its members |
+//! | group | `group`, `changes`, `bootstrap`, `joining`, `names`, `launch`, `directory` | one protocol instance, its stores and its members |
 //! | rpc | `serve`, `crate::rpc` | requests, routing, flow control |
 //! | endpoint | `lifecycle`, `crate::endpoint`, `crate::identity` | the listener, the identity, the shutdown |
 
 mod app;
 mod autopilot;
+mod bootstrap;
 mod builder;
 mod changes;
 mod connected;
 mod directory;
+mod entry;
 mod folder;
 #[cfg(feature = "membership")]
 mod gossip;
@@ -21,8 +23,11 @@ pub(crate) mod group;
 mod joining;
 mod launch;
 mod lifecycle;
+mod lobby;
+mod names;
 mod notes;
 mod options;
+mod probe;
 mod protocol;
 mod record;
 mod serve;
@@ -47,6 +52,7 @@ use crate::error::{OperationError, StartError};
 use crate::rpc::{Link, NodeStatus};
 pub use builder::NodeBuilder;
 pub use directory::Recovered;
+pub use entry::Start;
 pub use folder::Folder;
 use group::Group;
 use launch::{Engine, Launch};
@@ -54,7 +60,6 @@ use lifecycle::Lifecycle;
 pub use options::NodeOptions;
 pub use protocol::{Protocol, UnknownProtocol};
 pub use record::Place;
-pub use startup::Start;
 
 /// A running node of a replicated service. It is cheap to clone.
 ///
@@ -126,6 +131,11 @@ impl<V: Service + Send + 'static> Node<V> {
     /// The members, as far as this node knows. A node that has just joined knows only itself.
     pub fn members(&self) -> Configuration {
         self.group.members()
+    }
+
+    /// Whether this node has finished joining: it has the data, has replaced its former self, and votes if it wants to.
+    pub fn is_joined(&self) -> bool {
+        *self.group.is_joined.borrow()
     }
 
     /// Waits until this node knows members that fulfil a condition, or has stopped.

@@ -3,6 +3,7 @@
 mod error;
 mod folder;
 mod local;
+mod network;
 mod nodes;
 mod peers;
 
@@ -20,12 +21,11 @@ use synod_membership::configuration::{Configuration, History};
 use synod_node::Handle;
 use synod_paxos::registers::Registers as Machine;
 use synod_redb::RedbStore;
-use synod_tcp::{ConnectionError, Peers, Refusal, TcpOptions, TcpTransport};
+use synod_tcp::{ConnectionError, Peers, Refusal, TcpOptions, split_addresses};
 use synod_transport::host::Host;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
-use synod_transport::net::Class;
 use synod_transport::store::{LogStore as _, StoreError};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task;
 use tokio_util::sync::CancellationToken;
 
@@ -35,11 +35,9 @@ use crate::register_client::{ChangeError, RegisterClient};
 use crate::rpc::{Server, serve};
 pub use error::{NodesError, RegistersError};
 use folder::Folder;
-use local::{Guests, Local};
+use local::Local;
 use peers::member;
 
-/// How many connections of clients may wait.
-const BACKLOG: usize = 64;
 /// The most bytes of a message besides the key and the value.
 const OVERHEAD: usize = 256;
 
@@ -80,7 +78,7 @@ impl Registers {
     /// With an empty folder, this founds the cluster. So if a majority of the listed nodes lose their disks, they found a second, empty one. That
     /// matters most if the list has a single node. To rule it out, use [`join`](Self::join) for all later starts.
     ///
-    /// All addresses must be on this computer, because there is no encryption yet. [`open_with`](Self::open_with) can allow others.
+    /// All addresses must be on this host, unless [`open_with`](Self::open_with) sets up TLS. Host names are resolved again whenever a connection fails.
     ///
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
@@ -92,8 +90,8 @@ impl Registers {
         Self::open_with(folder, number, nodes, |_| ()).await
     }
 
-    /// Like [`open`](Self::open), with other options for the network. For example, `|tcp| tcp.plaintext = Plaintext::AcceptTheRisk` allows nodes on other
-    /// computers, if nobody else can reach your network.
+    /// Like [`open`](Self::open), with other options for the network. `|tcp| tcp.tls = Some(tls)` (feature `tls`) requires mutual TLS
+    /// of peers and clients, and allows nodes on other hosts.
     ///
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
@@ -103,7 +101,7 @@ impl Registers {
         nodes: impl IntoIterator<Item = A>,
         options: impl FnOnce(&mut TcpOptions),
     ) -> Result<Self, RegistersError> {
-        let nodes: Vec<_> = nodes.into_iter().map(|node| node.to_string()).collect();
+        let nodes = split_addresses(nodes.into_iter().map(|node| node.to_string()));
         let (_, own) =
             (1..).zip(&nodes).find(|(at, _)| *at == number).ok_or(RegistersError::Number(number))?;
         let (registers, lost) =
@@ -148,7 +146,7 @@ impl Registers {
         if !(1..=u16::MAX.into()).contains(&number) {
             return Err(RegistersError::NewNumber(number));
         }
-        let nodes: Vec<_> = nodes.into_iter().map(|node| node.to_string()).collect();
+        let nodes = split_addresses(nodes.into_iter().map(|node| node.to_string()));
         let is_added = number > nodes.len() as u64;
         Ok(Self::start(folder.into(), is_added, number, resolve_blocking(address)?, &nodes, options).await?.0)
     }
@@ -171,13 +169,11 @@ impl Registers {
         tcp.store = folder.store();
         tcp.peers =
             founders.iter().filter(|(other, _)| *other != id).map(|(id, it)| (id, it.address)).collect();
-        let (guests, clients) = mpsc::channel(BACKLOG);
-        tcp.guests = Some(guests);
         options(&mut tcp);
         let (cluster, max_frame_bytes) = (tcp.cluster, tcp.max_frame_bytes);
         // A message that lists registers contains two keys.
         let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
-        let (network, folder) = match connect(tcp, folder).await {
+        let (network, endpoint, folder) = match network::connect(tcp, nodes, folder).await {
             Ok(connected) => connected,
             Err(error) => {
                 drop(store);
@@ -202,8 +198,8 @@ impl Registers {
         let following = peers::follow(folder, peers.clone(), news, id, first_added);
         let local = Arc::new(Local::new(driver.control(), largest));
         let server = server(&local, cluster, peers.clone(), address, max_frame_bytes);
-        let (shutdown, serving) =
-            (server.shutdown.clone(), tokio::spawn(serve(Box::new(Guests(clients)), server)));
+        let shutdown = server.shutdown.clone();
+        let serving = endpoint.as_ref().map(|it| tokio::spawn(serve(it.ports().clients(), server)));
         let (ended, running) = watch::channel(());
         let task = tokio::spawn(async move {
             let mut following = std::pin::pin!(following);
@@ -213,8 +209,11 @@ impl Registers {
                 lost = &mut following => lost,
             };
             shutdown.cancel();
-            // It has nothing to report.
-            drop(serving.await);
+            if let Some((serving, endpoint)) = serving.zip(endpoint) {
+                // It has nothing to report.
+                drop(serving.await);
+                endpoint.close().await;
+            }
             finish(syncing).await;
             drop(ended);
             lost
@@ -330,27 +329,11 @@ fn server(
     own: SocketAddr,
     max_command_bytes: usize,
 ) -> Server {
-    let members = Box::new(move || peers.list().into_values().chain([own]).collect());
-    Server { handler: local.clone(), cluster, members, max_command_bytes, shutdown: CancellationToken::new() }
-}
-
-/// Greets the founders before this node answers anybody. If it has lost its disk, some of them may not know, so one refusal is enough to stop it.
-async fn connect(options: TcpOptions, folder: Folder) -> Result<(TcpTransport, Folder), RegistersError> {
-    let founders: Vec<_> = options.peers.keys().copied().collect();
-    let mut network = TcpTransport::bind(options).await?;
-    folder.check(&network.peers());
-    network.peers().pin_stores();
-    let greeted = network.wait_for(|it| {
-        founders.iter().all(|id| it.is_connected(*id, Class::Data) || it.last_error(*id).is_some())
+    let members = Box::new(move || {
+        let others = peers.list().into_iter().map(|(id, listed)| peers.reached(id).unwrap_or(listed));
+        others.chain([own]).map(|address| (address, None)).collect()
     });
-    if tokio::time::timeout(Duration::from_secs(2), greeted).await.is_err() {
-        tracing::info!("starting without the nodes that don't answer");
-    }
-    if let Some(refused) = peers::Refused::by(&network.peers(), &folder) {
-        network.shutdown().await;
-        return Err(refused.record(folder).await);
-    }
-    Ok((network, folder))
+    Server { handler: local.clone(), cluster: Some(cluster), members, max_command_bytes, shutdown: CancellationToken::new() }
 }
 
 /// The name of a founder that is gone may no longer exist. If that node does connect, it says where it is.

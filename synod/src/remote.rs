@@ -7,6 +7,7 @@ use synod_service::{App, Client};
 use synod_tcp::{Network, Tcp};
 
 use crate::admin::Admin;
+use crate::environment::Environment;
 use crate::locks::Locks;
 use crate::register_client::RegisterClient;
 use crate::rpc::{Link, Router};
@@ -30,15 +31,28 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// One of these nodes, such as `10.0.0.1:7000`, must be reachable. It connects when there is a request, and then learns of the others.
+    /// One of these nodes, such as `db-0.db:7000`, must be reachable. Each may be a list with commas or spaces. It connects when there is a request, and then learns of the others.
     pub fn connect(nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::connect_on(Tcp::default(), nodes)
     }
 
     /// Like [`connect`](Self::connect), for nodes with another [network](crate::NodeBuilder::network).
     pub fn connect_on(network: impl Network, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let environment = environment_of(&network);
-        let network: Arc<dyn Network> = Arc::new(network);
+        Self::new(environment_of(&network), Arc::new(network), nodes)
+    }
+
+    /// Like [`connect`](Self::connect), with mutual TLS. The role in the certificate decides what this client may do: see `docs/security.md`.
+    #[cfg(feature = "tls")]
+    pub fn connect_tls(tls: crate::Tls, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let security = crate::security::Security { tls: Some(tls), ..Default::default() };
+        Self::new(Environment::default(), security.dialling(Arc::new(Tcp::default())), nodes)
+    }
+
+    fn new(
+        environment: Environment,
+        network: Arc<dyn Network>,
+        nodes: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
         let router = Router::new(Arc::clone(&network), nodes.into_iter().map(Into::into).collect(), None);
         Self { link: Link::new(Arc::new(router), environment), network }
     }

@@ -2,6 +2,8 @@
 
 mod compat;
 mod connection;
+mod dial;
+mod known;
 mod message;
 mod router;
 mod server;
@@ -20,9 +22,11 @@ use synod_transport::time::Instant;
 use crate::environment::Environment;
 use crate::retry::Retry;
 pub use message::{MemberStatus, NodeStatus, Overview};
-pub(crate) use message::{Request, Response};
+pub(crate) use connection::Connection;
+pub(crate) use dial::Target;
+pub(crate) use message::{Charter, Description, Refusal, Request, Response, Stage};
 pub(crate) use router::Router;
-pub(crate) use server::{Server, serve};
+pub(crate) use server::{Clients, Roster, Server, refuse, serve};
 
 /// Somebody who answers requests: a node in this process, or a cluster elsewhere.
 #[async_trait]
@@ -80,8 +84,8 @@ impl Cluster for Application {
         };
         match self.rpc.request(request).await {
             Response::Done(reply) => Answer::Done(reply),
-            Response::NotDone(why) => Answer::NotDone(why),
-            Response::Refused(why) | Response::Removed(why) | Response::Unsupported(why) => {
+            Response::NotDone(why) | Response::Busy(why) => Answer::NotDone(why),
+            Response::Refused(why) | Response::Removed(why) | Response::Unsupported(why) | Response::Denied(why) => {
                 Answer::Refused(why)
             }
             Response::InDoubt(why) => Answer::InDoubt(why),
@@ -102,8 +106,17 @@ impl Cluster for Application {
             Response::Done(batch) => Ok(batch),
             Response::Missed(through) => Err(WatchError::Missed(through)),
             response => {
-                tracing::debug!("a watch can't continue: {response}");
-                Err(if response.is_temporary() { WatchError::NoQuorum } else { WatchError::Unsupported })
+                let error = match &response {
+                    Response::Busy(_) => WatchError::TooManyWatchers,
+                    Response::Denied(_) => WatchError::Denied,
+                    response if response.is_temporary() => WatchError::NoQuorum,
+                    _ => WatchError::Unsupported,
+                };
+                match error {
+                    WatchError::Denied | WatchError::Unsupported => tracing::warn!("a watch has failed: {response}"),
+                    _ => tracing::debug!("a watch can't continue: {response}"),
+                }
+                Err(error)
             }
         }
     }

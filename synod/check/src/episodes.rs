@@ -73,8 +73,12 @@ pub(crate) async fn simulate(seed: u64) -> Result<Report, String> {
 }
 
 async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
-    world.start(0, Start::Found);
-    (1..HOSTS).for_each(|at| world.join(at));
+    if world.has_names {
+        bootstrap(world).await;
+    } else {
+        world.start(0, Start::Found);
+        (1..HOSTS).for_each(|at| world.join(at));
+    }
     let workload = Workload::start(world);
     for _ in 0..EPISODES {
         let leader = world.settle().await?;
@@ -100,6 +104,21 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
     world.settle().await?;
     timeout(RECOVERY * 2, workload.finish()).await.map_err(|_| "some clients don't end")??;
     audit(world).await
+}
+
+/// The hosts start in any order and crash meanwhile, and one loses its disk.
+async fn bootstrap(world: &mut World) {
+    world.history.lock().count("bootstraps from a list of names");
+    let wiped_in = world.pick(16);
+    for step in 0..12 {
+        let at = world.pick(VOTERS);
+        if step == wiped_in {
+            world.crash(at);
+            world.host(at).storage = MemoryStorage::new();
+        }
+        world.join(at);
+        world.pause(500).await;
+    }
 }
 
 /// Every node and every client agrees with the history.
@@ -208,6 +227,9 @@ async fn clean_stop(world: &mut World, at: usize) -> Result<(), String> {
 async fn lost_disk(world: &mut World, at: usize) -> Result<(), String> {
     world.crash(at);
     world.host(at).storage = MemoryStorage::new();
+    if world.has_names {
+        world.host(at).address = world.new_address();
+    }
     world.join(at);
     for _ in 0..world.pick(3) {
         world.pause(400).await;
@@ -250,6 +272,15 @@ async fn failed_join(world: &mut World) -> Result<(), String> {
 }
 
 fn relocate(world: &mut World, at: usize) {
+    if world.has_names && world.pick(2) == 0 {
+        world.history.lock().count("times that all hosts swapped addresses");
+        let addresses: Vec<_> = world.hosts.iter().map(|host| host.address).collect();
+        (0..HOSTS).for_each(|at| world.crash(at));
+        for (at, address) in addresses.into_iter().enumerate() {
+            world.host(at + 1).address = address;
+        }
+        return (0..HOSTS).for_each(|at| world.start(at, Start::Existing));
+    }
     world.crash(at);
     world.host(at).address = world.new_address();
     world.start(at, Start::Existing);

@@ -27,7 +27,7 @@ synod_plant::faults! {
 
     /// Keeps asking a node that has failed.
     NeverAvoid = "never-avoid" breaks "clients leave a node that is cut off"
-        edit("rpc::router::avoid", "preferred == target", "false");
+        edit("rpc::known::avoid", "preferred == target", "false");
 
     /// A follower forwards requests to itself.
     ForwardToSelf = "forward-to-self" breaks "every node serves its clients"
@@ -75,7 +75,7 @@ synod_plant::faults! {
 
     /// A restarted joiner doesn't ask for its vote.
     ForgetVote = "forget-vote" breaks "a joiner that crashes finishes joining"
-        edit("node::startup::enter", "joining.wants_vote && may_vote", "false");
+        edit("node::entry::begin", "joining.wants_vote && may_vote", "false");
 
     /// Stays a member after its start has failed.
     NoWithdrawal = "no-withdrawal" breaks "there are no ghost members"
@@ -84,6 +84,14 @@ synod_plant::faults! {
     /// A wiped learner leaves its former self in the cluster.
     KeepGhosts = "keep-ghosts" breaks "there are no ghost members"
         edit("node::joining::next_request", "self.unfinished.is_some()", "false");
+
+    /// A wiped node looks for its former self at its new IP address.
+    PredecessorByAddress = "predecessor-by-address" breaks "there are no ghost members"
+        edit("node::names::predecessors", "self.of(it.store)", "None::<String>");
+
+    /// A wiped node takes any cluster for one that it has founded.
+    AnySeat = "any-seat" breaks "a wiped node rejoins"
+        edit("node::bootstrap::membership", "*store == self.store", "true");
 
     /// A node that has moved tells the cluster its old address.
     NeverMove = "never-move" breaks "a node can move"

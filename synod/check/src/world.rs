@@ -1,6 +1,6 @@
 //! The simulated hosts, and the processes on them.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -32,7 +32,9 @@ pub(crate) struct World {
     pub(crate) operator: Remote,
     protocol: Protocol,
     has_gossip: bool,
-    last_port: u16,
+    /// Whether the hosts have names, and all start with the same list of peers.
+    pub(crate) has_names: bool,
+    addresses_used: u32,
 }
 
 pub(crate) struct Host {
@@ -65,14 +67,15 @@ impl World {
     pub(crate) fn new(seed: u64) -> Self {
         let (mut rng, network) = (Rng::new(seed), MemoryNetwork::seeded(seed));
         network.set_latency(Duration::from_millis(rng.between(1, 15)));
-        let hosts = [1, 2, 3, 4].map(|port| Host {
+        let hosts = [1, 2, 3, 4].map(|number| Host {
             network: network.host(),
             storage: MemoryStorage::new(),
-            address: address(port),
+            address: address(number),
             process: Process::default(),
             starting: None,
         });
-        let operator = Remote::connect_on(network.host(), hosts.iter().map(|host| host.address.to_string()));
+        let has_names = rng.below(2) == 0;
+        let operator = Remote::connect_on(network.host(), seeds(&hosts, has_names));
         let protocol = if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos };
         Self {
             rng,
@@ -82,7 +85,8 @@ impl World {
             operator,
             protocol,
             has_gossip: seed % 8 < 2,
-            last_port: 4,
+            has_names,
+            addresses_used: 4,
         }
     }
 
@@ -100,12 +104,12 @@ impl World {
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.hosts.iter().map(|host| host.address.to_string()).collect()
+        seeds(&self.hosts, self.has_names)
     }
 
     pub(crate) fn new_address(&mut self) -> SocketAddr {
-        self.last_port += 1;
-        address(self.last_port)
+        self.addresses_used += 1;
+        address(self.addresses_used)
     }
 
     /// Snapshots are frequent, and the log is short.
@@ -119,13 +123,21 @@ impl World {
         if self.has_gossip { builder.gossip("") } else { builder }
     }
 
-    /// Starts a process in the background.
+    /// Starts a process in the background. Hosts with names always bootstrap.
     pub(crate) fn start(&mut self, at: usize, start: Start) {
         self.crash(at);
         let storage = self.host(at).storage.clone();
-        let (builder, host) = (self.builder(storage, Ledger::default(), at < VOTERS), self.host(at));
-        let (started, process) =
-            (builder.network(host.network.clone()).listen(host.address).start(start), host.process.clone());
+        let (builder, has_names) = (self.builder(storage, Ledger::default(), at < VOTERS), self.has_names);
+        let host = self.host(at);
+        host.network.set_records(&format!("host-{at}"), [host.address.ip()]);
+        let (builder, process) = (builder.network(host.network.clone()).listen(host.address), host.process.clone());
+        let started = async move {
+            match at {
+                _ if !has_names => builder.start(start).await,
+                ..VOTERS => builder.bootstrap((0..VOTERS).map(name)).await,
+                _ => builder.advertise(name(at)).bootstrap((0..VOTERS).map(name)).await,
+            }
+        };
         host.starting =
             Some(AbortOnDropHandle::new(tokio::spawn(async move { process.replace(Some(started.await)) })));
     }
@@ -194,6 +206,14 @@ impl World {
     }
 }
 
-fn address(port: u16) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], port))
+fn address(number: u32) -> SocketAddr {
+    (Ipv4Addr::from_bits(127 << 24 | number), 7000).into()
+}
+
+fn name(at: usize) -> String {
+    format!("host-{at}:7000")
+}
+
+fn seeds(hosts: &[Host], has_names: bool) -> Vec<String> {
+    hosts.iter().enumerate().map(|(at, host)| if has_names { name(at) } else { host.address.to_string() }).collect()
 }

@@ -23,8 +23,22 @@ const QUEUE: usize = 1024;
 /// How many messages can wait for locks at the same time.
 const WAITING: usize = 8;
 
-/// The answer to an operation. The error says why there is none. It's safe to ask again then.
-pub(super) type Answer = Result<Result<Claim, Refused>, String>;
+/// The answer to an operation.
+pub(super) type Answer = Result<Result<Claim, Refused>, Unanswered>;
+
+/// Why there is no answer. It's safe to ask again.
+#[derive(Clone, Debug)]
+pub(super) struct Unanswered {
+    pub(super) why: String,
+    /// Whether that would be in vain.
+    pub(super) is_final: bool,
+}
+
+impl From<String> for Unanswered {
+    fn from(why: String) -> Self {
+        Self { why, is_final: false }
+    }
+}
 
 /// Asks again until there is an answer, or nobody has answered for ten seconds.
 pub(super) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Result<Claim, LockError> {
@@ -32,8 +46,8 @@ pub(super) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Re
     loop {
         match ask().await {
             Ok(answer) => return Ok(answer?),
-            Err(_) if retry.pause().await => {}
-            Err(why) => return Err(LockError::Unavailable(why)),
+            Err(failure) if !failure.is_final && retry.pause().await => {}
+            Err(failure) => return Err(LockError::Unavailable(failure.why)),
         }
     }
 }
@@ -101,7 +115,7 @@ impl Grants for Cluster {
         if let Err(refused) = operation.check() {
             return Ok(Err(refused));
         }
-        self.operations.ask(operation).await?.ok_or_else(|| "the outcome is unknown".to_owned())
+        self.operations.ask(operation).await?.ok_or_else(unknown)
     }
 
     async fn wait(&self, id: Id) -> Answer {
@@ -125,7 +139,7 @@ impl Grants for Cluster {
 
     async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer {
         let answer = exchange(&*self.rpc, &LockRequest::Save(id, number, value)).await?.pop().flatten();
-        answer.ok_or_else(|| "the outcome is unknown".to_owned())
+        answer.ok_or_else(unknown)
     }
 
     async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
@@ -146,14 +160,14 @@ struct Outbox<T> {
     queue: Mutex<Option<mpsc::Sender<Queued<T>>>>,
 }
 
-type Queued<T> = (T, oneshot::Sender<Result<Option<Result<Claim, Refused>>, String>>);
+type Queued<T> = (T, oneshot::Sender<Result<Option<Result<Claim, Refused>>, Unanswered>>);
 
 impl<T: Send + 'static> Outbox<T> {
     fn new(rpc: Arc<dyn Rpc>, combine: fn(Vec<T>) -> LockRequest, messages: usize) -> Self {
         Self { rpc, combine, messages, queue: Mutex::new(None) }
     }
 
-    async fn ask(&self, request: T) -> Result<Option<Result<Claim, Refused>>, String> {
+    async fn ask(&self, request: T) -> Result<Option<Result<Claim, Refused>>, Unanswered> {
         let (to, answer) = oneshot::channel();
         let stopped = || "the runtime has ended".to_owned();
         self.queue().send((request, to)).await.map_err(|_| stopped())?;
@@ -200,11 +214,15 @@ async fn send<T: Send + 'static>(
     }
 }
 
-async fn exchange(rpc: &dyn Rpc, request: &LockRequest) -> Result<Answers, String> {
+async fn exchange(rpc: &dyn Rpc, request: &LockRequest) -> Result<Answers, Unanswered> {
     match send_request(rpc, request).await {
-        Response::Done(answers) => postcard::from_bytes(&answers).map_err(|error| error.to_string()),
-        response => Err(response.to_string()),
+        Response::Done(answers) => Ok(postcard::from_bytes(&answers).map_err(|error| error.to_string())?),
+        response => Err(Unanswered { why: response.to_string(), is_final: !response.is_temporary() }),
     }
+}
+
+fn unknown() -> Unanswered {
+    "the outcome is unknown".to_owned().into()
 }
 
 async fn send_request(rpc: &dyn Rpc, request: &LockRequest) -> Response {

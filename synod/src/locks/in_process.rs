@@ -94,7 +94,7 @@ impl Grants for InProcess {
                 }
                 Err(LocalError::Refused(refused)) => return Ok(Err(refused)),
                 Err(LocalError::Restarted { left }) => sleep(left).await,
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.to_string().into()),
             }
         }
     }

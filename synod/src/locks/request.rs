@@ -9,7 +9,7 @@ use super::table::{LockCommand, LockHolder};
 pub(super) const MAX_OPERATIONS: usize = 128;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum LockRequest {
+pub(crate) enum LockRequest {
     /// Execute all of these.
     Do(Vec<Operation>),
     /// Renew these claims, and answer once at least one of them is granted, or after a while.

@@ -1,9 +1,9 @@
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::MAX_METADATA;
+use synod_tcp::{parse_address, split_addresses};
 use synod_transport::ids::ClusterId;
 use synod_udp::{Keys, Unauthenticated};
 
@@ -61,14 +61,10 @@ impl MemberOptions {
             return Err(JoinError::Option("the period is zero"));
         }
         // A name that is unknown today may be known tomorrow, but one without a port never will.
-        let has_port =
-            |seed: &&String| seed.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        match self.seeds.iter().find(|seed| !has_port(seed)) {
-            None => Ok(()),
-            Some(seed) => {
-                Err(JoinError::Address { address: seed.clone(), source: io::ErrorKind::InvalidInput.into() })
-            }
-        }
+        split_addresses(&self.seeds).into_iter().try_for_each(|address| match parse_address(&address) {
+            Ok(_) => Ok(()),
+            Err(source) => Err(JoinError::Address { address, source }),
+        })
     }
 
     /// The hash of the group's name (FNV-1a).

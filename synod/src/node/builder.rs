@@ -8,17 +8,19 @@ use std::sync::Arc;
 
 use synod_membership::configuration::History;
 use synod_service::{App, Replica};
-use synod_tcp::{Network, Tcp};
+use synod_tcp::{Network, Tcp, parse_address, split_addresses};
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::store::{LogStore, SnapshotStore};
 
 use super::Node;
+use super::bootstrap;
 use super::directory::{Directory, Recovered};
+use super::entry::{Entry, Start};
 use super::launch::{Engine, Launch};
 use super::options::NodeOptions;
 use super::protocol::Protocol;
-use super::startup::{Extras, Start, Startup};
-use crate::address::resolve;
+use super::startup::{Extras, Startup};
+use crate::address::resolve_all;
 use crate::builtin::Builtins;
 use crate::environment::Environment;
 use crate::error::StartError;
@@ -33,6 +35,7 @@ pub struct NodeBuilder<A> {
     options: NodeOptions,
     /// Takes the place of `options.address` once it is resolved.
     listen: Option<String>,
+    advertise: Option<String>,
     network: Arc<dyn Network>,
     environment: Environment,
     engine: Option<Engine<Replica<A>>>,
@@ -49,6 +52,7 @@ impl<A: App> NodeBuilder<A> {
             app,
             options: NodeOptions::new(SocketAddr::from(([127, 0, 0, 1], 7000))),
             listen: None,
+            advertise: None,
             network: Arc::new(Tcp::default()),
             environment: Environment::default(),
             engine: None,
@@ -61,6 +65,20 @@ impl<A: App> NodeBuilder<A> {
     /// Listens on this `host:port` for clients and other nodes. Default: `127.0.0.1:7000`.
     pub fn listen(mut self, address: impl fmt::Display) -> Self {
         self.listen = Some(address.to_string());
+        self
+    }
+
+    /// Tells others to reach this node at this `host:port`. A name is stored, and resolved again whenever a connection fails. Default: the
+    /// address from [`listen`](Self::listen), or the node's own entry in the list for [`bootstrap`](Self::bootstrap).
+    pub fn advertise(mut self, address: impl fmt::Display) -> Self {
+        self.advertise = Some(address.to_string());
+        self
+    }
+
+    /// Requires mutual TLS of peers and clients, which also allows other addresses than loopback: see `docs/security.md`.
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, tls: synod_tcp::Tls) -> Self {
+        self.options.tls = Some(tls);
         self
     }
 
@@ -129,22 +147,43 @@ impl<A: App> NodeBuilder<A> {
 
     /// Starts the node. Call it inside a tokio runtime. The node stops with [`Node::stop`], or when it and all its clients are dropped.
     ///
-    /// A node that joins returns once it has caught up. One that restarts doesn't wait for the others, but its first calls and reads do.
+    /// A node that joins returns once it has caught up and votes. One that restarts doesn't wait for the others, but its first calls and reads do.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing keeps running then, and a node that was joining has left the cluster again.
-    pub async fn start(mut self, start: Start) -> Result<Node<Replica<A>>, StartError> {
-        self.prepare().await?;
-        if matches!(&start, Start::Join(seeds) if seeds.is_empty()) {
+    pub async fn start(self, start: Start) -> Result<Node<Replica<A>>, StartError> {
+        self.run(Entry::Start(start)).await
+    }
+
+    /// Like [`start`](Self::start), with the same list of peers on every node and at every start. Each item is a `host:port`, or several with
+    /// commas or spaces.
+    ///
+    /// - The peers create a cluster once **all** of them run and have no data, in any order. All of them vote.
+    /// - An empty node joins instead if a peer belongs to a cluster. It replaces its former self if it has lost its disk.
+    /// - A node with data just restarts.
+    ///
+    /// # Errors
+    /// See [`StartError`]. While a peer is missing, this waits and logs why.
+    pub async fn bootstrap(self, peers: impl IntoIterator<Item = impl Into<String>>) -> Result<Node<Replica<A>>, StartError> {
+        let peers = bootstrap::sorted(peers.into_iter().map(Into::into).collect())?;
+        self.run(Entry::Bootstrap(peers)).await
+    }
+
+    async fn run(mut self, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
+        let name = self.prepare().await?;
+        if name.is_none() && !matches!(entry, Entry::Bootstrap(_)) {
+            self.check_reachable()?;
+        }
+        if matches!(&entry, Entry::Start(Start::Join(seeds)) if split_addresses(seeds).is_empty()) {
             return Err(StartError::Refused("no node of the cluster was given".to_owned()));
         }
         let Self { storage, app, options, network, environment, engine, skipped, extras, .. } = self;
-        let (must_exist, inner) = (start == Start::Existing, environment.clone());
+        let (must_exist, inner) = (matches!(entry, Entry::Start(Start::Existing)), environment.clone());
         let open = move || Ok::<_, StartError>((open(storage, must_exist, inner)?, replica(app, skipped)?));
         let (directory, replica) = environment.blocking(open).await?;
         let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
         let launch = Launch::bind(network, engine, options, environment).await?;
-        Box::pin(Startup { launch, directory, replica, extras }.run(start)).await
+        Box::pin(Startup { launch, directory, replica, extras }.run(name, entry)).await
     }
 
     /// Turns the data of a stopped node into a new cluster with this node alone, with its locks and registers. Then start it as usual. Read
@@ -153,7 +192,10 @@ impl<A: App> NodeBuilder<A> {
     /// # Errors
     /// [`StartError::Missing`], [`StartError::Clock`], and errors of the stores and the application.
     pub async fn recover(mut self) -> Result<Recovered, StartError> {
-        self.prepare().await?;
+        // With a name, the node tells the cluster its address at the next start.
+        if self.prepare().await?.is_none() {
+            self.check_reachable()?;
+        }
         let Self { storage, app, options, environment, skipped, .. } = self;
         let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
         environment
@@ -161,8 +203,8 @@ impl<A: App> NodeBuilder<A> {
             .await
     }
 
-    /// Checks the options, and resolves the address.
-    async fn prepare(&mut self) -> Result<(), StartError> {
+    /// Checks the options, and resolves the address to listen on. Returns the node's host name, if it has one.
+    async fn prepare(&mut self) -> Result<Option<String>, StartError> {
         if self.engine.is_some() && self.options.protocol != Protocol::default() {
             return Err(StartError::Option("`protocol` has no effect together with `replicated_log`"));
         }
@@ -174,12 +216,41 @@ impl<A: App> NodeBuilder<A> {
             tracing::warn!("{why}");
         }
         if let Some(name) = &self.listen {
-            self.options.address =
-                resolve(name).await.map_err(|_| StartError::Address(format!("{name:?}")))?;
+            let address = local_address(&*self.network, name).await;
+            self.options.address = address.ok_or_else(|| StartError::Address(format!("{name:?}")))?;
         }
+        let advertised = match (&self.advertise, self.options.advertise) {
+            (Some(_), Some(_)) => return Err(StartError::Option("the node has two advertised addresses")),
+            (Some(name), None) => name,
+            (None, None) if !self.options.address.ip().is_unspecified() => {
+                let name = self.listen.as_deref().and_then(|name| parse_address(name).ok());
+                return Ok(name.filter(|name| name.parse::<SocketAddr>().is_err()));
+            }
+            (None, _) => return self.options.advertise.map_or(Ok(()), |_| self.check_reachable()).map(|()| None),
+        };
+        let name = parse_address(advertised).map_err(StartError::InvalidAddress)?;
+        self.options.advertise = name.parse().ok();
+        match self.options.advertise {
+            Some(_) => self.check_reachable().map(|()| None),
+            None => Ok(Some(name)),
+        }
+    }
+
+    fn check_reachable(&self) -> Result<(), StartError> {
         let here = self.options.advertise.unwrap_or(self.options.address);
         if here.ip().is_unspecified() { Err(StartError::Unspecified(here)) } else { Ok(()) }
     }
+}
+
+/// The first record that belongs to this host.
+async fn local_address(network: &dyn Network, name: &str) -> Option<SocketAddr> {
+    let found = resolve_all(network, name).await.ok()?;
+    for address in found.iter().filter(|_| found.len() > 1) {
+        if network.listen(SocketAddr::new(address.ip(), 0)).await.is_ok() {
+            return Some(*address);
+        }
+    }
+    found.first().copied()
 }
 
 impl<A> fmt::Debug for NodeBuilder<A> {

@@ -14,7 +14,9 @@ use synod_transport::replication::{Command, News};
 use tokio::sync::watch;
 
 use super::connected::{Operate, View, point_to};
+use super::names::Names;
 use crate::error::OperationError;
+use crate::rpc::Roster;
 
 /// Works with any protocol and any service.
 pub(super) struct Changes {
@@ -23,6 +25,7 @@ pub(super) struct Changes {
     pub(super) view: watch::Receiver<View>,
     pub(super) status: watch::Receiver<Status>,
     pub(super) peers: Peers,
+    pub(super) names: Names,
 }
 
 impl Changes {
@@ -40,8 +43,29 @@ impl Changes {
         self.view.clone().wait_for(|view| view.members.0 != since).await.ok().map(drop)
     }
 
-    pub(super) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        self.view.borrow().members.1.get(id).map(|member| member.address)
+    /// Where a member is, and its name. One with a name may have moved without telling the cluster.
+    pub(super) fn locate(&self, id: NodeId) -> Option<(SocketAddr, Option<String>)> {
+        let member = *self.view.borrow().members.1.get(id)?;
+        let name = self.names.of(member.store);
+        Some((name.as_ref().and_then(|_| self.peers.reached(id)).unwrap_or(member.address), name))
+    }
+
+    pub(super) fn roster(&self) -> Roster {
+        self.members().iter().filter_map(|(id, _)| self.locate(id)).collect()
+    }
+
+    /// Keeps a transport up to date with the members' names, until the node stops.
+    pub(super) async fn follow_names(&self, peers: &Peers) {
+        let mut book = self.names.book();
+        loop {
+            let version = self.version();
+            self.names.apply(&self.members(), peers);
+            tokio::select! {
+                biased;
+                changed = self.changed(version) => if changed.is_none() { return },
+                _ = book.changed() => {}
+            }
+        }
     }
 
     pub(super) fn progress(&self) -> BTreeMap<NodeId, LogIndex> {
@@ -90,11 +114,11 @@ impl Changes {
         .await
     }
 
-    /// Like [`promote`](Self::promote), but also removes the member's [`predecessors`].
+    /// Like [`promote`](Self::promote), but also removes the member's [predecessors](Names::predecessors).
     pub(super) async fn promote_successor(&self, id: NodeId) -> Result<(), OperationError> {
         self.reach(|members| {
             find(members, id)?;
-            goal(members, &[id], &predecessors(members, id))
+            goal(members, &[id], &self.names.predecessors(members, id))
         })
         .await
     }
@@ -194,16 +218,6 @@ impl Changes {
             Err(_) => Err(OperationError::Stopped),
         }
     }
-}
-
-/// Older members with the same address. The node at that address must have lost their data, because it has joined again.
-pub(super) fn predecessors(members: &Configuration, id: NodeId) -> Vec<NodeId> {
-    let address = members.get(id).map(|member| member.address);
-    members
-        .iter()
-        .filter(|(other, it)| *other < id && Some(it.address) == address)
-        .map(|(other, _)| other)
-        .collect()
 }
 
 fn find(members: &Configuration, id: NodeId) -> Result<(), OperationError> {

@@ -2,17 +2,17 @@
 //!
 //! | directory | contents |
 //! |---|---|
-//! | `identity` | which node this is, how often it was started, an unfinished join, and the version of the directory's format |
+//! | `identity` | which node this is, how often it was started, an unfinished join, host names, and the version of the directory's format |
 //! | `log` | the write-ahead log, with the current term and vote |
 //! | `snapshot` | the latest snapshot, with the members of the cluster |
 //!
-//! The members are stored nowhere else. A new cluster begins with a snapshot of nothing, whose only member is its first node. To
+//! The members are stored nowhere else. A new cluster begins with a snapshot of nothing, which lists its founders. To
 //! recover a cluster, a survivor makes a snapshot in which it is the only member, far above all indexes used before.
 
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use synod_membership::configuration::{Configuration, ConfigurationError, Member};
+use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
 use synod_node::Service;
 use synod_node::saving::{restore, save};
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
@@ -26,6 +26,7 @@ use super::protocol::Mark;
 use super::record::{Place, Record};
 use crate::environment::Environment;
 use crate::error::StartError;
+use crate::rpc::Charter;
 use crate::storage::{Log, Snapshots, Storage, Stores};
 
 /// The id of the node that bootstraps a cluster.
@@ -79,13 +80,26 @@ impl Directory {
 
     /// Makes this the only member of a new cluster.
     pub(super) fn bootstrap(&mut self, mark: Mark, address: SocketAddr) -> Result<Place, StartError> {
-        let place = Place { cluster: mark.apply(self.random_cluster()?), id: FIRST };
+        let place = Place { cluster: mark.new_cluster(&self.environment)?, id: FIRST };
         // What an interrupted attempt has left names the same store, so it is as good as a new snapshot.
         self.prepare()?;
         let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
         self.save_snapshot(Position::ZERO, members, Box::new(|_| Ok(())))?;
         self.record.set_joining(None)?;
         self.set_place(place).map(|()| place)
+    }
+
+    /// Takes this directory's seat in a cluster that is created from a list of peers.
+    pub(super) fn found(&mut self, charter: &Charter) -> Result<(), StartError> {
+        let founders = || (1..).map(NodeId::new).zip(&charter.founders);
+        let seat = founders().find(|(_, (store, ..))| *store == self.record.store().0);
+        let (id, _) = seat.ok_or(StoreError::Misuse("this node isn't one of the founders"))?;
+        self.prepare()?;
+        let members = founders().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
+        self.save_snapshot(Position::ZERO, Configuration::new(members), Box::new(|_| Ok(())))?;
+        self.record.set_charter(charter)?;
+        self.record.set_names(founders().map(|(_, (store, _, name))| (*store, name.clone())).collect())?;
+        self.set_place(Place { cluster: ClusterId(u128::from_be_bytes(charter.cluster)), id })
     }
 
     /// Fails unless this directory can become a node of an existing cluster.
@@ -110,7 +124,7 @@ impl Directory {
         address: SocketAddr,
     ) -> Result<Recovered, StartError> {
         let old = self.record.place.ok_or(StartError::New)?;
-        let place = Place { cluster: Mark::of(old.cluster).apply(self.random_cluster()?), ..old };
+        let place = Place { cluster: Mark::of(old.cluster).new_cluster(&self.environment)?, ..old };
         let (last, next_id) = (self.apply_all(&mut service)?, self.next_id()?);
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let next = LogIndex::new(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX));
@@ -141,8 +155,9 @@ impl Directory {
     /// Checks that the node has lost nothing.
     pub(super) fn into_parts(mut self) -> Result<Parts, StartError> {
         let newest = self.stores.snapshots()?.newest()?.map(|snapshot| snapshot.at);
-        // The first node has had one from the beginning.
-        if newest.is_none() && self.record.place.is_some_and(|place| place.id == FIRST) {
+        // A founder has had one from the beginning.
+        let founders = self.record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
+        if newest.is_none() && self.record.place.is_some_and(|place| place.id.get() <= founders) {
             return Err(StartError::SnapshotLost);
         }
         let log = self.stores.log()?;
@@ -229,10 +244,6 @@ impl Directory {
 
     fn random(&self) -> Result<u64, StartError> {
         self.environment.random().map_err(|_| StartError::Random)
-    }
-
-    fn random_cluster(&self) -> Result<ClusterId, StartError> {
-        Ok(ClusterId((u128::from(self.random()?) << 64) | u128::from(self.random()?)))
     }
 }
 

@@ -8,13 +8,14 @@ use synod_tcp::TcpTransport;
 
 use super::connected::point_to;
 use super::launch::Launched;
+use crate::endpoint::Channel;
 use crate::error::StartError;
 use crate::members::Members;
 
 /// It probes one peer in each election timeout, and leaves when the node stops.
 pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Result<Members, StartError> {
-    let ((channel, tcp), group) = (node.gossip.clone(), Arc::clone(&node.group));
-    let network = TcpTransport::bind_on(channel, tcp).await?;
+    let group = Arc::clone(&node.group);
+    let network = TcpTransport::bind_on(node.ports.channel(Channel::Gossip), node.tcp.clone()).await?;
     let (id, peers) = (group.place.id, network.peers());
     let mut options = Options::new(id, group.incarnation, group.address);
     (options.cluster, options.metadata, options.period) =
@@ -25,6 +26,8 @@ pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Re
     }
     let members = Members::run(options, network, Box::new(peers.clone()), node.environment.is_simulated());
 
+    let (named, named_peers) = (Arc::clone(&group), peers.clone());
+    node.lifecycle.spawn(async move { named.changes.follow_names(&named_peers).await });
     // Gossip can't tell anybody of a new address if all nodes have moved.
     node.lifecycle.spawn(async move {
         loop {

@@ -13,8 +13,9 @@ use tokio::sync::watch;
 
 use super::changes::Changes;
 use super::record::Place;
+use crate::environment::wall_time;
 use crate::error::OperationError;
-use crate::rpc::{MemberStatus, NodeStatus, Overview, Request, Response, Rpc};
+use crate::rpc::{Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target};
 
 /// The node stops when this and all clones of its handle are dropped.
 pub(crate) struct Group<V> {
@@ -29,6 +30,10 @@ pub(crate) struct Group<V> {
     pub(crate) election_timeout: Duration,
     /// Whether this node asks for a promotion after it has joined.
     pub(crate) asks_for_vote: bool,
+    /// False until a join is finished.
+    pub(super) is_joined: watch::Sender<bool>,
+    /// If the cluster was created from a list of peers.
+    pub(super) charter: Option<Charter>,
     /// Why the node was told to stop.
     pub(super) reason: Arc<OnceLock<String>>,
 }
@@ -71,11 +76,11 @@ impl<V> Group<V> {
         self.changes.members()
     }
 
-    /// The addresses of the other members.
-    pub(super) fn others(&self) -> impl Iterator<Item = SocketAddr> + use<V> {
+    /// Where the other members are.
+    pub(super) fn others(&self) -> Vec<Target> {
         let members = self.members();
-        let others = members.iter().filter(|(id, _)| *id != self.place.id);
-        others.map(|(_, member)| member.address).collect::<Vec<_>>().into_iter()
+        let others = members.iter().filter(|(id, _)| *id != self.place.id).filter_map(|(id, _)| self.changes.locate(id));
+        others.map(|(address, name)| Target::new(address, name.as_deref())).collect()
     }
 
     /// Why the node has stopped, unless it was asked to.
@@ -123,19 +128,26 @@ impl<V> Group<V> {
 
     fn overview(&self) -> Response {
         let (members, progress) = (self.members(), self.changes.progress());
-        let member = |(id, member): (NodeId, &Member)| MemberStatus {
-            id: id.get(),
-            address: member.address,
-            votes: members.votes(id),
-            matched: progress.get(&id).map_or(0, |index| index.get()),
+        let member = |(id, member): (NodeId, &Member)| {
+            let (address, name) = self.changes.locate(id).unwrap_or((member.address, None));
+            let matched = progress.get(&id).map_or(0, |index| index.get());
+            MemberStatus { id: id.get(), address, votes: members.votes(id), matched, name }
         };
         let (leader, committed) = (self.place.id.get(), self.status.borrow().commit_index.get());
         Response::Overview(Overview { leader, committed, members: members.iter().map(member).collect() })
     }
 
+    fn describe(&self, caller: u64, name: Option<String>) -> Response {
+        let names = &self.changes.names;
+        names.learn(caller, [(caller, name)].into(), &self.members());
+        let has_led = self.status.borrow().commit_index.get() > 0;
+        let (names, stage) = (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
+        Response::Description(Box::new(Description { store: self.store.0, names, time: wall_time(), stage }))
+    }
+
     fn redirect(&self, leader: Option<NodeId>) -> Response {
-        match leader.filter(|id| *id != self.place.id).and_then(|id| self.changes.address_of(id)) {
-            Some(address) => Response::Redirect(address),
+        match leader.filter(|id| *id != self.place.id).and_then(|id| self.changes.locate(id)) {
+            Some((address, _)) => Response::Redirect(address),
             None => Response::NotDone("there is no leader at the moment".to_owned()),
         }
     }
@@ -186,10 +198,12 @@ impl<V: Service> Group<V> {
 impl<V: Service + 'static> Rpc for Group<V> {
     async fn request(&self, request: Request) -> Response {
         match request {
-            Request::Call(request) => self.propose(request).await,
+            // A bare service has sessions of its own, if any.
+            Request::Call(request) | Request::CallAs { request, .. } => self.propose(request).await,
             Request::Query(query) => self.query(Consistency::Linearizable, query).await,
             Request::Stale(query) => self.query(Consistency::Stale, query).await,
             Request::Status => Response::Status(self.node_status()),
+            Request::Describe { store, name, .. } => self.describe(store, name),
             Request::Overview => self.require_leader().map_or_else(|redirect| redirect, |_| self.overview()),
             // Boxed, so that this future stays small.
             request => Box::pin(self.administer(request)).await,

@@ -16,9 +16,9 @@ use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
 use tokio::time::{sleep, timeout};
 
-use super::changes::predecessors;
 use super::directory::Directory;
 use super::group::Group;
+use super::probe;
 use super::protocol::Mark;
 use super::record::{Joining, Place, SharedRecord};
 use crate::environment::Environment;
@@ -99,7 +99,7 @@ impl Joiner {
         let (mut retry, mut warned) = (Retry::forever(), Vec::new());
         loop {
             match self.cluster.request(request.clone()).await {
-                Response::Refused(why) | Response::Unsupported(why) => return Err(StartError::Refused(why)),
+                Response::Refused(why) | Response::Unsupported(why) | Response::Denied(why) => return Err(StartError::Refused(why)),
                 // It was removed while it moved, and will get a new id.
                 Response::Removed(_) => {}
                 response if !response.is_temporary() => return Ok(response),
@@ -130,6 +130,10 @@ impl<V: Service + 'static> Contact<V> {
     /// Tells the cluster where this node is now, and finishes its join. Returns if the node has stopped, or stops it if it was removed.
     pub(super) async fn keep(mut self) {
         let group = Arc::clone(&self.group);
+        if self.unfinished.is_some() {
+            // Its predecessor may be known by name only.
+            probe::round(&group, &self.router).await;
+        }
         // What this node knows from its log may be outdated.
         let mut is_confirmed = false;
         loop {
@@ -175,7 +179,7 @@ impl<V: Service + 'static> Contact<V> {
         }
         let is_ghost =
             |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
-        predecessors(members, id).into_iter().find(is_ghost).map(|ghost| Request::Remove { id: ghost.get() })
+        self.group.changes.names.predecessors(members, id).into_iter().find(is_ghost).map(|ghost| Request::Remove { id: ghost.get() })
     }
 
     /// If nobody leads, this tells every node, because they may have lost each other.
@@ -193,6 +197,7 @@ impl<V: Service + 'static> Contact<V> {
         if let Err(error) = record.with(|record| record.set_joining(None)).await {
             tracing::warn!(%error, "cannot record that the join is finished; the next start will check it again");
         }
+        self.group.is_joined.send_replace(true);
     }
 
     /// Waits until this node hasn't heard from a leader for long. `None` if it has stopped.

@@ -4,11 +4,12 @@ use std::mem::take;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{History, Member};
 use synod_node::{Handle, Service};
-use synod_tcp::{Network, Plaintext, TcpError, TcpOptions, TcpTransport};
+use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _};
@@ -21,15 +22,21 @@ use super::connected::{Connected, Operate, View};
 use super::directory::{Directory, Parts};
 use super::group::Group;
 use super::lifecycle::Lifecycle;
+use super::names::Names;
 use super::options::NodeOptions;
 use super::protocol::{Mark, Protocol};
 use super::record::SharedRecord;
 use super::trace_file::ToFile;
-use super::{notes, trace_file};
-use crate::endpoint::{Channel, Endpoint};
+use super::{notes, probe, trace_file};
+use crate::address::{is_same_family, resolve_all};
+use crate::endpoint::{Channel, Endpoint, Ports};
 use crate::environment::Environment;
 use crate::error::StartError;
+use crate::retry::Retry;
 use crate::storage::{Log, Snapshots, Threads};
+
+/// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A protocol, whatever its type.
 pub(super) struct Engine<V> {
@@ -56,6 +63,8 @@ pub(super) struct Launch<V> {
     pub(super) endpoint: Endpoint,
     /// Where others reach it.
     pub(super) address: SocketAddr,
+    /// The `host:port` from which that comes.
+    pub(super) name: Option<String>,
     pub(super) engine: Engine<V>,
     pub(super) options: NodeOptions,
     pub(super) environment: Environment,
@@ -67,13 +76,36 @@ pub(super) struct Launched<V> {
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) record: SharedRecord,
     pub(super) is_unused: bool,
-    /// For outgoing requests.
-    pub(super) network: Arc<dyn Network>,
-    pub(super) rpc: Arc<dyn Network>,
+    pub(super) ports: Ports,
     #[cfg(feature = "membership")]
-    pub(super) gossip: (Arc<dyn Network>, TcpOptions),
+    pub(super) tcp: TcpOptions,
     pub(super) options: NodeOptions,
     pub(super) environment: Environment,
+}
+
+impl<V> Launch<V> {
+    /// Whether the node was told how others reach it.
+    pub(super) fn is_advertised(&self) -> bool {
+        self.name.is_some() || self.options.advertise.is_some()
+    }
+
+    /// Lets others reach the node at this `host:port`, wherever that resolves to later.
+    pub(super) async fn advertise(&mut self, name: String) -> Result<(), StartError> {
+        let (Ports { network, address: own, .. }, mut retry) = (self.endpoint.ports(), Retry::within(OWN_NAME_TIMEOUT));
+        let mut is_first = true;
+        let found = loop {
+            match resolve_all(&**network, &name).await {
+                Ok(found) => break found,
+                Err(error) if std::mem::take(&mut is_first) => tracing::warn!("waiting for this node's own name: {error}"),
+                Err(_) if retry.pause().await => {}
+                Err(error) => return Err(StartError::InvalidAddress(error)),
+            }
+        };
+        let best = found.into_iter().rev().max_by_key(|it| (it.ip() == own.ip(), is_same_family(*own, *it)));
+        self.address = best.filter(|it| !it.ip().is_unspecified()).ok_or(StartError::Unspecified(*own))?;
+        self.name = Some(name);
+        Ok(())
+    }
 }
 
 impl<V: Service + Send + 'static> Launch<V> {
@@ -85,17 +117,14 @@ impl<V: Service + Send + 'static> Launch<V> {
         environment: Environment,
     ) -> Result<Self, StartError> {
         options.consensus.check().map_err(RestoreError::from)?;
-        let listen = options.address;
-        if options.plaintext == Plaintext::LoopbackOnly && !listen.ip().to_canonical().is_loopback() {
-            return Err(TcpError::PlaintextListen { listen }.into());
-        }
+        options.limits.check().map_err(StartError::Option)?;
         if options.advertise.is_some_and(|address| address.port() == 0) {
             return Err(TcpError::Option { field: "advertise", reason: "must have a port" }.into());
         }
-        let endpoint =
-            Endpoint::bind(network, listen).await.map_err(|source| TcpError::Listen { listen, source })?;
+        let endpoint = Endpoint::bind(network, options.address, options.security(), options.limits).await?;
         Ok(Self {
-            address: options.advertise.unwrap_or(endpoint.address()),
+            address: options.advertise.unwrap_or(endpoint.ports().address),
+            name: None,
             endpoint,
             engine,
             options,
@@ -125,16 +154,19 @@ impl<V: Service + Send + 'static> Launch<V> {
             let trace = path.map(|path| {
                 trace_file::create(&path, incarnation).map_err(|error| StartError::Trace(path, error))
             });
-            Ok((parts, stored, trace.transpose()?))
+            let peers = (parts.record.names()?, parts.record.charter()?);
+            Ok((parts, stored, trace.transpose()?, peers))
         };
-        let (Parts { log, mut snapshots, record, is_unused }, stored, trace) =
+        let (Parts { log, mut snapshots, record, is_unused }, stored, trace, (names, charter)) =
             self.environment.blocking(open).await?;
         snapshots.max_bytes = self.options.max_snapshot_bytes;
 
-        let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, self.endpoint.address());
-        (tcp.store, tcp.advertise, tcp.plaintext) = (store.0, self.options.advertise, self.options.plaintext);
+        let ports = self.endpoint.ports();
+        let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
+        (tcp.store, tcp.advertise) = (store.0, Some(self.address));
+        tcp.plaintext = self.options.security().for_transport();
         tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
-        let network = TcpTransport::bind_on(self.endpoint.channel(Channel::Consensus), tcp.clone()).await?;
+        let network = TcpTransport::bind_on(ports.channel(Channel::Consensus), tcp.clone()).await?;
         let peers = network.peers();
 
         let seed = store.0 ^ incarnation.get();
@@ -144,8 +176,9 @@ impl<V: Service + Send + 'static> Launch<V> {
         let setup =
             Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
         let Driven { handle, control, view, driver, threads } = (self.engine.drive)(setup)?;
+        let names = Names::new(store, self.name.clone(), names);
         let group = Group {
-            changes: Changes { id: place.id, control, view, status: handle.watch(), peers },
+            changes: Changes { id: place.id, control, view, status: handle.watch(), peers, names },
             status: handle.watch(),
             handle,
             place,
@@ -154,6 +187,8 @@ impl<V: Service + Send + 'static> Launch<V> {
             address: self.address,
             election_timeout: options.consensus.election_timeout,
             asks_for_vote: options.asks_for_vote(),
+            is_joined: watch::Sender::new(true),
+            charter,
             reason: Arc::new(OnceLock::new()),
         };
         let record = SharedRecord::new(record, self.environment.clone());
@@ -179,17 +214,21 @@ impl<V: Service + Send + 'static> Launch<V> {
             failed.cancelled().await;
             handle.stop().await;
         });
+        let group = Arc::new(group);
+        let named = Arc::clone(&group);
+        lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
+        lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
+        lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
         #[cfg(not(feature = "membership"))]
         drop(tcp);
         let launched = Launched {
-            group: Arc::new(group),
+            group,
             lifecycle,
             record: record.clone(),
             is_unused,
-            network: endpoint.network(),
-            rpc: endpoint.channel(Channel::Rpc),
+            ports: endpoint.ports().clone(),
             #[cfg(feature = "membership")]
-            gossip: (endpoint.channel(Channel::Gossip), tcp),
+            tcp,
             options,
             environment: environment.clone(),
         };

@@ -28,6 +28,7 @@ pub(super) struct Lifecycle {
 
 /// Owned by the task that outlives all others. Dropping it says that nothing runs any more.
 pub(super) struct Supervisor {
+    gate: Arc<Gate>,
     shutdown: CancellationToken,
     graceful: TaskTracker,
     _stopped: DropGuard,
@@ -46,6 +47,7 @@ impl Lifecycle {
         let gate = Arc::new(Gate { pass: Mutex::new(Some(Arc::new(drained.clone().drop_guard()))), drained });
         let graceful = TaskTracker::new();
         let supervisor = Supervisor {
+            gate: Arc::clone(&gate),
             shutdown: shutdown.clone(),
             graceful: graceful.clone(),
             _stopped: stopped.clone().drop_guard(),
@@ -65,7 +67,7 @@ impl Lifecycle {
     }
 
     pub(super) async fn drain(&self) {
-        drop(self.gate.pass.lock().unwrap_or_else(PoisonError::into_inner).take());
+        self.gate.close();
         let drained = self.shutdown.run_until_cancelled(self.gate.drained.cancelled());
         if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
             tracing::warn!("stopping although some requests have had no response for {DRAIN_TIMEOUT:?}");
@@ -79,6 +81,7 @@ impl Lifecycle {
 
 impl Supervisor {
     pub(super) async fn shut_down(&self) {
+        self.gate.close();
         self.shutdown.cancel();
         self.graceful.close();
         self.graceful.wait().await;
@@ -86,6 +89,10 @@ impl Supervisor {
 }
 
 impl Gate {
+    fn close(&self) {
+        drop(self.pass.lock().unwrap_or_else(PoisonError::into_inner).take());
+    }
+
     /// A request is open as long as it has the result.
     pub(super) fn enter(&self) -> Result<Arc<DropGuard>, String> {
         let pass = self.pass.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -12,13 +12,15 @@ use synod_transport::ids::NodeId;
 use synod_transport::replication::Config;
 
 use super::protocol::Protocol;
+use crate::limits::Limits;
+use crate::security::Security;
 
 /// Options of a [`Node`](crate::Node). Start with [`NodeOptions::new`] and change fields.
 #[non_exhaustive]
 pub struct NodeOptions {
     /// The address to listen on for clients and other nodes.
     pub address: SocketAddr,
-    /// The address where others can reach this node, if it isn't `address`.
+    /// The address where others can reach this node, if it isn't `address`. For a host name, see [`NodeBuilder::advertise`](crate::NodeBuilder::advertise).
     pub advertise: Option<SocketAddr>,
     /// How the nodes agree. Use the same on all nodes, and never change it for a folder that exists. Default Raft.
     pub protocol: Protocol,
@@ -29,6 +31,11 @@ pub struct NodeOptions {
     pub driver: synod_node::Options,
     /// Whether unencrypted messages may leave this computer.
     pub plaintext: Plaintext,
+    /// Mutual TLS for peers and clients: see `docs/security.md`. Default none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<synod_tcp::Tls>,
+    /// How many connections, watchers and bytes the node takes from clients.
+    pub limits: Limits,
     /// The longest snapshot that this node accepts. Default 16 GiB.
     pub max_snapshot_bytes: u64,
     /// Whether a node that [joins](crate::Start::Join) asks for a vote once it has caught up. A node without one has all data, but the
@@ -59,12 +66,23 @@ impl NodeOptions {
             consensus: Config::new(NodeId::ZERO),
             driver: synod_node::Options::default(),
             plaintext: Plaintext::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
+            limits: Limits::default(),
             max_snapshot_bytes: 16 << 30,
             votes: true,
             autopilot: None,
             compare_every: Duration::from_secs(3600),
             format: Format::Cbor,
             trace: None,
+        }
+    }
+
+    pub(super) fn security(&self) -> Security {
+        Security {
+            plaintext: self.plaintext,
+            #[cfg(feature = "tls")]
+            tls: self.tls.clone(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use synod_transport::ids::ClusterId;
 
+use crate::environment::Environment;
 use crate::error::StartError;
 
 /// A protocol that replicates the log of a [`Node`](crate::Node). For others, see
@@ -76,8 +77,13 @@ impl Mark {
         }
     }
 
-    /// Makes the id of a new cluster from random bits.
-    pub(super) fn apply(self, random: ClusterId) -> ClusterId {
+    /// A random id for a new cluster.
+    pub(super) fn new_cluster(self, environment: &Environment) -> Result<ClusterId, StartError> {
+        let half = || environment.random().map(u128::from).map_err(|_| StartError::Random);
+        Ok(self.apply(ClusterId(half()? << 64 | half()?)))
+    }
+
+    fn apply(self, random: ClusterId) -> ClusterId {
         let mark = match self {
             // So that chance can't produce another mark.
             Self::Raft if Self::of(random) != Self::Raft => vec![0],

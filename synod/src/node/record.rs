@@ -3,19 +3,24 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_membership::configuration::StoreId;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId};
 use synod_transport::store::{StateStore, StoreError};
 
+use super::names::Book;
 use crate::environment::Environment;
 use crate::identity::Identity;
+use crate::rpc::Charter;
 
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
 const OUTDATED: &str = "outdated";
-/// Contains a version and a [`Joining`] in postcard, or nothing.
+/// These contain a version and a value in postcard, or nothing.
 const JOINING: &str = "joining";
-const JOINING_VERSION: u8 = 1;
+const CHARTER: &str = "charter";
+const NAMES: &str = "names";
+const VERSION: u8 = 1;
 
 /// Which node of which cluster a data directory belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -105,25 +110,51 @@ impl Record {
     }
 
     pub(super) fn joining(&self) -> Result<Option<Joining>, StoreError> {
-        let unreadable = |why: String| StoreError::Fatal(format!("the record of an unfinished join {why}"));
-        match self.identity.state.get(JOINING)?.as_deref() {
-            None | Some([]) => Ok(None),
-            Some([JOINING_VERSION, joining @ ..]) => postcard::from_bytes(joining)
-                .map(Some)
-                .map_err(|error| unreadable(format!("is damaged: {error}"))),
-            Some([version, ..]) => {
-                Err(unreadable(format!("has version {version}, and this program reads {JOINING_VERSION}")))
-            }
-        }
+        self.get(JOINING)
     }
 
     pub(super) fn set_joining(&mut self, joining: Option<&Joining>) -> Result<(), StoreError> {
-        if self.joining()?.as_ref() == joining {
+        self.set(JOINING, joining)
+    }
+
+    /// How the cluster was created, if that was from a list of peers.
+    pub(super) fn charter(&self) -> Result<Option<Charter>, StoreError> {
+        let cluster = self.place.map(|place| place.cluster.0.to_be_bytes());
+        Ok(self.get(CHARTER)?.filter(|it: &Charter| Some(it.cluster) == cluster))
+    }
+
+    pub(super) fn set_charter(&mut self, charter: &Charter) -> Result<(), StoreError> {
+        self.set(CHARTER, Some(charter))
+    }
+
+    pub(super) fn names(&self) -> Result<Book, StoreError> {
+        self.get(NAMES).map(Option::unwrap_or_default)
+    }
+
+    pub(super) fn set_names(&mut self, mut names: Book) -> Result<(), StoreError> {
+        names.retain(|_, name| name.is_some());
+        self.set(NAMES, Some(&names).filter(|names| !names.is_empty()))
+    }
+
+    fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
+        let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
+        match self.identity.state.get(key)?.as_deref() {
+            None | Some([]) => Ok(None),
+            Some([VERSION, value @ ..]) => {
+                postcard::from_bytes(value).map(Some).map_err(|error| unreadable(format!("is damaged: {error}")))
+            }
+            Some([version, ..]) => Err(unreadable(format!("has version {version}, and this program reads {VERSION}"))),
+        }
+    }
+
+    /// Writes only what has changed.
+    fn set(&mut self, key: &str, value: Option<&impl Serialize>) -> Result<(), StoreError> {
+        let encoded = value.map(|value| postcard::to_extend(value, vec![VERSION])).transpose();
+        let encoded = encoded.map_err(|error| StoreError::Fatal(error.to_string()))?.unwrap_or_default();
+        if self.identity.state.get(key)?.unwrap_or_default() == encoded {
             return Ok(());
         }
-        let encoded = joining.map(|joining| postcard::to_extend(joining, vec![JOINING_VERSION])).transpose();
-        let encoded = encoded.map_err(|error| StoreError::Fatal(error.to_string()))?;
-        self.identity.state.set(JOINING, &encoded.unwrap_or_default())
+        self.identity.state.set(key, &encoded)
     }
 }
 

@@ -6,49 +6,57 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use synod_node::Service;
-use synod_tcp::TcpError;
 
 use super::group::Group;
 use super::launch::Launched;
 use super::lifecycle::{Gate, Lifecycle};
-use crate::error::StartError;
 use crate::rpc::{Link, Request, Response, Router, Rpc, Server, serve};
 
 /// Begins to answer remote callers with this handler, and returns the link for local ones.
-pub(super) async fn open<V: Service + Send + 'static>(
-    node: &Launched<V>,
-    handler: Arc<dyn Rpc>,
-) -> Result<Link, StartError> {
-    let Launched { group, lifecycle, options, .. } = node;
-    let listen = group.address;
-    let listener = node.rpc.listen(listen).await.map_err(|source| TcpError::Listen { listen, source })?;
-    let view = group.changes.view.clone();
+pub(super) fn open<V: Service + Send + 'static>(node: &Launched<V>, handler: Arc<dyn Rpc>) -> Link {
+    let Launched { group, lifecycle, options, ports, .. } = node;
+    let (gate, roster) = (Arc::clone(&lifecycle.gate), Arc::clone(group));
     let server = Server {
-        handler: Arc::new(Gated { handler: Arc::clone(&handler), gate: Arc::clone(&lifecycle.gate) }),
-        cluster: group.place.cluster,
-        members: Box::new(move || view.borrow().members.1.iter().map(|(_, member)| member.address).collect()),
+        handler: Arc::new(Gated { handler: Arc::clone(&handler), group: Arc::clone(group), gate }),
+        cluster: Some(group.place.cluster),
+        members: Box::new(move || roster.changes.roster()),
         max_command_bytes: options.driver.max_frame_bytes,
         shutdown: lifecycle.shutdown.clone(),
     };
-    lifecycle.spawn_graceful(serve(listener, server));
-    let router = Router::new(Arc::clone(&node.network), Vec::new(), Some(group.place.cluster));
+    lifecycle.spawn_graceful(serve(ports.clients(), server));
+    let router = Router::new(Arc::clone(&ports.network), Vec::new(), Some(group.place.cluster));
     let local = Local { handler, group: Arc::clone(group), router, lifecycle: Arc::clone(lifecycle) };
-    Ok(Link::new(Arc::new(local), node.environment.clone()))
+    Link::new(Arc::new(local), node.environment.clone())
 }
 
 /// Lets a node that stops answer the open requests first.
-struct Gated {
+struct Gated<V> {
     handler: Arc<dyn Rpc>,
+    group: Arc<Group<V>>,
     gate: Arc<Gate>,
 }
 
+impl<V> Gated<V> {
+    /// A client elsewhere may reach the leader only by its name.
+    fn redirect(&self, address: SocketAddr) -> Response {
+        let leader = self.group.status.borrow().leader;
+        match leader.and_then(|id| self.group.changes.locate(id)) {
+            Some((address, Some(name))) => Response::RedirectByName(address, name),
+            _ => Response::Redirect(address),
+        }
+    }
+}
+
 #[async_trait]
-impl Rpc for Gated {
+impl<V: Service + 'static> Rpc for Gated<V> {
     async fn request(&self, request: Request) -> Response {
         // Long polls would delay the stop, and leases must be renewed until the leadership is handed over.
         let is_counted = !matches!(request, Request::Watch { .. } | Request::Locks(_));
         match is_counted.then(|| self.gate.enter()).transpose() {
-            Ok(_open) => self.handler.request(request).await,
+            Ok(_open) => match self.handler.request(request).await {
+                Response::Redirect(leader) => self.redirect(leader),
+                response => response,
+            },
             Err(why) => Response::NotDone(why),
         }
     }
@@ -66,7 +74,7 @@ impl<V> Local<V> {
     async fn forward(&self, leader: SocketAddr, request: Request) -> Response {
         match self.router.request_at(leader, request).await {
             // This node will hear of the new leader, too.
-            Response::Redirect(_) => Response::NotDone("the leader has changed".to_owned()),
+            Response::Redirect(_) | Response::RedirectByName(..) => Response::NotDone("the leader has changed".to_owned()),
             response => response,
         }
     }
@@ -75,6 +83,10 @@ impl<V> Local<V> {
 #[async_trait]
 impl<V: Service + 'static> Rpc for Local<V> {
     async fn request(&self, request: Request) -> Response {
+        // Leases are renewed while the node drains, so they don't pass the gate.
+        if matches!(request, Request::Locks(_)) && self.lifecycle.shutdown.is_cancelled() {
+            return Response::Refused("the node has stopped".to_owned());
+        }
         match self.handler.request(request.clone()).await {
             Response::Redirect(leader) => self.forward(leader, request).await,
             own @ (Response::NotDone(_) | Response::Missed(_))

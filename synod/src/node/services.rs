@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use synod_node::Consistency;
-use synod_service::internal::Feed;
+use synod_service::internal::{Feed, owned_request};
 use synod_service::{App, Format, Replica, WatchError};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,6 +21,8 @@ use crate::rpc::{Request, Response, Rpc};
 const LONG_POLL: Duration = Duration::from_secs(1);
 /// After this many election timeouts without contact to a quorum, watches fail. An election usually takes less than two.
 const CUT_OFF_TIMEOUTS: u32 = 4;
+/// How often the sessions are counted.
+const SESSIONS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Services<A> {
     pub(super) group: Arc<Group<Replica<A>>>,
@@ -34,7 +36,12 @@ pub(super) struct Services<A> {
 impl<A: App> Rpc for Services<A> {
     async fn request(&self, request: Request) -> Response {
         let answered = match request {
-            Request::Call(request) => self.call(request).await,
+            Request::Call(request) => self.call(None, request).await,
+            Request::CallAs { owner, request } => self.call(Some(owner), request).await,
+            query @ Request::Query(_) if self.log.awaits_migration() => match self.log.is_migrated().await {
+                Ok(_) => Ok(self.group.request(query).await),
+                Err(failure) => Err(failure),
+            },
             Request::Watch { after } => Ok(self.watch(after).await),
             // Boxed, so that this future stays small.
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
@@ -50,7 +57,7 @@ impl<A: App> Rpc for Services<A> {
 }
 
 impl<A: App> Services<A> {
-    async fn call(&self, request: Bytes) -> Result<Response, Response> {
+    async fn call(&self, owner: Option<String>, mut request: Bytes) -> Result<Response, Response> {
         if SharedLog::<A>::is_lock_service() {
             // Clients would otherwise be able to end leases.
             return Err(Response::Refused(
@@ -60,6 +67,12 @@ impl<A: App> Services<A> {
         self.group.require_leader()?;
         // A replica that can't read an entry stops.
         Replica::<A>::validate(&request).map_err(Response::Refused)?;
+        // In format version 2, sessions have no owners.
+        let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
+        if let Some(owner) = owner.filter(|_| is_migrated) {
+            let too_long = || Response::Refused("the name in the certificate is too long".to_owned());
+            request = owned_request(&owner, &request).ok_or_else(too_long)?;
+        }
         Ok(self.group.propose(request).await)
     }
 
@@ -95,6 +108,16 @@ pub(super) async fn compare_states<A: App>(group: Arc<Group<Replica<A>>>, every:
             // If this fails, a later one will do.
             group.propose(check).await;
         }
+    }
+}
+
+/// Reports how many sessions the application has.
+pub(super) async fn count_sessions<A: App>(group: Arc<Group<Replica<A>>>) {
+    loop {
+        if let Ok(count) = group.handle.read(Consistency::Stale, Replica::session_count).await {
+            metrics::gauge!("synod_sessions", "node" => group.place.id.get().to_string()).set(count as f64);
+        }
+        sleep(SESSIONS_INTERVAL).await;
     }
 }
 

@@ -84,16 +84,37 @@ impl<A: App> SharedLog<A> {
         extension_reply(&done(self.group.propose(extension_request(command)).await)?).ok_or_else(unreadable)
     }
 
-    async fn require_builtins(&self) -> Result<(), Response> {
-        if !self.is_migrated.load(Ordering::Relaxed) {
+    /// Whether the cluster was created for format version 3, and may not have switched to it yet.
+    pub(super) fn awaits_migration(&self) -> bool {
+        self.group.charter.as_ref().is_some_and(|it| it.uses_cbor) && !self.is_migrated.load(Ordering::Relaxed)
+    }
+
+    /// Whether the cluster has format version 3. Switches to it if the cluster was created for it.
+    pub(super) async fn is_migrated(&self) -> Result<bool, Response> {
+        if self.is_migrated.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        // Boxed, so that this future stays small.
+        Box::pin(async {
             if self.read(Consistency::Linearizable, |replica| Some(replica.format())).await? != Format::Cbor {
-                let why =
-                    "locks and registers in an application's log need format version 3: run `Admin::migrate`";
-                return Err(Response::Refused(why.to_owned()));
+                if !self.awaits_migration() {
+                    return Ok(self.is_migrated.load(Ordering::Relaxed));
+                }
+                // The caller's own request has had no effect yet.
+                done(self.group.propose(Replica::<A>::migration()).await).map_err(|failure| match failure {
+                    Response::InDoubt(why) => Response::NotDone(why),
+                    failure => failure,
+                })?;
             }
             self.is_migrated.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+            Ok(true)
+        })
+        .await
+    }
+
+    async fn require_builtins(&self) -> Result<(), Response> {
+        let why = "locks and registers in an application's log need format version 3: run `Admin::migrate`";
+        if self.is_migrated().await? { Ok(()) } else { Err(Response::Refused(why.to_owned())) }
     }
 
     async fn read<R: Send + 'static>(

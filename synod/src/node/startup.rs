@@ -8,39 +8,20 @@ use synod_service::{App, Format, Replica};
 
 use super::Node;
 use super::directory::Directory;
-use super::joining::{Contact, Joiner, follow_advice};
+use super::entry::{Entry, Plan, enter};
+use super::joining::{Contact, follow_advice};
 use super::launch::{Launch, Launched};
 use super::record::Joining;
-use super::serve;
-use super::services::{Services, compare_states, guard_watches};
+use super::{probe, serve};
+use super::services::{Services, compare_states, count_sessions, guard_watches};
 use super::shared_log::SharedLog;
 use crate::error::StartError;
 use crate::locks::server::LockServer;
 use crate::retry::Retry;
-use crate::rpc::{Response, Router, Rpc};
+use crate::rpc::{Request, Response, Router, Rpc, until_final};
 
-/// How a node starts. [`Found`](Self::Found) and [`Join`](Self::Join) also start a node that has run before, so you can use the same
-/// arguments every time. A node that was interrupted while it joined finishes that with any of them.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Start {
-    /// Create a cluster with this node as its only member. Do this on a single node, and let all others join it.
-    ///
-    /// If a disk is replaced, this would create a second, empty cluster. Use [`Existing`](Self::Existing) to rule that out.
-    Found,
-    /// Become a member of the cluster to which one of these nodes belongs, such as `10.0.0.1:7000`. Waits until that is possible, and until
-    /// this node has the data. It gets its vote shortly afterwards: see [`Node::wait_for_members`].
-    /// A new node at the address of a member takes the place of that member, which has lost its data.
-    Join(Vec<String>),
-    /// Start only if the data directory contains a node.
-    Existing,
-}
-
-impl Start {
-    /// Become a member of the cluster to which one of these nodes belongs.
-    pub fn join<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Self {
-        Self::Join(nodes.into_iter().map(Into::into).collect())
-    }
-}
+/// For how many election timeouts a new node waits for its vote. It may need an operator, for example if a voter is dead.
+const VOTE_TIMEOUTS: u32 = 4;
 
 /// What a node runs only if it is asked to.
 #[derive(Default)]
@@ -68,17 +49,10 @@ pub(super) struct Startup<A> {
     pub(super) extras: Extras,
 }
 
-/// How a node gets into its cluster.
-struct Plan {
-    seeds: Vec<String>,
-    wants_vote: bool,
-    joining: Option<Joining>,
-}
-
 impl<A: App> Startup<A> {
-    pub(super) async fn run(self, start: Start) -> Result<Node<Replica<A>>, StartError> {
-        let Self { launch, directory, replica, extras } = self;
-        let (directory, plan, joiner) = match enter(&launch, directory, start).await {
+    pub(super) async fn run(self, name: Option<String>, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
+        let Self { mut launch, directory, replica, extras } = self;
+        let (directory, plan, joiner) = match enter(&mut launch, directory, name, entry).await {
             Ok(entered) => entered,
             Err(error) => {
                 launch.endpoint.close().await;
@@ -106,38 +80,9 @@ pub(super) async fn bare<V: Service + Send + 'static>(
     let node = launch.run(directory, service).await?;
     let started = async {
         restored(&node).await?;
-        expose(&node, node.group.clone()).await
+        Ok(expose(&node, node.group.clone(), Vec::new()))
     };
     or_stop(&node, started).await
-}
-
-/// Bootstraps or joins a cluster, unless that has happened. Returns the joiner if the node hasn't caught up yet.
-async fn enter<V>(
-    launch: &Launch<V>,
-    directory: Directory,
-    start: Start,
-) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
-    let Launch { options, environment, address, .. } = launch;
-    let (mark, address, place) = (launch.engine.mark, *address, directory.record.place);
-    let (stored, mut directory) = environment.blocking(move || (directory.record.joining(), directory)).await;
-    let (stored, may_vote) = (stored?, options.asks_for_vote());
-    let has_data = stored.as_ref().map_or(place.is_some(), |joining| joining.has_data);
-    let is_joining = stored.is_some() || (place.is_none() && matches!(start, Start::Join(_)));
-    let (seeds, wants_vote) = match (start, stored) {
-        (Start::Join(seeds), _) => (seeds, may_vote),
-        (_, Some(joining)) => (joining.seeds, joining.wants_vote && may_vote),
-        (_, None) => (Vec::new(), false),
-    };
-    let joining = is_joining.then(|| Joining { seeds: seeds.clone(), wants_vote, has_data });
-    let joiner =
-        joining.clone().filter(|_| !has_data).map(|it| Joiner::new(launch.endpoint.network(), it, place));
-    if let Some(joiner) = &joiner {
-        directory = joiner.join(directory, mark, address, environment).await?;
-    } else if place.is_none() {
-        directory =
-            environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
-    }
-    Ok((directory, Plan { seeds, wants_vote, joining }, joiner))
 }
 
 async fn complete<A: App>(
@@ -164,36 +109,13 @@ async fn complete<A: App>(
         feed: feed.clone(),
         environment: environment.clone(),
     };
-    let started = expose(node, Arc::new(services)).await?;
+    group.is_joined.send_replace(plan.joining.is_none());
+    let started = expose(node, Arc::new(services), plan.seeds.clone());
     lifecycle.spawn(grantor);
     lifecycle.spawn(compare_states(Arc::clone(group), options.compare_every));
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
-
-    let contact = |wants_vote, unfinished| Contact {
-        group: Arc::clone(group),
-        router: Router::new(Arc::clone(&node.network), plan.seeds.clone(), Some(group.place.cluster)),
-        wants_vote,
-        unfinished,
-        has_autopilot: options.autopilot.is_some(),
-    };
-    let is_current = || async { group.handle.read(Consistency::Linearizable, |_| ()).await.is_ok() };
-    if let Some(joining) = plan.joining.clone().filter(|joining| !joining.has_data) {
-        let caught_up = tokio::select! {
-            biased;
-            caught_up = until(node, is_current) => caught_up,
-            () = contact(false, None).keep() => Err(stop(node).await),
-        };
-        caught_up.map_err(StartError::Refused)?;
-        node.record
-            .with(move |record| record.set_joining(Some(&Joining { has_data: true, ..joining })))
-            .await?;
-    } else if members.iter().all(|(id, _)| members.votes(id) == (id == group.place.id))
-        && members.votes(group.place.id)
-    {
-        // The only voter needs nobody else, so it can be as ready as after its first start.
-        until(node, is_current).await.map_err(StartError::Failed)?;
-    }
-    lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
+    lifecycle.spawn(count_sessions(Arc::clone(group)));
+    settle(node, &*started.link.rpc, plan).await?;
     #[cfg(feature = "membership")]
     if let Some(metadata) = extras.gossip {
         return Ok(Node { gossip: Some(Arc::new(super::gossip::start(node, metadata).await?)), ..started });
@@ -203,22 +125,65 @@ async fn complete<A: App>(
     Ok(started)
 }
 
-/// Begins to answer requests.
-async fn expose<V: Service + Send + 'static>(
-    node: &Launched<V>,
-    handler: Arc<dyn Rpc>,
-) -> Result<Node<V>, StartError> {
-    if node.options.autopilot.is_some() {
-        node.lifecycle.spawn(follow_advice(Arc::clone(&node.group)));
+/// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
+async fn settle<V: Service + 'static>(node: &Launched<V>, cluster: &dyn Rpc, plan: Plan) -> Result<(), StartError> {
+    let Launched { group, lifecycle, options, ports, .. } = node;
+    let (id, members) = (group.place.id, group.members());
+    let contact = |wants_vote, unfinished| Contact {
+        group: Arc::clone(group),
+        router: Router::new(Arc::clone(&ports.network), plan.seeds.clone(), Some(group.place.cluster)),
+        wants_vote,
+        unfinished,
+        has_autopilot: options.autopilot.is_some(),
+    };
+    let is_current = || async { group.handle.read(Consistency::Linearizable, |_| ()).await.is_ok() };
+    let joining = plan.joining.clone().filter(|joining| !joining.has_data);
+    if joining.is_some() || plan.is_founding {
+        let caught_up = tokio::select! {
+            biased;
+            caught_up = until(node, is_current) => caught_up,
+            () = contact(false, None).keep() => Err(stop(node).await),
+        };
+        caught_up.map_err(StartError::Refused)?;
+    } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
+        // The only voter needs nobody else, so it can be as ready as after its first start.
+        until(node, is_current).await.map_err(StartError::Failed)?;
     }
-    Ok(Node {
-        link: serve::open(node, handler).await?,
-        group: Arc::clone(&node.group),
-        lifecycle: Arc::clone(&node.lifecycle),
-        network: Arc::clone(&node.network),
+    let is_new = joining.is_some();
+    if let Some(joining) = joining {
+        node.record.with(move |record| record.set_joining(Some(&Joining { has_data: true, ..joining }))).await?;
+    }
+    lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
+    if is_new && plan.wants_vote {
+        let (mut is_joined, limit) = (group.is_joined.subscribe(), group.election_timeout * VOTE_TIMEOUTS);
+        let promoted = tokio::time::timeout(limit, async {
+            drop(is_joined.wait_for(|is_joined| *is_joined).await);
+            // This changes nothing, and returns once the configuration is committed.
+            until_final(cluster, &Request::Promote { id: id.get() }, limit).await
+        });
+        if !matches!(promoted.await, Ok(Response::Done(_))) {
+            tracing::warn!("node {id} has no vote yet, and keeps asking for one");
+        }
+    }
+    Ok(())
+}
+
+/// Begins to answer requests.
+fn expose<V: Service + Send + 'static>(node: &Launched<V>, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> Node<V> {
+    let Launched { group, lifecycle, ports, .. } = node;
+    if node.options.autopilot.is_some() {
+        lifecycle.spawn(follow_advice(Arc::clone(group)));
+    }
+    let router = Router::new(Arc::clone(&ports.network), seeds, Some(group.place.cluster));
+    lifecycle.spawn(probe::keep(Arc::clone(group), router));
+    Node {
+        link: serve::open(node, handler),
+        group: Arc::clone(group),
+        lifecycle: Arc::clone(lifecycle),
+        network: Arc::clone(&ports.network),
         #[cfg(feature = "membership")]
         gossip: None,
-    })
+    }
 }
 
 /// The driver restores the service from the latest snapshot before it runs any read.

@@ -43,7 +43,8 @@ impl Backend for OverRpc {
                 }
                 response => {
                     tracing::warn!("a register is unavailable: {response}");
-                    return Err(ChangeError::Unavailable);
+                    let is_denied = matches!(response, Response::Denied(_));
+                    return Err(if is_denied { ChangeError::Denied } else { ChangeError::Unavailable });
                 }
             }
         }

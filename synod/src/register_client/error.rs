@@ -24,6 +24,9 @@ pub enum ChangeError {
     /// [`Admin::migrate`](crate::Admin::migrate). The cause is logged. Nothing was done.
     #[error("no node could serve the request in time, or the cluster has an older format or version")]
     Unavailable,
+    /// The client's credentials are missing or invalid, or their role doesn't allow it. The cause is logged. Nothing was done.
+    #[error("the cluster doesn't accept these credentials, or their role doesn't allow this")]
+    Denied,
 }
 
 /// Shows the message, because `main` prints an error with `Debug` if it returns one.

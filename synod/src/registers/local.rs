@@ -90,19 +90,3 @@ impl Rpc for Local {
         }
     }
 }
-
-/// The connections that [`TcpOptions::guests`](synod_tcp::TcpOptions::guests) passes on.
-pub(super) struct Guests(pub(super) tokio::sync::mpsc::Receiver<tokio::net::TcpStream>);
-
-#[async_trait]
-impl synod_tcp::Listener for Guests {
-    fn local_addr(&self) -> std::io::Result<std::net::SocketAddr> {
-        Err(std::io::ErrorKind::Unsupported.into())
-    }
-
-    async fn accept(&mut self) -> std::io::Result<(Box<dyn synod_tcp::Stream>, std::net::SocketAddr)> {
-        let Some(stream) = self.0.recv().await else { return std::future::pending().await };
-        let from = stream.set_nodelay(true).and_then(|()| stream.peer_addr())?;
-        Ok((Box::new(stream), from))
-    }
-}

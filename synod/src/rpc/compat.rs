@@ -5,11 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use synod_tcp::Stream;
 use tokio_util::sync::CancellationToken;
 
-use super::Rpc;
-use super::message::{Greeting, Request, Response};
+use super::message::{Greeting, Refusal, Request, Response};
 use super::wire::{Wire, within};
 
 pub(super) const VERSION: u16 = 1;
@@ -22,29 +20,44 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The cluster and the members.
 type OldGreeting = (u128, Vec<SocketAddr>);
 
-pub(super) async fn serve(
+pub(super) async fn serve<F: Future<Output = Response>>(
     mut wire: Wire,
     greeting: Greeting,
-    handler: &dyn Rpc,
+    handler: impl Fn(Request) -> F,
     shutdown: &CancellationToken,
 ) -> io::Result<()> {
-    let greeting: OldGreeting = (u128::from_be_bytes(greeting.cluster), greeting.members);
-    within(SERVER_TIMEOUT, wire.send(postcard::to_stdvec(&greeting).map_err(io::Error::other)?)).await?;
+    // The client would keep the wrong id of the cluster.
+    if greeting.is_starting {
+        return Ok(());
+    }
+    send(&mut wire, &(u128::from_be_bytes(greeting.cluster), greeting.members)).await?;
     while let Some(frame) = shutdown.run_until_cancelled(within(IDLE_TIMEOUT, wire.receive())).await {
         let request = postcard::from_bytes(&frame?).map_err(io::Error::other)?;
-        let response = within(SERVER_TIMEOUT, handler.request(request).map(Ok)).await?;
-        within(SERVER_TIMEOUT, wire.send(postcard::to_stdvec(&response).map_err(io::Error::other)?)).await?;
+        let response = match within(SERVER_TIMEOUT, handler(request).map(Ok)).await? {
+            Response::RedirectByName(leader, _) => Response::Redirect(leader),
+            response => response,
+        };
+        send(&mut wire, &response).await?;
     }
     Ok(())
 }
 
-pub(super) async fn open(stream: Box<dyn Stream>) -> io::Result<(Wire, Greeting)> {
-    let (wire, greeting) = Wire::open(stream, VERSION).await?;
-    let (cluster, members): OldGreeting = postcard::from_bytes(&greeting).map_err(io::Error::other)?;
-    Ok((
-        wire,
-        Greeting { version: VERSION, cluster: cluster.to_be_bytes(), members, max_frame_bytes: usize::MAX },
-    ))
+/// A greeting can't say no, so the response to the first request does. A client that may return must not get a wrong id of the cluster.
+pub(super) async fn refuse(mut wire: Wire, refusal: Refusal) -> io::Result<()> {
+    let Refusal::Denied(why) = refusal else { return Ok(()) };
+    send(&mut wire, &OldGreeting::default()).await?;
+    wire.receive().await?;
+    send(&mut wire, &Response::Refused(why)).await
+}
+
+async fn send(wire: &mut Wire, message: &(impl serde::Serialize + Sync)) -> io::Result<()> {
+    within(SERVER_TIMEOUT, wire.send(postcard::to_stdvec(message).map_err(io::Error::other)?)).await
+}
+
+pub(super) fn greeting(frame: &[u8]) -> io::Result<Greeting> {
+    let (cluster, members): OldGreeting = postcard::from_bytes(frame).map_err(io::Error::other)?;
+    let cluster = cluster.to_be_bytes();
+    Ok(Greeting { version: VERSION, cluster, members, max_frame_bytes: usize::MAX, ..Greeting::default() })
 }
 
 /// Sends a request on an idle connection, or on one from `connect`. Returns the connection, unless it has failed or the node has changed.
@@ -64,7 +77,7 @@ pub(super) async fn exchange(
             Err(error) => return (Response::NotDone(format!("{address}: {error}")), None),
         },
     };
-    if matches!(request, Request::Watch { .. } | Request::Register(_)) {
+    if matches!(request, Request::Watch { .. } | Request::Register(_) | Request::Describe { .. }) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));
     }
     let exchanged = within(CLIENT_TIMEOUT, async {

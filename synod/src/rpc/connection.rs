@@ -3,13 +3,11 @@
 //! Requests have no timeout here. Instead, a node sends heartbeats while it works, and the connection fails when they stop.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -18,14 +16,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 use super::compat;
+use super::dial::{Target, dial, handshake};
 use super::message::{Greeting, Request, Response};
-use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, VERSION, Wire, within};
-use crate::address::resolve_all;
+use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, Wire};
 
-/// How long connecting to one address may take, with the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long looking up a name may take. That leaves a call the time to try another node.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 /// After this many heartbeat intervals without a byte, the node counts as failed. They are counted, so a pause of this process isn't blamed
 /// on the node.
 const MAX_SILENT_TICKS: u32 = 4;
@@ -38,55 +32,30 @@ const MAX_QUEUED_BYTES: usize = 256 << 10;
 /// The most connections to a node that speaks version 1.
 const MAX_OLD_CONNECTIONS: usize = 256;
 
-/// Where a node is.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Target {
-    Address(SocketAddr),
-    /// Resolved for each connection.
-    Name(Arc<str>),
-}
-
-impl From<String> for Target {
-    fn from(name: String) -> Self {
-        name.parse().map_or_else(|_| Self::Name(name.into()), Self::Address)
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address(address) => address.fmt(f),
-            Self::Name(name) => name.fmt(f),
-        }
-    }
-}
-
 /// Why a request wasn't sent.
 #[derive(Clone, Debug)]
-pub(super) struct Unsent {
+pub(crate) struct Unsent {
     pub(super) kind: io::ErrorKind,
-    pub(super) why: String,
+    pub(crate) why: String,
 }
 
 type Caller = oneshot::Sender<Result<Response, Unsent>>;
 
 /// The way to the task. That ends when the connection fails, is idle, or all clones of this are dropped.
 #[derive(Clone)]
-pub(super) struct Connection(mpsc::Sender<(Request, Caller)>);
+pub(crate) struct Connection(mpsc::Sender<(Request, Caller)>);
 
 impl Connection {
     /// Starts to connect. No request is sent unless `check` accepts the greeting. `ended` is called even if no caller waits any more.
-    pub(super) fn open(
+    pub(crate) fn open(
         network: Arc<dyn Network>,
         target: Target,
-        check: impl FnOnce(&Greeting) -> io::Result<()> + Send + 'static,
+        check: impl Fn(&Target, &Greeting) -> io::Result<()> + Send + Sync + 'static,
         ended: impl FnOnce(&Target) + Send + 'static,
     ) -> Self {
         let (sender, mut requests) = mpsc::channel::<(Request, Caller)>(QUEUE);
         tokio::spawn(async move {
-            let dialled =
-                dial(&*network, &target).await.and_then(|dialled| check(&dialled.1).map(|()| dialled));
-            let error = match dialled {
+            let error = match dial(&*network, &target, |greeting| check(&target, greeting)).await {
                 Ok((wire, greeting, address)) if greeting.version == compat::VERSION => {
                     run_old(&*network, (address, greeting.cluster), wire, &mut requests).await
                 }
@@ -105,11 +74,11 @@ impl Connection {
         Self(sender)
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.0.is_closed()
     }
 
-    pub(super) async fn request(&self, request: Request) -> Result<Response, Unsent> {
+    pub(crate) async fn request(&self, request: Request) -> Result<Response, Unsent> {
         let (caller, response) = oneshot::channel();
         let closed =
             |_| Unsent { kind: io::ErrorKind::NotConnected, why: "the connection was closed".to_owned() };
@@ -118,42 +87,6 @@ impl Connection {
             .await
             .unwrap_or_else(|_| Ok(Response::InDoubt("the connection's runtime has ended".to_owned())))
     }
-}
-
-/// Tries all addresses of the target.
-async fn dial(network: &dyn Network, target: &Target) -> io::Result<(Wire, Greeting, SocketAddr)> {
-    let addresses = match target {
-        Target::Address(address) => vec![*address],
-        Target::Name(name) => within(LOOKUP_TIMEOUT, resolve_all(name)).await?,
-    };
-    let mut failure = io::ErrorKind::NotFound.into();
-    for address in addresses {
-        match within(CONNECT_TIMEOUT, handshake(network, address)).await {
-            Ok((wire, greeting)) => return Ok((wire, greeting, address)),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-async fn handshake(network: &dyn Network, address: SocketAddr) -> io::Result<(Wire, Greeting)> {
-    let (wire, greeting) = match Wire::open(network.connect(address).await?, VERSION).await {
-        // A node of release 9fda05c doesn't negotiate.
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
-        {
-            return compat::open(network.connect(address).await?).await;
-        }
-        opened => opened?,
-    };
-    let greeting: Greeting = minicbor_serde::from_slice(&greeting).map_err(io::Error::other)?;
-    if greeting.version != VERSION {
-        return Err(io::Error::other(format!(
-            "it speaks version {}, and this client {VERSION}",
-            greeting.version
-        )));
-    }
-    Ok((wire, greeting))
 }
 
 fn answer(caller: Caller, response: Result<Response, Unsent>) {

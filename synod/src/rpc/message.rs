@@ -1,5 +1,6 @@
 //! What clients and nodes send each other. Postcard encodes variants by position, so they are only ever added at the end.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -7,7 +8,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// What a node says first, in CBOR. Later versions may add fields.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Greeting {
     /// The version that both sides use from here on.
     pub(crate) version: u16,
@@ -17,6 +19,21 @@ pub(crate) struct Greeting {
     pub(crate) members: Vec<SocketAddr>,
     /// The node closes the connection after a longer frame.
     pub(crate) max_frame_bytes: usize,
+    /// The host name of each member, if it has one.
+    pub(crate) names: Vec<Option<String>>,
+    /// The node answers only [`Request::Describe`], and `cluster` means nothing.
+    pub(crate) is_starting: bool,
+    /// The node closes the connection, and the other fields mean nothing.
+    pub(crate) refusal: Option<Refusal>,
+}
+
+/// Why a connection isn't served.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Refusal {
+    /// It lacks credentials.
+    Denied(String),
+    /// The node has too many.
+    Busy(String),
 }
 
 /// A request to a cluster.
@@ -54,12 +71,16 @@ pub(crate) enum Request {
     Watch { after: u64 },
     /// Read or change a register.
     Register(Bytes),
+    /// Like `Call`, in a session of this identity. A node makes it from the call of an authenticated client.
+    CallAs { owner: String, request: Bytes },
+    /// Describe this node to a peer, which has this data directory and host name. It is confirming if it is about to create a cluster.
+    Describe { store: u64, name: Option<String>, is_confirming: bool },
 }
 
 impl Request {
     /// Whether it concerns the node that receives it, so that it isn't routed to the leader.
     pub(super) fn is_for_one_node(&self) -> bool {
-        matches!(self, Self::Stale(_) | Self::Status | Self::CanMigrate)
+        matches!(self, Self::Stale(_) | Self::Status | Self::CanMigrate | Self::Describe { .. })
     }
 }
 
@@ -88,12 +109,77 @@ pub(crate) enum Response {
     Missed(u64),
     /// This node doesn't know the request. Nothing happened.
     Unsupported(String),
+    /// The caller's credentials don't allow it. Nothing happened.
+    Denied(String),
+    /// This node has reached a limit. Nothing happened.
+    Busy(String),
+    /// The leader is there, and has this host name.
+    RedirectByName(SocketAddr, String),
+    /// How an `Overview` travels if members have host names: version 1 has no room for them in [`MemberStatus`].
+    NamedOverview(Overview, Vec<Option<String>>),
+    /// The response to [`Request::Describe`].
+    Description(Box<Description>),
+}
+
+/// What peers tell each other outside the log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) store: u64,
+    /// The host names of this node and the members, by data directory. `None` for one that is known to have none.
+    pub(crate) names: BTreeMap<u64, Option<String>>,
+    /// The node's wall clock, in microseconds since 1970.
+    pub(crate) time: u64,
+    pub(crate) stage: Stage,
+}
+
+/// How far a node is; see `synod/spec/Bootstrap.tla`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// It confirms nothing.
+    Starting,
+    /// It has no data, and waits for a cluster of these peers. Others reach it at this address.
+    Empty { peers: Vec<String>, address: SocketAddr },
+    /// It belongs to a cluster, which may not have had a leader yet.
+    Member { charter: Option<Charter>, has_led: bool },
+}
+
+/// How a cluster was created from a list of peers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Charter {
+    /// Its id, big-endian.
+    pub(crate) cluster: [u8; 16],
+    /// The data directory, address and host name of each founder. Their ids count from 1.
+    pub(crate) founders: Vec<(u64, SocketAddr, Option<String>)>,
+    /// Whether it switches to format version 3 before its first command.
+    pub(crate) uses_cbor: bool,
 }
 
 impl Response {
+    /// Whether it travels in CBOR.
+    pub(super) fn is_report(&self) -> bool {
+        matches!(self, Self::Overview(_) | Self::Status(_) | Self::Description(_))
+    }
+
+    /// The form in which it travels.
+    pub(super) fn unfold(self) -> Self {
+        match self {
+            Self::Overview(overview) if overview.members.iter().any(|it| it.name.is_some()) => {
+                let names = overview.members.iter().map(|it| it.name.clone()).collect();
+                Self::NamedOverview(overview, names)
+            }
+            other => other,
+        }
+    }
+
+    pub(super) fn fold(self) -> Self {
+        let Self::NamedOverview(mut overview, names) = self else { return self };
+        overview.members.iter_mut().zip(names).for_each(|(member, name)| member.name = name);
+        Self::Overview(overview)
+    }
+
     /// Whether another attempt can have a better result.
     pub(crate) fn is_temporary(&self) -> bool {
-        matches!(self, Self::NotDone(_) | Self::InDoubt(_) | Self::Redirect(_))
+        matches!(self, Self::NotDone(_) | Self::InDoubt(_) | Self::Busy(_) | Self::Redirect(_) | Self::RedirectByName(..))
     }
 }
 
@@ -104,10 +190,12 @@ impl fmt::Display for Response {
             | Self::Refused(why)
             | Self::InDoubt(why)
             | Self::Removed(why)
-            | Self::Unsupported(why) => f.write_str(why),
-            Self::Redirect(leader) => write!(f, "the leader is at {leader}"),
+            | Self::Unsupported(why)
+            | Self::Denied(why)
+            | Self::Busy(why) => f.write_str(why),
+            Self::Redirect(leader) | Self::RedirectByName(leader, _) => write!(f, "the leader is at {leader}"),
             Self::Missed(through) => write!(f, "changes up to entry {through} are no longer kept"),
-            Self::Done(_) | Self::Joined { .. } | Self::Overview(_) | Self::Status(_) => f.write_str("done"),
+            Self::Done(_) | Self::Joined { .. } | Self::Overview(_) | Self::NamedOverview(..) | Self::Status(_) | Self::Description(_) => f.write_str("done"),
         }
     }
 }
@@ -156,4 +244,13 @@ pub struct MemberStatus {
     pub votes: bool,
     /// How much of the log it is known to have.
     pub matched: u64,
+    #[serde(skip)]
+    pub(crate) name: Option<String>,
+}
+
+impl MemberStatus {
+    /// The `host:port` that it advertises, if that isn't an IP address.
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
 }

@@ -2,16 +2,21 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use synod_tcp::Network;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use synod_tcp::{Network, split_addresses};
 use synod_transport::ids::ClusterId;
 use tokio::runtime;
+use tokio::time::timeout;
 
 use super::Rpc;
-use super::connection::{Connection, Target, Unsent};
+use super::connection::{Connection, Unsent};
+use super::dial::{Target, is_permanent};
+use super::known::Known;
 use super::message::{Greeting, Request, Response};
 use crate::retry::Retry;
 
@@ -19,6 +24,8 @@ use crate::retry::Retry;
 const MAX_HOPS: usize = 4;
 /// For how long a watch hopes that an unavailable node has the changes that the others have dropped.
 const MISSED_GRACE: Duration = Duration::from_secs(3);
+/// How long the first request waits for the other seeds, once one has answered.
+const SEED_GRACE: Duration = Duration::from_millis(200);
 
 /// A cluster somewhere else.
 pub(crate) struct Router {
@@ -26,25 +33,27 @@ pub(crate) struct Router {
     known: Arc<Mutex<Known>>,
     /// For each runtime, because a task doesn't run while nobody drives its runtime.
     connections: Mutex<Vec<(runtime::Id, Target, Connection)>>,
-}
-
-#[derive(Default)]
-struct Known {
-    seeds: Vec<Target>,
-    /// According to the last node that knew any.
-    members: Vec<Target>,
-    next: usize,
-    /// The node that has answered last, or that another one has named as the leader.
-    preferred: Option<Target>,
-    /// That of the first node that has answered. Nodes of other clusters don't count.
-    cluster: Option<ClusterId>,
+    /// What is wrong with a seed.
+    malformed: Option<String>,
+    /// Whether the seeds have been compared. Requests wait for that in turn.
+    has_met: AtomicBool,
+    meeting: tokio::sync::Mutex<()>,
 }
 
 impl Router {
+    /// Each seed may be a list.
     pub(crate) fn new(network: Arc<dyn Network>, seeds: Vec<String>, cluster: Option<ClusterId>) -> Self {
-        let known =
-            Known { seeds: seeds.into_iter().map(Target::from).collect(), cluster, ..Known::default() };
-        Self { network, known: Arc::new(Mutex::new(known)), connections: Mutex::default() }
+        let parsed: Vec<_> = split_addresses(seeds).iter().map(|seed| Target::parse(seed)).collect();
+        let malformed = parsed.iter().find_map(|it| Some(it.as_ref().err()?.to_string()));
+        let seeds: Vec<_> = parsed.into_iter().flatten().collect();
+        Self {
+            network,
+            malformed,
+            has_met: AtomicBool::new(cluster.is_some() || seeds.len() < 2),
+            known: Arc::new(Mutex::new(Known::new(seeds, cluster))),
+            connections: Mutex::default(),
+            meeting: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Known once a node has answered.
@@ -52,31 +61,73 @@ impl Router {
         lock(&self.known).cluster
     }
 
-    pub(crate) fn set_members(&self, members: impl Iterator<Item = SocketAddr>) {
-        lock(&self.known).members = members.map(Target::Address).collect();
+    pub(crate) fn set_members(&self, members: impl IntoIterator<Item = Target>) {
+        lock(&self.known).members = members.into_iter().collect();
     }
 
     /// Sends a request to one node, and follows no redirect.
     pub(crate) async fn request_at(&self, address: SocketAddr, request: Request) -> Response {
-        self.send(&Target::Address(address), request)
-            .await
-            .unwrap_or_else(|unsent| Response::NotDone(unsent.why))
+        self.request_to(&Target::Address(address), request).await
+    }
+
+    /// Like [`request_at`](Self::request_at).
+    pub(crate) async fn request_to(&self, target: &Target, request: Request) -> Response {
+        self.send(target, request).await.unwrap_or_else(|unsent| Response::NotDone(unsent.why))
     }
 
     /// Sends a request to one node after the other, until a response is final. Without a leader, all of them get it.
     pub(crate) async fn request_everywhere(&self, request: &Request) -> Response {
         let mut response = no_node();
         for target in self.all() {
-            response =
-                self.send(&target, request.clone()).await.unwrap_or_else(|it| Response::NotDone(it.why));
-            if let Response::Redirect(leader) = response {
-                response = self.request_at(leader, request.clone()).await;
+            response = self.request_to(&target, request.clone()).await;
+            if let Some(leader) = leader_in(&response) {
+                response = self.request_to(&leader, request.clone()).await;
             }
             if !response.is_temporary() {
                 break;
             }
         }
         response
+    }
+
+    /// The seeds, and the members as far as they are known.
+    pub(crate) fn all(&self) -> Vec<Target> {
+        lock(&self.known).all()
+    }
+
+    /// Greets all seeds before the first request, so that a client never picks one of two clusters by chance.
+    async fn meet(&self) -> Result<(), Response> {
+        let _turn = self.meeting.lock().await;
+        if self.has_met.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (seeds, mut failure) = (lock(&self.known).seeds.clone(), no_node());
+        let greet = async |seed: Target| (self.send(&seed, Request::Status).await, seed);
+        let mut greetings: FuturesUnordered<_> = seeds.iter().cloned().map(greet).collect();
+        while self.cluster().is_none() {
+            match greetings.next().await.ok_or_else(|| failure.clone())? {
+                (Err(unsent), seed) => failure = self.not_sent(&seed, unsent),
+                (Ok(response), _) => failure = response,
+            }
+        }
+        // A seed that answers later only causes a warning.
+        drop(timeout(SEED_GRACE, greetings.count()).await);
+        let Some(conflict) = lock(&self.known).conflict.clone() else {
+            self.has_met.store(true, Ordering::Relaxed);
+            return Ok(());
+        };
+        lock(&self.connections).clear();
+        *lock(&self.known) = Known::new(seeds, None);
+        Err(Response::Refused(conflict))
+    }
+
+    /// A permanent failure ends a call only once all nodes have shown one.
+    fn not_sent(&self, target: &Target, unsent: Unsent) -> Response {
+        match lock(&self.known).give_up(target, is_permanent(unsent.kind)) {
+            true if unsent.kind == io::ErrorKind::PermissionDenied => Response::Denied(unsent.why),
+            true => Response::Refused(unsent.why),
+            false => Response::NotDone(unsent.why),
+        }
     }
 
     /// Any node can serve a watch, but each keeps other changes. So it fails only when all of them have.
@@ -97,13 +148,14 @@ impl Router {
     async fn watch_each(&self, request: &Request) -> Result<Response, (Option<u64>, Option<Response>)> {
         let (mut missed, mut failure) = (None, None);
         for target in self.all() {
-            match self.send(&target, request.clone()).await.unwrap_or_else(|unsent| not_sent(&target, unsent))
-            {
+            match self.send(&target, request.clone()).await.unwrap_or_else(|it| self.not_sent(&target, it)) {
                 done @ Response::Done(_) => {
                     lock(&self.known).preferred.get_or_insert(target);
                     return Ok(done);
                 }
                 Response::Missed(through) => missed = Some(through.min(missed.unwrap_or(u64::MAX))),
+                // All nodes have failed in the same way.
+                denied @ Response::Denied(_) => failure = Some(denied),
                 other => failure = failure.filter(Response::is_temporary).or(Some(other)),
             }
             lock(&self.known).avoid(&target);
@@ -122,29 +174,26 @@ impl Router {
             return connection.clone();
         }
         let known = Arc::clone(&self.known);
-        let check = move |greeting: &Greeting| lock(&known).learn(greeting);
+        let check = move |target: &Target, greeting: &Greeting| lock(&known).learn(target, greeting);
         let known = Arc::clone(&self.known);
         let ended = move |target: &Target| lock(&known).avoid(target);
         let connection = Connection::open(Arc::clone(&self.network), target.clone(), check, ended);
         connections.push((own, target.clone(), connection.clone()));
         connection
     }
-
-    /// Every known node once, the preferred one first.
-    fn all(&self) -> Vec<Target> {
-        let (known, mut all) = (lock(&self.known), Vec::new());
-        for target in known.preferred.iter().chain(&known.members).chain(&known.seeds) {
-            if !all.contains(target) {
-                all.push(target.clone());
-            }
-        }
-        all
-    }
 }
 
 #[async_trait]
 impl Rpc for Router {
     async fn request(&self, request: Request) -> Response {
+        if let Some(why) = &self.malformed {
+            return Response::Refused(why.clone());
+        }
+        if !self.has_met.load(Ordering::Relaxed) {
+            if let Err(failure) = Box::pin(self.meet()).await {
+                return failure;
+            }
+        }
         if matches!(request, Request::Watch { .. }) {
             return self.watch(request).await;
         }
@@ -158,14 +207,17 @@ impl Rpc for Router {
             abandoned.0 = None;
             drop(abandoned);
             // It fails at once, and others may know more.
-            let is_quick = matches!(&sent, Err(it) if matches!(it.kind, io::ErrorKind::ConnectionRefused | io::ErrorKind::NotConnected));
-            response = sent.unwrap_or_else(|unsent| not_sent(&target, unsent));
+            let is_quick = sent.as_ref().is_err_and(|it| {
+                use io::ErrorKind::{ConnectionRefused, NotConnected, ResourceBusy};
+                matches!(it.kind, ConnectionRefused | NotConnected | ResourceBusy)
+            });
+            response = sent.unwrap_or_else(|unsent| self.not_sent(&target, unsent));
+            if let Some(leader) = leader_in(&response) {
+                lock(&self.known).preferred = Some(leader);
+                response = Response::NotDone("the nodes don't agree on who leads".to_owned());
+                continue;
+            }
             match response {
-                Response::Redirect(leader) => {
-                    lock(&self.known).preferred = Some(Target::Address(leader));
-                    response = Response::NotDone("the nodes don't agree on who leads".to_owned());
-                    continue;
-                }
                 Response::NotDone(_) | Response::InDoubt(_) => lock(&self.known).avoid(&target),
                 Response::Done(_) if is_routed => drop(lock(&self.known).preferred.get_or_insert(target)),
                 _ => {}
@@ -189,43 +241,11 @@ impl Drop for Abandoned<'_> {
     }
 }
 
-impl Known {
-    /// A request that isn't routed goes to the seeds only, so that the caller can choose the node.
-    fn next(&mut self, is_routed: bool) -> Option<Target> {
-        if let Some(preferred) = self.preferred.as_ref().filter(|_| is_routed) {
-            return Some(preferred.clone());
-        }
-        let members = if is_routed { self.members.as_slice() } else { &[] };
-        let at = self.next.checked_rem(self.seeds.len() + members.len())?;
-        self.next = at + 1;
-        self.seeds.iter().chain(members).nth(at).cloned()
-    }
-
-    /// Other requests may have found a better node meanwhile.
-    fn avoid(&mut self, target: &Target) {
-        self.preferred.take_if(|preferred| preferred == target);
-    }
-
-    fn learn(&mut self, greeting: &Greeting) -> io::Result<()> {
-        let cluster = ClusterId(u128::from_be_bytes(greeting.cluster));
-        if *self.cluster.get_or_insert(cluster) != cluster {
-            return Err(io::Error::other("this node belongs to another cluster"));
-        }
-        // A node that has just joined knows only itself.
-        if greeting.members.len() > 1 {
-            self.members = greeting.members.iter().copied().map(Target::Address).collect();
-        }
-        Ok(())
-    }
-}
-
-fn not_sent(target: &Target, unsent: Unsent) -> Response {
-    match target {
-        // No later attempt can succeed.
-        Target::Name(name) if unsent.kind == io::ErrorKind::InvalidInput => {
-            Response::Refused(format!("{name} is not an address such as 127.0.0.1:7000"))
-        }
-        _ => Response::NotDone(unsent.why),
+fn leader_in(response: &Response) -> Option<Target> {
+    match response {
+        Response::Redirect(address) => Some(Target::Address(*address)),
+        Response::RedirectByName(address, name) => Some(Target::new(*address, Some(name))),
+        _ => None,
     }
 }
 

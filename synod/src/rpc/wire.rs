@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use synod_tcp::Stream;
-use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
+use tokio::io::AsyncWrite as _;
 use tokio_util::codec::{Encoder as _, FramedRead, LengthDelimitedCodec};
 use tokio_util::io::poll_write_buf;
 
@@ -77,8 +77,9 @@ impl Frame {
             Self::Request { id, group, request } => {
                 postcard::to_extend(&(group, request), head(REQUEST, *id)).map_err(io::Error::other)
             }
-            Self::Response { id, response: response @ (Response::Overview(_) | Response::Status(_)) } => {
-                Ok([head(REPORT, *id), minicbor_serde::to_vec(response).map_err(io::Error::other)?].concat())
+            Self::Response { id, response } if response.is_report() => {
+                let report = minicbor_serde::to_vec(response.clone().unfold()).map_err(io::Error::other)?;
+                Ok([head(REPORT, *id), report].concat())
             }
             Self::Response { id, response } => {
                 postcard::to_extend(response, head(RESPONSE, *id)).map_err(io::Error::other)
@@ -99,7 +100,7 @@ impl Frame {
                 postcard::from_bytes(body).ok().map(|(group, request)| Self::Request { id, group, request })
             }
             RESPONSE => postcard::from_bytes(body).ok().map(|response| Self::Response { id, response }),
-            REPORT => minicbor_serde::from_slice(body).ok().map(|response| Self::Response { id, response }),
+            REPORT => minicbor_serde::from_slice(body).ok().map(Response::fold).map(|response| Self::Response { id, response }),
             CANCEL => Some(Self::Cancel { id }),
             ALIVE => Some(Self::Heartbeat),
             _ => Some(Self::Unknown),
@@ -135,15 +136,6 @@ impl Wire {
         }
     }
 
-    /// Begins the client's side of the handshake, and returns the node's greeting.
-    pub(super) async fn open(mut stream: Box<dyn Stream>, version: u16) -> io::Result<(Self, BytesMut)> {
-        stream.write_all(&[MAGIC.as_slice(), &version.to_le_bytes()].concat()).await?;
-        stream.flush().await?;
-        let mut wire = Self::new(stream, MAX_RESPONSE_BYTES);
-        let greeting = wire.receive().await?;
-        Ok((wire, greeting))
-    }
-
     pub(super) fn queue(&mut self, frame: Vec<u8>) -> io::Result<()> {
         self.is_flushed = false;
         self.encoder.encode(Bytes::from(frame), &mut self.output)
@@ -167,6 +159,18 @@ impl Wire {
     /// Whether a part of a frame has arrived.
     pub(super) fn is_receiving(&self) -> bool {
         !self.input.read_buffer().is_empty()
+    }
+
+    /// Frees the memory that long frames have left behind.
+    pub(super) fn release_buffers(&mut self) {
+        if self.output.is_empty() {
+            self.output = BytesMut::new();
+        }
+        let input = self.input.read_buffer_mut();
+        // Reclaiming succeeds only if the allocation is that large.
+        if input.is_empty() && input.try_reclaim(2 * READ_BYTES) {
+            *input = BytesMut::with_capacity(READ_BYTES);
+        }
     }
 
     /// Ready when everything that is queued has been written.
@@ -216,10 +220,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_decode_without_a_panic_and_encode_to_the_same_frame(kind in 0u8..6, id: u64, group in 0u8..2, variant in 0u8..18, rest: Vec<u8>) {
+        fn any_bytes_decode_without_a_panic_and_encode_to_the_same_frame(kind in 0u8..6, id: u64, group in 0u8..2, variant in 0u8..24, rest: Vec<u8>) {
             let group = if kind == REQUEST { vec![group] } else { vec![] };
             let frame = Frame::decode(&[&[kind][..], &id.to_le_bytes(), &group, &[variant], &rest].concat()).unwrap();
-            if !matches!(frame, Frame::Unreadable { .. } | Frame::Unknown) {
+            if !matches!(frame, Frame::Unreadable { .. } | Frame::Unknown | Frame::Response { response: Response::NamedOverview(..), .. }) {
                 prop_assert_eq!(Frame::decode(&frame.encode().unwrap()).unwrap(), frame);
             }
         }

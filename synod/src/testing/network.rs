@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -43,6 +43,7 @@ struct Shared {
 struct State {
     listeners: BTreeMap<SocketAddr, (u64, CancellationToken, mpsc::Sender<Accepted>)>,
     hosts: u64,
+    records: BTreeMap<String, Vec<IpAddr>>,
 }
 
 #[derive(Default)]
@@ -79,6 +80,11 @@ impl MemoryNetwork {
         let mut state = self.state();
         state.hosts += 1;
         Self { shared: Arc::clone(&self.shared), host: state.hosts, process: CancellationToken::new() }
+    }
+
+    /// Sets what a host name resolves to on the whole network. No other name but `localhost` exists.
+    pub fn set_records(&self, host: &str, addresses: impl IntoIterator<Item = IpAddr>) {
+        self.state().records.insert(host.to_ascii_lowercase(), addresses.into_iter().collect());
     }
 
     /// Delays all bytes between hosts.
@@ -160,6 +166,16 @@ impl Network for MemoryNetwork {
             }
         });
         Ok(Box::new(client))
+    }
+
+    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("{name} has no address"));
+        let (host, port) = name.rsplit_once(':').ok_or_else(unknown)?;
+        let port = port.parse().map_err(|_| unknown())?;
+        let builtin = name.parse().ok().or((host == "localhost").then_some((Ipv4Addr::LOCALHOST, port).into()));
+        let records = self.state().records.get(host).cloned().unwrap_or_default();
+        let found: Vec<_> = records.into_iter().map(|ip| SocketAddr::new(ip, port)).chain(builtin).collect();
+        if found.is_empty() { Err(unknown()) } else { Ok(found) }
     }
 }
 

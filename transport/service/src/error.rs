@@ -53,7 +53,13 @@ pub enum WatchError {
     /// it could reach within its timeout.
     #[error("no node that is in contact with a quorum can be reached")]
     NoQuorum,
-    /// The nodes serve no watches, because they run an older version or a bare `Service`.
-    #[error("no watch is possible: an address is malformed, or the nodes are too old for watches")]
+    /// The nodes serve no watches, because they run an older version or a bare `Service`, or an address is wrong. The cause is logged.
+    #[error("no watch is possible: an address is wrong, or the nodes are too old for watches")]
     Unsupported,
+    /// The client's credentials are missing or invalid. The cause is logged.
+    #[error("the cluster doesn't accept these credentials")]
+    Denied,
+    /// The nodes have reached their limit of watchers.
+    #[error("the nodes have reached their limit of watchers")]
+    TooManyWatchers,
 }

@@ -43,5 +43,5 @@ pub mod internal {
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::reply::extension_reply;
-    pub use crate::request::extension_request;
+    pub use crate::request::{extension_request, owned_request};
 }

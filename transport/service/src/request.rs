@@ -11,9 +11,10 @@
 //!  8 │ client u64 │ number u64 │ slot u16 │ CBOR u8 │ len u32 │ fence │ command
 //!                                         like 1, in another slot than the first, or with a fence unless len is 0
 //!  9 │ command                            execute a command of the extension each time
+//! 10 │ len u8 │ owner │ request           one of the above, from an authenticated client. Only the owner of a session can use it
 //! ```
 //!
-//! A node of format version 2 stops at kinds 4 to 9, so they are proposed only once all members can read them.
+//! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them.
 
 use bytes::Bytes;
 use synod_transport::wire::{Reader, WireError, Writer};
@@ -25,6 +26,7 @@ use crate::digest::{Digest, Fingerprint, MAX_LAYOUTS, VERSION_MASK};
 /// no checksum of its own with that index, and compares nothing.
 const HAS_VERSION: u64 = 1 << 63;
 const VERSION_SHIFT: u32 = 55;
+const OWNED: u8 = 10;
 
 /// The payload of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,7 +55,19 @@ pub fn extension_request(command: Bytes) -> Bytes {
     Request::Extension(command).encode()
 }
 
+/// Marks a request as that of an authenticated client. Propose it only in format version 3. `None` if the name has over 255 bytes.
+pub fn owned_request(owner: &str, request: &[u8]) -> Option<Bytes> {
+    Some([&[OWNED, u8::try_from(owner.len()).ok()?], owner.as_bytes(), request].concat().into())
+}
+
 impl Request {
+    /// Like [`decode`](Self::decode), for an entry of the log. The owner is empty unless there is one.
+    pub(crate) fn decode_owned(payload: &Bytes) -> Result<(Bytes, Self), WireError> {
+        let [OWNED, len, ..] = payload[..] else { return Ok((Bytes::new(), Self::decode(payload)?)) };
+        let mut from = Reader::new(payload.slice(2..));
+        Ok((from.bytes(len.into())?, Self::decode(&from.bytes(from.remaining())?)?))
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Writer::default();
         match self {

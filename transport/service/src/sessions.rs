@@ -45,6 +45,8 @@ struct Session {
     used: u64,
     /// Invariant: not empty.
     slots: Vec<Slot>,
+    /// The name in the certificate of its client. Empty for a node, and without TLS.
+    owner: Box<[u8]>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -56,19 +58,24 @@ struct Slot {
     reply: Option<Bytes>,
 }
 
-/// The note of a session and its first slot: the index of its last request, the number and the reply.
+/// The note of a session and its first slot: the index of its last request, the number and the reply. The owner follows as it is.
 type SessionNote = (u64, u64, Vec<u8>);
 /// The note of another slot: zero, the client, the slot, the number and the reply.
 type SlotNote = (u8, u64, u16, u64, Option<Vec<u8>>);
 
 impl Sessions {
     /// Opens a session. Its index is the client's id.
-    pub(crate) fn open(&mut self, index: u64) {
+    pub(crate) fn open_for(&mut self, index: u64, owner: &[u8]) {
         let first = Slot { key: index, number: 0, reply: Some(Bytes::new()) };
-        self.by_client.insert(index, Session { used: index, slots: vec![first] });
+        self.by_client.insert(index, Session { used: index, slots: vec![first], owner: owner.into() });
         self.by_use.insert(index, index);
         note_change(&mut self.changed, index, (index, 0));
         self.make_room();
+    }
+
+    /// Whether the session belongs to somebody else.
+    pub(crate) fn is_foreign(&self, client: u64, owner: &[u8]) -> bool {
+        self.by_client.get(&client).is_some_and(|session| *session.owner != *owner)
     }
 
     /// Executes a request, or returns the stored reply if it was already executed.
@@ -136,7 +143,7 @@ impl Sessions {
         let Some(Slot { number, reply, .. }) = session.slots.get(usize::from(slot)) else { return Ok(None) };
         let reply = reply.as_deref();
         Ok(Some(match slot {
-            0 => encode(&(session.used, number, reply.unwrap_or_default()))?,
+            0 => [&encode(&(session.used, number, reply.unwrap_or_default()))?, &*session.owner].concat(),
             _ => encode(&(0u8, client, slot, number, reply))?,
         }))
     }
@@ -154,9 +161,9 @@ impl Sessions {
                     postcard::from_bytes(&note).map_err(|error| damaged(&error))?;
                 (client, slot, number, reply)
             } else {
-                let (used, number, reply): SessionNote =
-                    postcard::from_bytes(&note).map_err(|error| damaged(&error))?;
-                sessions.by_client.insert(key, Session { used, slots: vec![Slot::default()] });
+                let ((used, number, reply), owner): (SessionNote, _) =
+                    postcard::take_from_bytes(&note).map_err(|error| damaged(&error))?;
+                sessions.by_client.insert(key, Session { used, slots: vec![Slot::default()], owner: owner.into() });
                 sessions.by_use.insert(used, key);
                 (key, 0, number, Some(reply))
             };
@@ -204,6 +211,22 @@ fn note_change(changed: &mut Option<BTreeMap<u64, (u64, u16)>>, key: u64, slot: 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Sessions {
+        fn open(&mut self, index: u64) {
+            self.open_for(index, b"");
+        }
+    }
+
+    #[test]
+    fn a_session_keeps_its_owner_in_a_snapshot() {
+        let mut sessions = Sessions::default();
+        sessions.open_for(1, b"billing");
+        sessions.open(2);
+        let restored = Sessions::from_notes(sessions.notes().unwrap()).unwrap();
+        let is_foreign = |client| [&b"billing"[..], b"shop", b""].map(|owner| restored.is_foreign(client, owner));
+        assert_eq!([is_foreign(1), is_foreign(2)], [[false, true, true], [true, true, false]]);
+    }
 
     /// The reply, and whether the request was executed.
     fn request(sessions: &mut Sessions, index: u64, client: u64, number: u64) -> (Reply, bool) {

@@ -1,0 +1,91 @@
+//! How much a node takes from the network, and how it reports what it refuses.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use metrics::counter;
+use rustix::process::{Resource, getrlimit};
+use tokio::time::Instant;
+
+/// At most one refusal is logged in this time.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Limits for clients: see [`NodeOptions::limits`](crate::NodeOptions::limits). `docs/rpc.md` lists all limits, with their errors and metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Connections of clients. Default: a quarter of the files that this process may open, and at most 4096.
+    pub connections: usize,
+    /// Connections that haven't yet authenticated and chosen a protocol. Default: an eighth of the files, and at most 256.
+    pub handshakes: usize,
+    /// Watches of other processes. Default 16,384.
+    pub watchers: usize,
+    /// The bytes of all clients' requests and unsent responses. Default 256 MiB.
+    pub queued_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        // Enough must remain for the log.
+        let files = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
+        let files = files.unwrap_or(usize::MAX);
+        Self {
+            connections: (files / 4).clamp(8, 4096),
+            handshakes: (files / 8).clamp(8, 256),
+            watchers: 16_384,
+            queued_bytes: 256 << 20,
+        }
+    }
+}
+
+impl Limits {
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        match self {
+            Self { connections: 0, .. } => Err("`limits.connections` must be at least 1"),
+            Self { handshakes: 0, .. } => Err("`limits.handshakes` must be at least 1"),
+            Self { queued_bytes: ..65_536, .. } => Err("`limits.queued_bytes` must be at least 64 KiB"),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Counts every refusal, and logs few enough that a flood can't fill a disk.
+#[derive(Default)]
+pub(crate) struct Refusals {
+    /// When the last one was logged, and how many weren't since.
+    last: Mutex<(Option<Instant>, u64)>,
+}
+
+impl Refusals {
+    /// `reason` is the metric's label.
+    pub(crate) fn note(&self, reason: &'static str, from: SocketAddr, why: &dyn Display) {
+        counter!("synod_refusals_total", "reason" => reason).increment(1);
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.0.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+            last.1 += 1;
+            return;
+        }
+        let (_, unlogged) = std::mem::replace(&mut *last, (Some(Instant::now()), 0));
+        drop(last);
+        tracing::warn!(reason, unlogged, "refused {from}: {why}");
+    }
+}
+
+/// Adds to a gauge for as long as it exists.
+pub(crate) struct Counted(metrics::Gauge);
+
+impl Counted {
+    pub(crate) fn connection(kind: &'static str) -> Self {
+        let gauge = metrics::gauge!("synod_connections", "kind" => kind);
+        gauge.increment(1);
+        Self(gauge)
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.decrement(1);
+    }
+}

@@ -1,0 +1,86 @@
+//! The addresses of the seeds. Names can change their meaning, for example when a container moves.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use synod_tcp::Tcp;
+use synod_transport::ids::NodeId;
+use synod_udp::{Peers, UdpError};
+use tokio::task::JoinSet;
+
+use crate::address::{is_same_family, resolve_all};
+
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
+/// How many records of one name are used at the same time.
+const MAX_ALIASES: usize = 8;
+
+pub(super) struct Seeds {
+    own: SocketAddr,
+    seeds: Vec<Seed>,
+    /// How often the names were looked up.
+    turn: usize,
+}
+
+struct Seed {
+    name: String,
+    records: Vec<SocketAddr>,
+    /// The protocol knows each record by an id that no member has. If a name gets more records later, they take turns.
+    aliases: Vec<NodeId>,
+}
+
+impl Seeds {
+    /// Names that are unknown are tried again later.
+    pub(super) async fn look_up(names: Vec<String>, own: SocketAddr) -> Self {
+        let seeds = names.into_iter().map(|name| Seed { name, records: Vec::new(), aliases: Vec::new() });
+        let mut seeds = Self { own, seeds: seeds.collect(), turn: 0 };
+        seeds.refresh().await;
+        let mut ids = (0..=u64::MAX).rev().map(NodeId::new);
+        for seed in &mut seeds.seeds {
+            seed.aliases.extend(ids.by_ref().take(seed.records.len().clamp(1, MAX_ALIASES)));
+        }
+        seeds
+    }
+
+    pub(super) fn aliases(&self) -> Vec<NodeId> {
+        self.seeds.iter().flat_map(|seed| seed.aliases.clone()).collect()
+    }
+
+    /// Fails if no record of some name may be used.
+    pub(super) fn apply(&mut self, peers: &Peers) -> Result<(), UdpError> {
+        self.turn += 1;
+        let set = |Seed { records, aliases, .. }: &Seed| {
+            let records = records.iter().cycle().skip((self.turn - 1) * aliases.len() % records.len().max(1));
+            aliases.iter().zip(records).map(|(alias, record)| peers.set(*alias, *record)).reduce(Result::or)
+        };
+        self.seeds.iter().filter_map(set).fold(Ok(()), Result::and)
+    }
+
+    pub(super) async fn follow(mut self, peers: Peers) {
+        loop {
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
+            self.refresh().await;
+            if let Err(error) = self.apply(&peers) {
+                tracing::warn!("a seed can't be used: {error}");
+            }
+        }
+    }
+
+    /// Looks up all names at once, so that slow lookups don't add up.
+    async fn refresh(&mut self) {
+        let look_up = async |(at, name): (usize, String)| (at, resolve_all(&Tcp::default(), &name).await);
+        let lookups: JoinSet<_> = self.seeds.iter().map(|it| it.name.clone()).enumerate().map(look_up).collect();
+        for (at, found) in lookups.join_all().await {
+            match (self.seeds.get_mut(at), found) {
+                (Some(seed), Ok(mut found)) => {
+                    if found.iter().any(|it| is_same_family(self.own, *it)) {
+                        found.retain(|it| is_same_family(self.own, *it));
+                    }
+                    found.sort();
+                    seed.records = found;
+                }
+                (_, Err(error)) => tracing::warn!("a seed can't be resolved: {error}"),
+                (None, Ok(_)) => {}
+            }
+        }
+    }
+}

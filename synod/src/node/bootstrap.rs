@@ -1,0 +1,216 @@
+//! Finds or creates the cluster of a list of peers, which is the same on every node. `synod/spec/Bootstrap.tla` specifies it.
+//!
+//! An empty node probes all peers in rounds. If one belongs to a cluster, the node takes its seat as a founder, or joins. The first peer
+//! creates the cluster once two rounds in a row have found the same empty directories everywhere: then there was a moment without any data.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod_service::Format;
+use synod_tcp::{Network, parse_address, split_addresses};
+use tokio::time::{Instant, sleep};
+
+use super::launch::Launch;
+use super::lobby::Lobby;
+use crate::error::StartError;
+use crate::rpc::{Charter, Connection, Description, Request, Response, Stage, Target};
+
+/// A configuration has room for this many members.
+const MAX_NODES: usize = 64;
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+/// A node that still waits after this time says why, and does so again after six times as long.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
+
+/// How an empty node gets into the cluster.
+pub(super) enum Decision {
+    Found(Charter),
+    /// It passes the charter on, because a founder may start late.
+    Join(Option<Charter>),
+}
+
+/// The peers, in the order that all nodes agree on.
+pub(super) fn sorted(peers: Vec<String>) -> Result<Vec<String>, StartError> {
+    let peers = split_addresses(peers).iter().map(|peer| parse_address(peer)).collect::<Result<Vec<_>, _>>();
+    let mut peers = peers.map_err(StartError::InvalidAddress)?;
+    peers.sort();
+    peers.dedup();
+    match peers.len() {
+        0 => Err(StartError::Option("the list for `bootstrap` is empty")),
+        1..=MAX_NODES if peers.iter().any(|peer| peer.ends_with(":0")) => {
+            Err(StartError::Option("the list for `bootstrap` has port 0"))
+        }
+        1..=MAX_NODES => Ok(peers),
+        _ => Err(StartError::Option("the list for `bootstrap` has more than 64 peers")),
+    }
+}
+
+/// A node that looks for its peers, and for itself among them.
+pub(super) struct Search<'a, V> {
+    launch: &'a mut Launch<V>,
+    lobby: &'a Lobby,
+    store: u64,
+    peers: &'a [String],
+    probes: Vec<Probe>,
+    /// What each peer has said in the last round, or why it hasn't.
+    answers: Vec<Result<Description, String>>,
+    warn_at: Instant,
+}
+
+impl<'a, V> Search<'a, V> {
+    pub(super) fn new(launch: &'a mut Launch<V>, lobby: &'a Lobby, store: u64, peers: &'a [String]) -> Result<Self, StartError> {
+        let network = &launch.endpoint.ports().network;
+        let probe = |peer: &String| Ok(Probe { network: Arc::clone(network), target: Target::parse(peer)?, connection: None });
+        let probes = peers.iter().map(probe).collect::<Result<_, _>>().map_err(StartError::InvalidAddress)?;
+        Ok(Self { launch, lobby, store, peers, probes, answers: Vec::new(), warn_at: Instant::now() + WARNING_DELAY })
+    }
+
+    /// For a node that has run before, and was listed under `earlier` then.
+    pub(super) async fn relocate(mut self, earlier: Option<String>) -> Result<(), StartError> {
+        if self.launch.is_advertised() {
+            return Ok(());
+        }
+        if let Some(name) = earlier.filter(|name| self.peers.contains(name)) {
+            return self.launch.advertise(name).await;
+        }
+        self.round(false).await;
+        while !self.locate().await? && self.launch.address.ip().is_unspecified() {
+            self.pause("can't find this node in the list; `advertise` would name it").await;
+            self.round(false).await;
+        }
+        Ok(())
+    }
+
+    /// For an empty node.
+    pub(super) async fn decide(mut self) -> Result<Decision, StartError> {
+        let mut earlier = None;
+        loop {
+            self.round(earlier.is_some()).await;
+            if !self.locate().await? {
+                self.pause("can't find this node in the list; `advertise` would name it").await;
+                continue;
+            }
+            let founders = self.founders()?;
+            let decision = match self.membership() {
+                None if founders.is_some() && founders == earlier => founders.clone().map(|it| self.charter(it)).transpose()?,
+                found => found,
+            };
+            if let Some(decision) = decision.filter(|_| self.lobby.decide()) {
+                return Ok(decision);
+            }
+            if self.own_seat().is_some() {
+                self.check_vote()?;
+                let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.launch.address };
+                self.lobby.confirm(stage, self.launch.name.clone());
+            }
+            earlier = founders;
+            if earlier.is_none() {
+                self.pause("waiting for a cluster, or for all peers to confirm that they are empty").await;
+            }
+        }
+    }
+
+    async fn round(&mut self, is_confirming: bool) {
+        self.lobby.begin_round();
+        let request = Request::Describe { store: self.store, name: self.launch.name.clone(), is_confirming };
+        self.answers = join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))).await;
+    }
+
+    /// Where this node is in the list, if it has reached itself.
+    fn own_seat(&self) -> Option<usize> {
+        self.answers.iter().position(|answer| answer.as_ref().is_ok_and(|it| it.store == self.store))
+    }
+
+    /// Returns whether this node knows how others reach it. Without its name, it couldn't replace its former self.
+    async fn locate(&mut self) -> Result<bool, StartError> {
+        if self.launch.is_advertised() {
+            return Ok(true);
+        }
+        if let Some(name) = self.own_seat().and_then(|at| self.peers.get(at)) {
+            return self.launch.advertise(name.clone()).await.map(|()| true);
+        }
+        let own = self.launch.address;
+        let is_elsewhere = |peer: &String| peer.parse::<SocketAddr>().is_ok() || !peer.ends_with(&format!(":{}", own.port()));
+        let is_specific = !own.ip().is_unspecified();
+        let is_unlisted = self.peers.iter().zip(&self.answers).all(|(peer, it)| it.is_ok() || (is_specific && is_elsewhere(peer)));
+        if is_unlisted && !is_specific { Err(StartError::Unspecified(own)) } else { Ok(is_unlisted) }
+    }
+
+    fn check_vote(&self) -> Result<(), StartError> {
+        match self.launch.options.votes {
+            true => Ok(()),
+            false => Err(StartError::Option("`votes` has no effect on a node in the list for `bootstrap`: all of those vote")),
+        }
+    }
+
+    /// `None` unless a peer belongs to a cluster. One that has had no leader may still vanish, and a joiner would block its successor.
+    fn membership(&self) -> Option<Decision> {
+        let members = || self.answers.iter().flatten().filter_map(|answer| match &answer.stage {
+            Stage::Member { charter, has_led } => Some((charter.clone(), *has_led)),
+            _ => None,
+        });
+        let has_seat = |charter: &Charter| charter.founders.iter().any(|(store, ..)| *store == self.store);
+        let led = members().filter_map(|(charter, has_led)| has_led.then_some(charter)).max_by_key(Option::is_some);
+        members().filter_map(|(charter, _)| charter).find(has_seat).map(Decision::Found).or(led.map(Decision::Join))
+    }
+
+    /// The founders, if this is the first peer and all have confirmed that they are empty.
+    fn founders(&self) -> Result<Option<Vec<Founder>>, StartError> {
+        let founder = |answer: &Result<Description, String>| match answer.as_ref().ok()? {
+            Description { store, names, stage: Stage::Empty { peers, address }, .. } if peers == self.peers => {
+                Some((*store, *address, names.get(store).cloned().flatten()))
+            }
+            _ => None,
+        };
+        if self.answers.iter().flatten().filter(|answer| answer.store == self.store).count() > 1 {
+            return Err(StartError::Option("the list for `bootstrap` names this node twice"));
+        }
+        Ok(self.answers.iter().map(founder).collect::<Option<_>>().filter(|_| self.own_seat() == Some(0)))
+    }
+
+    fn charter(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
+        let Launch { engine, environment, options, .. } = &*self.launch;
+        let cluster = engine.mark.new_cluster(environment)?.0.to_be_bytes();
+        Ok(Decision::Found(Charter { cluster, founders, uses_cbor: options.format == Format::Cbor }))
+    }
+
+    async fn pause(&mut self, state: &str) {
+        let obstacle = |(peer, answer): (&String, &Result<Description, String>)| match answer.as_ref().map(|it| &it.stage) {
+            Err(why) => Some(why.clone()),
+            Ok(Stage::Starting) => Some(format!("{peer} is starting, or joins a cluster")),
+            Ok(Stage::Empty { peers, .. }) if peers != self.peers => Some(format!("{peer} has the list {}", peers.join(","))),
+            Ok(Stage::Member { .. }) => Some(format!("{peer} belongs to a cluster that has no leader")),
+            Ok(_) => None,
+        };
+        if Instant::now() >= self.warn_at {
+            self.warn_at = Instant::now() + WARNING_DELAY * 6;
+            let obstacles: Vec<_> = self.peers.iter().zip(&self.answers).filter_map(obstacle).collect();
+            tracing::warn!("{state}: {}", obstacles.join("; "));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+type Founder = (u64, SocketAddr, Option<String>);
+
+/// A connection to a peer, whatever its cluster.
+struct Probe {
+    network: Arc<dyn Network>,
+    target: Target,
+    connection: Option<Connection>,
+}
+
+impl Probe {
+    async fn ask(&mut self, request: Request) -> Result<Description, String> {
+        self.connection.take_if(|connection| connection.is_closed());
+        let open = || Connection::open(Arc::clone(&self.network), self.target.clone(), |_, _| Ok(()), |_| ());
+        match self.connection.get_or_insert_with(open).request(request).await.map_err(|unsent| unsent.why)? {
+            Response::Description(description) => Ok(*description),
+            // A node of an older version answers only once it is a member.
+            Response::Unsupported(_) => Ok(Description { store: 0, names: [].into(), time: 0, stage: Stage::Member { charter: None, has_led: true } }),
+            response => Err(format!("{}: {response}", self.target)),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! What a running node finds out about its peers outside the log: their names, their clocks, and whether it can reach them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use metrics::gauge;
+use synod_transport::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::group::Group;
+use super::record::SharedRecord;
+use crate::environment::wall_time;
+use crate::rpc::{Request, Response, Router};
+
+/// How many election timeouts pass between two probes.
+const PROBE_TIMEOUTS: u32 = 5;
+/// For how many a peer may be unreachable without a warning.
+const UNREACHABLE_TIMEOUTS: u32 = 3;
+/// How often the warning is repeated for each peer.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+const SKEW: &str = "synod_peer_clock_skew_seconds";
+const UP: &str = "synod_peer_up";
+
+/// Exchanges names with all members. A node that has just joined knows none, and uses its seeds.
+pub(super) async fn round<V>(group: &Group<V>, router: &Router) {
+    let targets = Some(group.others()).filter(|others| !others.is_empty()).unwrap_or_else(|| router.all());
+    let request = Request::Describe { store: group.store.0, name: group.changes.names.of(group.store), is_confirming: false };
+    join_all(targets.iter().map(async |target| {
+        let sent = Instant::now();
+        let Response::Description(peer) = router.request_to(target, request.clone()).await else { return };
+        let members = group.members();
+        if let Some((id, _)) = members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store) {
+            let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
+            report(SKEW, group.place.id, id, skew);
+        }
+        group.changes.names.learn(peer.store, peer.names, &members);
+    }))
+    .await;
+}
+
+/// Repeats that from time to time, and whenever the members change.
+pub(super) async fn keep<V>(group: Arc<Group<V>>, router: Router) {
+    loop {
+        let version = group.changes.version();
+        round(&group, &router).await;
+        // The leader may not be able to reach a new node without its name.
+        let is_new = group.others().is_empty() && !group.members().votes(group.place.id);
+        let pause = if is_new { group.election_timeout / 2 } else { group.election_timeout * PROBE_TIMEOUTS };
+        if timeout(pause, group.changes.changed(version)).await == Ok(None) {
+            return;
+        }
+    }
+}
+
+/// Stores the names whenever they change.
+pub(super) async fn store_names<V>(group: Arc<Group<V>>, record: SharedRecord) {
+    let mut book = group.changes.names.book();
+    loop {
+        let names = book.borrow_and_update().clone();
+        if let Err(error) = record.with(move |record| record.set_names(names)).await {
+            tracing::warn!(%error, "cannot store the host names of the members");
+        }
+        let Ok(()) = book.changed().await else { return };
+    }
+}
+
+/// Warns of peers to which there is no connection.
+pub(super) async fn watch_peers<V>(group: Arc<Group<V>>) {
+    let mut due = Watched { own: group.place.id, peers: BTreeMap::new() };
+    loop {
+        sleep(group.election_timeout).await;
+        let (members, peers, now) = (group.members(), &group.changes.peers, Instant::now());
+        due.retain(|id| members.get(id).is_some());
+        for (id, member) in members.iter().filter(|(id, _)| *id != group.place.id) {
+            let (is_up, later) = (peers.reached(id).is_some(), now + group.election_timeout * UNREACHABLE_TIMEOUTS);
+            report(UP, group.place.id, id, f64::from(is_up));
+            let due = due.peers.entry(id).or_insert(later);
+            if is_up {
+                *due = later.max(*due);
+            } else if *due <= now {
+                *due = now + WARNING_INTERVAL;
+                let at = group.changes.names.of(member.store).unwrap_or_else(|| member.address.to_string());
+                let why = peers.last_error(id).map_or_else(|| "no response".to_owned(), |it| it.to_string());
+                tracing::warn!(node = %group.place.id, "member {id} at {at} is unreachable: {why}");
+            }
+        }
+    }
+}
+
+/// When each peer is due for a warning. The gauges of one that is no longer watched have no value.
+struct Watched {
+    own: NodeId,
+    peers: BTreeMap<NodeId, Instant>,
+}
+
+impl Watched {
+    fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
+        for id in self.peers.keys().filter(|id| !keep(**id)) {
+            [UP, SKEW].into_iter().for_each(|name| report(name, self.own, *id, f64::NAN));
+        }
+        self.peers.retain(|id, _| keep(*id));
+    }
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        self.retain(|_| false);
+    }
+}
+
+fn report(name: &'static str, own: NodeId, peer: NodeId, value: f64) {
+    gauge!(name, "node" => own.get().to_string(), "peer" => peer.get().to_string()).set(value);
+}

@@ -1,0 +1,43 @@
+//! Which role each request needs. A role may do everything that the lower ones may.
+
+use synod_tcp::Role;
+
+use crate::locks::request::LockRequest;
+use crate::register_client::operation::{Change, Operation};
+use crate::rpc::Request;
+use crate::security::Caller;
+
+/// The request to execute for this caller, or why it may not make it.
+pub(crate) fn authorize(caller: &Caller, request: Request) -> Result<Request, String> {
+    let Some(name) = caller.name.as_ref().filter(|_| caller.role < Role::Peer) else { return Ok(request) };
+    let required = required_role(&request);
+    if caller.role < required {
+        return Err(format!("{name:?} has the role {}, and this request needs {required}", caller.role));
+    }
+    Ok(match request {
+        Request::Call(request) => Request::CallAs { owner: name.clone(), request },
+        request => request,
+    })
+}
+
+fn required_role(request: &Request) -> Role {
+    let for_data = |is_read| if is_read { Role::ReadOnly } else { Role::Client };
+    match request {
+        Request::Query(_) | Request::Stale(_) | Request::Watch { .. } | Request::Status | Request::Overview => {
+            Role::ReadOnly
+        }
+        Request::Locks(request) => for_data(matches!(
+            postcard::from_bytes(request),
+            Ok(LockRequest::Query(_) | LockRequest::AwaitHolders(..))
+        )),
+        Request::Register(request) => for_data(Operation::decode(request).is_ok_and(|it| it.change == Change::Read)),
+        Request::Call(_) => Role::Client,
+        Request::Promote { .. }
+        | Request::Replace { .. }
+        | Request::Remove { .. }
+        | Request::Transfer { .. }
+        | Request::CanMigrate
+        | Request::Migrate => Role::Admin,
+        Request::Join { .. } | Request::Move { .. } | Request::Describe { .. } | Request::CallAs { .. } => Role::Peer,
+    }
+}

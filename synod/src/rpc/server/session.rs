@@ -1,0 +1,300 @@
+//! The node's side of one connection: works on its requests concurrently, within the limits.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt as _;
+use futures_util::future::{AbortHandle, BoxFuture, abortable};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::task::unconstrained;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use super::budget::{Activity, Budget, Share};
+use crate::permissions::authorize;
+use crate::rpc::Rpc;
+use crate::rpc::message::{Request, Response};
+use crate::rpc::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, MAX_RESPONSE_BYTES, Wire};
+use crate::security::Caller;
+
+/// After this many heartbeat intervals, a connection is closed if it is unused, or if its client takes no responses.
+const MAX_STALLED_TICKS: u32 = 80;
+/// The same for a connection that holds too many bytes while the node is over its limit.
+const MAX_EXCESSIVE_TICKS: u32 = 2;
+/// A connection isn't read while it has this many requests in progress, or this many bytes of requests and unsent responses.
+const MAX_REQUESTS: usize = 16_384;
+const MAX_BYTES: usize = 16 << 20;
+/// Responses are encoded while less than this waits for the socket.
+const WRITE_BYTES: usize = 1 << 20;
+/// What a request in progress costs besides its bytes, roughly.
+const REQUEST_BYTES: usize = 512;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Call,
+    Watch,
+    Other,
+}
+
+/// A request that has ended.
+struct Finished {
+    id: u64,
+    bytes: usize,
+    kind: Kind,
+    /// `None` if it was cancelled.
+    response: Option<Response>,
+}
+
+pub(super) struct Session<'a> {
+    wire: Wire,
+    handler: &'a dyn Rpc,
+    from: SocketAddr,
+    caller: Caller,
+    running: FuturesUnordered<BoxFuture<'a, Finished>>,
+    /// Requests are always polled to their end, because they hold places in the node's queues. Their responses wait here.
+    finished: VecDeque<Finished>,
+    /// Of both.
+    held_bytes: usize,
+    /// All requests but calls. Those are many, and cancelling one would save nothing.
+    cancellable: BTreeMap<u64, AbortHandle>,
+    share: Share<'a>,
+    /// The watches now, and the most since the last tick. A watch keeps its place from one poll to the next.
+    watches: (usize, usize),
+    activity: Activity,
+    is_busy: bool,
+    ticks: Interval,
+    /// What had been sent at the last tick, and for how many ticks that hasn't changed.
+    sent: u64,
+    stalled_ticks: u32,
+    excessive_ticks: u32,
+    received: (u64, usize),
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(
+        wire: Wire,
+        handler: &'a dyn Rpc,
+        (from, caller): (SocketAddr, Caller),
+        budget: &'a Budget,
+        activity: Activity,
+    ) -> Self {
+        let mut ticks = interval(HEARTBEAT);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            received: wire.received(),
+            wire,
+            handler,
+            from,
+            caller,
+            running: FuturesUnordered::new(),
+            finished: VecDeque::new(),
+            held_bytes: 0,
+            cancellable: BTreeMap::new(),
+            share: Share::new(budget),
+            watches: (0, 0),
+            activity,
+            is_busy: false,
+            ticks,
+            sent: 0,
+            stalled_ticks: 0,
+            excessive_ticks: 0,
+        }
+    }
+
+    /// Does everything that is ready, and returns whether all requests are answered.
+    pub(super) fn step(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        while self.has_room() {
+            let polled = self.wire.poll_receive(cx).map_err(|error| self.unreadable(error));
+            let Poll::Ready(frame) = polled? else { break };
+            self.receive(Frame::decode(&frame)?, frame.len())?;
+        }
+        let was_full = !self.has_room();
+        // Once tokio's budget is used up, each further request would be polled in vain, in every step.
+        while let Poll::Ready(Some(finished)) = unconstrained(self.running.next()).poll_unpin(cx) {
+            self.hold(finished);
+        }
+        while self.ticks.poll_tick(cx).is_ready() {
+            self.tick()?;
+        }
+        let is_sent = self.send(cx)?;
+        self.set_busy(!self.running.is_empty());
+        if self.has_room() && was_full {
+            cx.waker().wake_by_ref();
+        }
+        Ok(is_sent && self.running.is_empty())
+    }
+
+    /// Returns whether all responses have left.
+    fn send(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        loop {
+            while self.wire.queued() < WRITE_BYTES {
+                let Some(finished) = self.finished.pop_front() else { break };
+                self.finish(finished)?;
+            }
+            let is_sent = self.wire.poll_send(cx)?.is_ready();
+            if !is_sent || self.finished.is_empty() {
+                return Ok(is_sent);
+            }
+        }
+    }
+
+    fn has_room(&mut self) -> bool {
+        !self.is_excessive()
+            && self.finished.is_empty()
+            && self.running.len() < MAX_REQUESTS
+            && self.held_bytes + self.wire.queued() < MAX_BYTES
+    }
+
+    fn is_excessive(&mut self) -> bool {
+        self.share.set_bytes(self.held_bytes + self.wire.queued() + self.wire.received().1);
+        self.share.is_excessive() && !self.caller.is_authenticated_peer()
+    }
+
+    fn set_busy(&mut self, is_busy: bool) {
+        if std::mem::replace(&mut self.is_busy, is_busy) != is_busy {
+            self.activity.set_busy(is_busy);
+        }
+    }
+
+    fn unreadable(&self, error: io::Error) -> io::Error {
+        if error.get_ref().is_some_and(|it| it.is::<tokio_util::codec::LengthDelimitedCodecError>()) {
+            self.note("request_bytes", "a request is over the size limit");
+        }
+        error
+    }
+
+    fn receive(&mut self, frame: Frame, bytes: usize) -> io::Result<()> {
+        let (id, response) = match frame {
+            Frame::Request { id, group: DEFAULT_GROUP, request } => match self.start(id, request, bytes) {
+                Ok(()) => return Ok(()),
+                Err(refusal) => (id, refusal),
+            },
+            Frame::Request { id, group, .. } => (id, Response::Unsupported(format!("this node has no group {group}"))),
+            Frame::Unreadable { id } => {
+                let why = "this node runs an older version, and doesn't know the request";
+                (id, Response::Unsupported(why.to_owned()))
+            }
+            Frame::Cancel { id } => {
+                self.cancellable.get(&id).inspect(|request| request.abort());
+                // The client expects a sign of life after each request.
+                return self.wire.queue(Frame::Heartbeat.encode()?);
+            }
+            _ => return Ok(()),
+        };
+        self.wire.queue(Frame::Response { id, response }.encode()?)
+    }
+
+    fn start(&mut self, id: u64, request: Request, bytes: usize) -> Result<(), Response> {
+        let request = authorize(&self.caller, request).map_err(|why| Response::Denied(self.note("role", why)))?;
+        let kind = match request {
+            Request::Call(_) | Request::CallAs { .. } => Kind::Call,
+            Request::Watch { .. } => self.admit_watch()?,
+            _ => Kind::Other,
+        };
+        let bytes = bytes + REQUEST_BYTES;
+        let finished = move |response| Finished { id, bytes, kind, response };
+        let response = self.handler.request(request);
+        self.held_bytes += bytes;
+        self.set_busy(true);
+        if kind == Kind::Call {
+            self.running.push(response.map(Some).map(finished).boxed());
+        } else {
+            let (response, handle) = abortable(response);
+            self.cancellable.insert(id, handle);
+            self.running.push(response.map(Result::ok).map(finished).boxed());
+        }
+        Ok(())
+    }
+
+    fn admit_watch(&mut self) -> Result<Kind, Response> {
+        let (count, limit) = (self.watches.0 + 1, self.share.budget.limits.watchers);
+        if !self.share.reserve_watchers(count) {
+            let why = format!("the node has reached its limit of {limit} watchers");
+            return Err(Response::Busy(self.note("watchers", why)));
+        }
+        self.watches = (count, self.watches.1.max(count));
+        Ok(Kind::Watch)
+    }
+
+    /// Keeps a response until the socket has room, or drops it if the node hasn't.
+    fn hold(&mut self, mut finished: Finished) {
+        if let Some(Response::Done(reply)) = &finished.response {
+            let len = reply.len();
+            if len > REQUEST_BYTES && !self.finished.is_empty() && self.is_excessive() {
+                let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");
+                finished.response = Some(Response::InDoubt(why));
+            } else {
+                finished.bytes += len;
+                self.held_bytes += len;
+            }
+        }
+        self.finished.push_back(finished);
+    }
+
+    fn finish(&mut self, Finished { id, bytes, kind, response }: Finished) -> io::Result<()> {
+        self.held_bytes -= bytes;
+        self.watches.0 -= usize::from(kind == Kind::Watch);
+        self.cancellable.remove(&id);
+        let Some(response) = response else { return Ok(()) };
+        let mut frame = Frame::Response { id, response }.encode()?;
+        if frame.len() > MAX_RESPONSE_BYTES {
+            let why = format!("a reply of {} bytes is over the limit of {MAX_RESPONSE_BYTES}", frame.len());
+            let response = if kind == Kind::Call { Response::InDoubt(why) } else { Response::Refused(why) };
+            frame = Frame::Response { id, response }.encode()?;
+        }
+        self.wire.queue(frame)
+    }
+
+    fn tick(&mut self) -> io::Result<()> {
+        let (sent, received) = (self.wire.sent(), self.wire.received());
+        self.stalled_ticks = if sent == self.sent { self.stalled_ticks + 1 } else { 0 };
+        if self.stalled_ticks > MAX_STALLED_TICKS {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the connection is idle, or its client hangs"));
+        }
+        // It isn't read any more, so only a response or the socket could free its bytes.
+        let is_stuck = if self.wire.queued() > 0 { sent == self.sent } else { self.running.is_empty() };
+        self.excessive_ticks = if self.is_excessive() && is_stuck { self.excessive_ticks + 1 } else { 0 };
+        if self.excessive_ticks > MAX_EXCESSIVE_TICKS {
+            return Err(io::Error::other(self.note("queued_bytes", "it holds more than its share of the queued bytes")));
+        }
+        self.share.keep_watchers(self.watches.1);
+        self.watches.1 = self.watches.0;
+        if received == self.received {
+            self.wire.release_buffers();
+        }
+        // A long request on a slow link is work in progress, too.
+        let is_working = !self.running.is_empty() || (self.wire.is_receiving() && received != self.received);
+        (self.sent, self.received) = (sent, received);
+        if is_working && self.wire.queued() == 0 {
+            self.wire.queue(Frame::Heartbeat.encode()?)?;
+        }
+        Ok(())
+    }
+
+    fn note(&self, reason: &'static str, why: impl Into<String>) -> String {
+        let why = why.into();
+        self.share.budget.refusals.note(reason, self.from, &why);
+        why
+    }
+}
+
+/// The same for version 1 of the protocol.
+pub(super) struct OneAtATime<'a> {
+    pub(super) handler: &'a dyn Rpc,
+    pub(super) caller: Caller,
+    pub(super) activity: Activity,
+}
+
+impl OneAtATime<'_> {
+    pub(super) async fn request(&self, request: Request) -> Response {
+        let request = match authorize(&self.caller, request) {
+            Ok(request) => request,
+            Err(why) => return Response::Refused(why),
+        };
+        self.activity.set_busy(true);
+        let response = self.handler.request(request).await;
+        self.activity.set_busy(false);
+        response
+    }
+}

@@ -1,0 +1,216 @@
+//! The same list of host names on every node.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod::service::Format;
+use synod::testing::MemoryNetwork;
+use synod::{Consistency, MemoryStorage, NodeBuilder, Protocol, Remote, Start, StartError};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::{Sum, SumNode, Total, assert_says, builder, soon};
+
+const PEERS: [&str; 1] = ["db-0:7000, db-1:7000 DB-2:7000"];
+
+struct Host {
+    name: String,
+    ip: IpAddr,
+    network: MemoryNetwork,
+    storage: MemoryStorage,
+}
+
+type Starting = JoinHandle<Result<SumNode, StartError>>;
+
+impl Host {
+    fn builder(&self) -> NodeBuilder<Sum> {
+        self.network.set_records(&self.name, [self.ip]);
+        builder(&self.storage).network(self.network.clone()).listen(SocketAddr::new(self.ip, 7000)).options(|options| {
+            options.plaintext = synod::Plaintext::AcceptTheRisk;
+        })
+    }
+
+    fn bootstrap(&self) -> Starting {
+        tokio::spawn(self.builder().bootstrap(PEERS))
+    }
+
+    fn crash(&mut self) {
+        self.network.crash();
+        self.storage.crash();
+    }
+
+    fn wipe(&mut self) {
+        self.crash();
+        self.storage = MemoryStorage::new();
+    }
+}
+
+fn hosts(count: u8) -> Vec<Host> {
+    let network = MemoryNetwork::seeded(1);
+    network.set_latency(Duration::from_millis(2));
+    let host = |at| Host { name: format!("db-{at}"), ip: ip(at), network: network.host(), storage: MemoryStorage::new() };
+    (0..count).map(host).collect()
+}
+
+fn ip(number: u8) -> IpAddr {
+    Ipv4Addr::new(10, 0, 0, number + 1).into()
+}
+
+async fn running(starting: impl IntoIterator<Item = Starting>) -> Vec<SumNode> {
+    soon(join_all(starting)).await.into_iter().map(|started| started.unwrap().unwrap()).collect()
+}
+
+/// The name of each member, in order, and whether it votes.
+async fn members(node: &SumNode) -> Vec<(String, bool)> {
+    let overview = node.admin().overview().await.unwrap();
+    let mut members: Vec<_> = overview.members.iter().map(|it| (it.name().unwrap_or("none").to_owned(), it.votes)).collect();
+    members.sort();
+    members
+}
+
+fn voters(count: usize) -> Vec<(String, bool)> {
+    (0..count).map(|at| (format!("db-{at}:7000"), true)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {
+    for (turn, order) in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]].into_iter().enumerate() {
+        let (hosts, mut starting) = (hosts(3), Vec::<Starting>::new());
+        let protocol = [Protocol::Raft, Protocol::Paxos][turn % 2];
+        for at in order {
+            sleep(Duration::from_secs(20)).await;
+            assert!(!starting.iter().any(JoinHandle::is_finished));
+            starting.push(tokio::spawn(hosts[at].builder().options(|it| it.protocol = protocol).bootstrap(PEERS)));
+        }
+        let nodes = running(starting).await;
+        for (sum, node) in (1..).zip(&nodes) {
+            assert_eq!(node.call(&1).await, Ok(sum));
+            assert_eq!(node.handle().read(Consistency::Linearizable, |it| it.format()).await, Ok(Format::Cbor));
+        }
+        assert_eq!(members(&nodes[0]).await, voters(3));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_wiped_node_replaces_its_former_self_even_at_the_old_address_of_another() {
+    let mut hosts = hosts(3);
+    let mut nodes = running(hosts.iter().map(Host::bootstrap)).await;
+    let mut free = ip(9);
+    for (sum, at) in (1..).zip([0, 1, 2, 0]) {
+        assert_eq!(nodes[at].call(&1).await, Ok(sum));
+        hosts[at].wipe();
+        free = std::mem::replace(&mut hosts[at].ip, free);
+        nodes[at] = running([hosts[at].bootstrap()]).await.remove(0);
+        assert!(nodes[at].is_joined());
+        assert_eq!(members(&nodes[at]).await, voters(3));
+    }
+    assert_eq!(nodes[0].ask(&Total).await, Ok(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn wiped_nodes_create_no_second_cluster_while_a_peer_with_data_is_down_or_alone() {
+    let mut hosts = hosts(3);
+    running(hosts.iter().map(Host::bootstrap)).await[0].call(&5).await.unwrap();
+    hosts[2].crash();
+    hosts[..2].iter_mut().for_each(Host::wipe);
+    let starting: Vec<_> = hosts[..2].iter().map(Host::bootstrap).collect();
+    sleep(Duration::from_secs(60)).await;
+    let _survivor = running([hosts[2].bootstrap()]).await;
+    sleep(Duration::from_secs(60)).await;
+    assert!(!starting.iter().any(JoinHandle::is_finished));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_with_different_lists_create_nothing() {
+    let hosts = hosts(3);
+    let starting = [
+        tokio::spawn(hosts[0].builder().bootstrap(["db-0:7000", "db-2:7000"])),
+        tokio::spawn(hosts[1].builder().bootstrap(["db-1:7000", "db-2:7000"])),
+        hosts[2].bootstrap(),
+    ];
+    sleep(Duration::from_secs(60)).await;
+    assert!(!starting.iter().any(JoinHandle::is_finished));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_not_in_the_list_joins() {
+    let hosts = hosts(4);
+    let extra = tokio::spawn(hosts[3].builder().advertise("db-3:7000").bootstrap(PEERS));
+    let nodes = running(hosts[..3].iter().map(Host::bootstrap).chain([extra])).await;
+    assert_eq!(members(&nodes[0]).await, voters(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_regroups_by_its_stored_names_after_all_addresses_have_changed() {
+    let (mut hosts, mut nodes) = (hosts(3), Vec::new());
+    for (host, start) in hosts.iter().zip([Start::Found, Start::join(PEERS), Start::join(PEERS)]) {
+        nodes.push(host.builder().advertise(format!("{}:7000", host.name)).start(start).await.unwrap());
+    }
+    let client = Remote::connect_on(hosts[0].network.host(), ["db-1:7000"]).client::<Sum>();
+    let v6 = |number| IpAddr::from(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, number));
+    for (sum, ips) in (1..).zip([[ip(5), ip(6), ip(7)], [ip(6), ip(7), ip(5)], [v6(1), v6(2), v6(3)]]) {
+        assert_eq!(client.call(&1).await, Ok(sum));
+        hosts.iter_mut().for_each(Host::crash);
+        nodes.clear();
+        for (host, ip) in hosts.iter_mut().zip(ips) {
+            host.ip = ip;
+            let builder = host.builder().advertise(format!("{}:7000", host.name));
+            // The first record is stale.
+            host.network.set_records(&host.name, [self::ip(99), ip]);
+            nodes.push(builder.start(Start::Existing).await.unwrap());
+        }
+        assert_eq!(nodes[2].ask(&Total).await, Ok(sum));
+    }
+    assert_eq!(members(&nodes[0]).await, voters(3));
+}
+
+#[tokio::test]
+async fn a_node_that_listens_everywhere_finds_itself_in_the_list_also_after_a_restart() {
+    let (network, storage) = (MemoryNetwork::new(), MemoryStorage::new());
+    let everywhere = || {
+        builder(&storage).network(Everywhere(network.clone())).listen("0.0.0.0:7000").options(|options| {
+            options.plaintext = synod::Plaintext::AcceptTheRisk;
+        })
+    };
+    for (sum, (list, ip)) in (1..).zip([("db-0:7000", ip(0)), ("db-0:7000", ip(1)), ("renamed:7000", ip(2))]) {
+        network.set_records(list.trim_end_matches(":7000"), [ip]);
+        let node = soon(everywhere().bootstrap([list])).await.unwrap();
+        assert_eq!((node.address(), node.call(&1).await), (SocketAddr::new(ip, 7000), Ok(sum)));
+        node.stop().await;
+    }
+    assert_says(everywhere().start(Start::Existing).await.unwrap_err(), "advertise a name");
+}
+
+/// All addresses lead to the listener on 0.0.0.0.
+struct Everywhere(MemoryNetwork);
+
+#[async_trait::async_trait]
+impl synod::Network for Everywhere {
+    async fn listen(&self, address: SocketAddr) -> std::io::Result<Box<dyn synod::Listener>> {
+        self.0.listen(address).await
+    }
+
+    async fn connect(&self, address: SocketAddr) -> std::io::Result<Box<dyn synod::Stream>> {
+        self.0.connect((Ipv4Addr::UNSPECIFIED, address.port()).into()).await
+    }
+
+    async fn resolve(&self, name: &str) -> std::io::Result<Vec<SocketAddr>> {
+        self.0.resolve(name).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_list_is_an_error_at_once() {
+    let host = hosts(1).remove(0);
+    host.network.set_records("alias", [host.ip]);
+    for (list, expected) in [
+        (" , ", "is empty"),
+        ("db-0:7000,db-1", "db-1"),
+        ("http://db-0:7000", "http://"),
+        ("db-0:0", "port 0"),
+        ("db-0:7000,alias:7000", "twice"),
+    ] {
+        assert_says(soon(host.builder().bootstrap([list])).await.unwrap_err(), expected);
+    }
+}

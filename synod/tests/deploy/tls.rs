@@ -1,0 +1,156 @@
+//! Clusters with mutual TLS, and who gets in.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use synod::{Authority, ChangeError, MemoryStorage, Registers, Remote, Role, Start, Tls, TlsMode, WatchError};
+use tempfile::TempDir;
+
+use crate::{FOREVER, Sum, SumNode, Total, assert_says, builder, soon};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// A certificate authority, and the files that it has issued.
+pub(crate) struct Pki {
+    authority: Authority,
+    files: TempDir,
+}
+
+impl Pki {
+    pub(crate) fn new() -> Self {
+        Self { authority: Authority::generate().unwrap(), files: tempfile::tempdir().unwrap() }
+    }
+
+    pub(crate) fn tls(&self, name: &str, role: Role) -> Tls {
+        self.issue(name, role, SystemTime::now() - DAY..SystemTime::now() + DAY, self)
+    }
+
+    fn issue(&self, name: &str, role: Role, valid: Range<SystemTime>, trusted: &Self) -> Tls {
+        let (issued, [own, ca]) = (self.authority.issue(name, role, &[], valid).unwrap(), ["pem", "ca"]);
+        let [own, ca] = [own, ca].map(|extension| self.files.path().join(format!("{name}-{role}.{extension}")));
+        std::fs::write(&own, format!("{}{}", issued.certificate_pem(), issued.key_pem())).unwrap();
+        std::fs::write(&ca, trusted.authority.certificate_pem()).unwrap();
+        Tls::from_pem_files(&own, &own, &ca).unwrap()
+    }
+
+    pub(crate) async fn node(&self) -> SumNode {
+        builder(&MemoryStorage::new()).tls(self.tls("node", Role::Peer)).start(Start::Found).await.unwrap()
+    }
+
+    fn secret(&self) -> Tls {
+        let path = self.files.path().join("secret");
+        std::fs::write(&path, Authority::new_secret().unwrap()).unwrap();
+        Tls::from_secret_file(path).unwrap()
+    }
+}
+
+/// Addresses that were free a moment ago.
+fn free_addresses<const N: usize>() -> [String; N] {
+    let listeners = [(); N].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    listeners.map(|listener| format!("localhost:{}", listener.local_addr().unwrap().port()))
+}
+
+#[tokio::test]
+async fn one_secret_secures_consensus_clients_and_gossip() {
+    let (pki, peers) = (Pki::new(), free_addresses::<3>());
+    let tls = pki.secret();
+    let start = |address| builder(&MemoryStorage::new()).listen(address).tls(tls.clone()).gossip("").bootstrap(&peers);
+    let nodes = soon(futures_util::future::try_join_all(peers.iter().map(start))).await.unwrap();
+    assert_eq!(Remote::connect_tls(tls, &peers).client::<Sum>().call(&1).await, Ok(1));
+    for node in &nodes {
+        assert_eq!(node.ask(&Total).await, Ok(1));
+        let mut members = node.gossip().unwrap();
+        while members.list().len() < 3 {
+            soon(members.next()).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn wrong_credentials_are_refused_at_once_with_the_cause_and_change_nothing() {
+    let (pki, other) = (Pki::new(), Pki::new());
+    let (node, now) = (pki.node().await, SystemTime::now());
+    let (seeds, before) = ([node.address().to_string()], node.status().committed);
+    for (tls, expected) in [
+        (None, "requires TLS"),
+        (Some(other.issue("wrong-ca", Role::Peer, now - DAY..now + DAY, &pki)), "CA"),
+        (Some(pki.issue("expired", Role::Peer, now - DAY * 2..now - DAY, &pki)), "expired"),
+        (Some(other.tls("other-cluster", Role::Peer)), "CA"),
+        (Some(other.secret()), "CA"),
+    ] {
+        let remote = tls.clone().map_or_else(|| Remote::connect(&seeds), |tls| Remote::connect_tls(tls, &seeds));
+        let client = remote.client::<Sum>().with_timeout(FOREVER);
+        let error = soon(client.call(&1)).await.unwrap_err();
+        assert!(!error.may_have_happened());
+        assert_says(error, expected);
+        assert_says(soon(client.ask(&Total)).await.unwrap_err(), expected);
+        assert_says(soon(remote.admin().with_timeout(FOREVER).remove(1)).await.unwrap_err(), expected);
+        assert_says(remote.locks().lock("a").await.unwrap_err(), expected);
+        assert_eq!(remote.registers().set("a", "b").await, Err(ChangeError::Denied));
+        assert_eq!(soon(client.watch(0).next()).await.err(), Some(WatchError::Denied));
+        let joiner = builder(&MemoryStorage::new()).options(|options| options.tls = tls);
+        assert_says(soon(joiner.start(Start::join(&seeds))).await.unwrap_err(), expected);
+    }
+    assert_eq!((node.status().committed, node.members().iter().count()), (before, 1));
+}
+
+#[tokio::test]
+async fn a_client_with_tls_learns_that_the_node_has_none() {
+    let node = builder(&MemoryStorage::new()).start(Start::Found).await.unwrap();
+    let remote = Remote::connect_tls(Pki::new().secret(), [node.address().to_string()]);
+    assert_says(soon(remote.client::<Sum>().with_timeout(FOREVER).call(&1)).await.unwrap_err(), "TLS");
+}
+
+#[tokio::test]
+async fn a_node_needs_the_certificate_of_a_peer_and_only_required_tls_opens_other_addresses() {
+    let (pki, storage) = (Pki::new(), MemoryStorage::new());
+    assert_says(builder(&storage).tls(pki.tls("a", Role::Admin)).start(Start::Found).await.unwrap_err(), "role peer");
+    let remote = |mode| {
+        let builder = builder(&storage).network(synod::testing::MemoryNetwork::new()).listen("10.0.0.1:7000");
+        builder.tls(pki.tls("a", Role::Peer).with_mode(mode)).start(Start::Found)
+    };
+    assert_says(remote(TlsMode::Prefer).await.unwrap_err(), "not loopback");
+    assert_eq!(remote(TlsMode::Require).await.unwrap().call(&1).await, Ok(1));
+}
+
+#[tokio::test]
+async fn a_plaintext_cluster_moves_to_tls_node_by_node() {
+    let (pki, network) = (Pki::new(), synod::testing::MemoryNetwork::new());
+    let (peers, storages) = ([1, 2, 3].map(|at| format!("127.0.0.1:700{at}")), [(); 3].map(|()| MemoryStorage::new()));
+    let start = |at: usize, mode: Option<TlsMode>| {
+        let builder = builder(&storages[at]).network(network.host()).listen(&peers[at]);
+        builder.options(|it| it.tls = mode.map(|mode| pki.tls("node", Role::Peer).with_mode(mode))).bootstrap(&peers)
+    };
+    let mut nodes = soon(futures_util::future::try_join_all((0..3).map(|at| start(at, None)))).await.unwrap();
+    let mut sum = 0;
+    for mode in [TlsMode::Allow, TlsMode::Prefer, TlsMode::Require] {
+        for at in 0..3 {
+            nodes[at].stop().await;
+            nodes[at] = start(at, Some(mode)).await.unwrap();
+            for node in &nodes {
+                sum += 1;
+                assert_eq!(node.client().with_timeout(Duration::from_secs(60)).call(&1).await, Ok(sum));
+            }
+        }
+        let plaintext = Remote::connect_on(network.host(), &peers).client::<Sum>().ask(&Total).await;
+        assert_eq!(plaintext.ok(), (mode != TlsMode::Require).then_some(sum));
+    }
+}
+
+#[tokio::test]
+async fn registers_without_a_leader_have_tls_and_roles_too() {
+    let (pki, nodes) = (Pki::new(), free_addresses::<2>());
+    let tls = pki.tls("node", Role::Peer);
+    let open = |number: u64| {
+        let folder = pki.files.path().join(number.to_string());
+        Registers::open_with(folder, number, [nodes.join(",")], |tcp| tcp.tls = Some(tls.clone()))
+    };
+    let (first, second) = soon(futures_util::future::try_join(open(1), open(2))).await.unwrap();
+    first.set("key", "value").await.unwrap();
+    let reader = Remote::connect_tls(pki.tls("reader", Role::ReadOnly), &nodes).registers();
+    assert_eq!(reader.set("key", "other").await, Err(ChangeError::Denied));
+    assert_eq!(Remote::connect(&nodes).registers().get("key").await, Err(ChangeError::Denied));
+    assert_eq!(reader.get("key").await, Ok(Some("value".into())));
+    first.stop().await;
+    second.stop().await;
+}
