@@ -7,18 +7,20 @@ use std::time::{Duration, Instant, SystemTime};
 
 use synod_transport::ids::Incarnation;
 use synod_transport::trace::{Ndjson, Recorder, TraceEvent, named, read};
+use synod_wal::private;
 
 /// The longest time that recorded lines stay in the buffer.
 const MAX_DELAY: Duration = Duration::from_millis(100);
 
-/// Creates a recorder that writes JSON lines to a new file, or replaces an earlier trace.
+/// Creates a recorder that writes JSON lines to a new file that only its owner can access, or replaces an earlier trace.
 pub(super) fn create(path: &Path, incarnation: Incarnation) -> io::Result<ToFile> {
     // Pipes and devices have no content to lose.
     if path.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) && !is_trace(path)? {
         let message = "the file exists and is not the trace of a node; move it away, or choose another name";
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
     }
-    let out = TraceFile { out: BufWriter::new(File::create(path)?), flushed: Instant::now() };
+    let file = private::open_options().write(true).create(true).truncate(true).open(path)?;
+    let out = TraceFile { out: BufWriter::new(file), flushed: Instant::now() };
     Ok(ToFile { out: Ndjson::new(out), incarnation, begun: false })
 }
 
@@ -80,11 +82,12 @@ fn log_error(error: &io::Error) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
     use synod_transport::ids::NodeId;
     use synod_transport::trace::{Line, Value};
 
     #[test]
-    fn a_trace_begins_with_the_incarnation_and_is_complete_when_the_recorder_is_dropped() {
+    fn a_trace_is_private_begins_with_the_incarnation_and_is_complete_when_the_recorder_is_dropped() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("node-1.ndjson");
         let mut recorder = create(&path, Incarnation::new(3)).expect("a file");
@@ -93,6 +96,7 @@ mod tests {
             recorder.record(TraceEvent::new(at, NodeId::new(1), event));
         }
         drop(recorder);
+        assert_eq!(path.metadata().expect("written").permissions().mode() & 0o7777, 0o600);
         let file = io::BufReader::new(File::open(path).expect("written"));
         let lines: Vec<Line> = read(file).map(|line| line.expect("whole")).collect();
         let events: Vec<&str> = lines.iter().map(|line| &*line.event).collect();

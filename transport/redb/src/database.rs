@@ -76,8 +76,7 @@ pub(crate) fn open(path: &Path, options: &Options) -> Result<Database, Error> {
             let message = format!("{} is not a regular file, so it stays; move it away", temporary.display());
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, message).into());
         }
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&temporary)?;
-        let backend = FileBackend::new(file)?; // locks the file
+        let backend = FileBackend::new(open_or_create_private(&temporary)?)?; // locks the file
         // Another process may have created the store in the meantime.
         if metadata(path)?.is_none() {
             remove_if_only_zeros(&with_suffix(path, ".new"))?;
@@ -93,6 +92,14 @@ pub(crate) fn open(path: &Path, options: &Options) -> Result<Database, Error> {
         return damaged("an empty file");
     }
     create_on(backend, options)
+}
+
+/// On Unix, only its owner can access a new file.
+fn open_or_create_private(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.read(true).write(true).create(true).truncate(false).open(path)
 }
 
 /// What is at this path. Links are not followed, so a dangling one counts too.

@@ -210,3 +210,22 @@ fn the_store_passes_both_conformance_suites() {
         assert!(tally.crashes > 20, "{tally:?}");
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn a_new_database_is_private_to_its_owner_and_an_existing_one_keeps_its_permissions() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("store");
+    let modes_after_use = || -> Vec<u32> {
+        let mut store = open(&file, &Options::default());
+        submit(&mut store, 1, &mut vec![cell(1, 100)]).unwrap();
+        store.close().unwrap();
+        let entries = std::fs::read_dir(folder.path()).unwrap();
+        entries.map(|entry| entry.unwrap().metadata().unwrap().permissions().mode() & 0o7777).collect()
+    };
+    assert_eq!(modes_after_use(), [0o600]);
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o640)).unwrap();
+    assert_eq!(modes_after_use(), [0o640]);
+}

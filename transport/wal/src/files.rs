@@ -12,6 +12,7 @@ use rustix::fs::{FlockOperation, SeekFrom, flock, seek};
 use rustix::io::Errno;
 
 use crate::error::WalError;
+use crate::private;
 
 /// An open file.
 pub(crate) trait Handle: Send + Sync {
@@ -89,7 +90,7 @@ const NO_FSYNC: [Errno; 5] = [Errno::INVAL, Errno::ROFS, Errno::NOTSUP, Errno::O
 impl Files for RealFiles {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         let is_new = !dir.exists();
-        fs::create_dir_all(dir)?;
+        private::create_dir_all(dir)?;
         // The caller may have created some of these without syncing them. Others have existed for long: we may not be allowed to
         // open them, or they are on a file system without `fsync`, above the mount point of ours.
         for (up, parent) in dir.ancestors().skip(1).enumerate() {
@@ -128,7 +129,7 @@ impl Files for RealFiles {
         if self.kind(path)? == FileKind::Regular {
             fs::remove_file(path)?;
         }
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path);
+        let file = private::open_options().read(true).write(true).create_new(true).open(path);
         let file =
             file.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
         preallocate(&file, size)?;
@@ -152,7 +153,7 @@ impl Files for RealFiles {
     }
 
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(dir.join("LOCK"))?;
+        let file = private::open_options().write(true).create(true).truncate(false).open(dir.join("LOCK"))?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         Ok(Box::new(Lock { file, process: std::process::id() }))
     }

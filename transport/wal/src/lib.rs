@@ -11,6 +11,7 @@ pub mod format;
 mod inspect;
 mod log;
 mod options;
+pub mod private;
 mod recover;
 mod snapshot;
 mod state;

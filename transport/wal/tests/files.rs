@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
@@ -166,4 +166,46 @@ fn stores_stay_in_their_directories_when_the_working_directory_changes() {
     install(&mut snapshots, 1).unwrap();
     std::env::set_current_dir(before).unwrap();
     assert_eq!(fs::read_dir(&second).unwrap().count(), 0);
+}
+
+fn mode(path: &Path) -> u32 {
+    path.metadata().unwrap().permissions().mode() & 0o7777
+}
+
+/// Asserts that only the owner can access anything in `dir`, and returns the names of the files.
+fn private_files(dir: &Path) -> Vec<String> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        assert_eq!(mode(&path), if path.is_dir() { 0o700 } else { 0o600 }, "{}", path.display());
+        if path.is_dir() {
+            names.extend(private_files(&path));
+        } else {
+            names.push(path.file_name().unwrap().to_str().unwrap().to_owned());
+        }
+    }
+    names
+}
+
+#[test]
+fn new_files_and_directories_are_private_to_their_owner() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("parent/data");
+    use_all(&dir);
+    let mut snapshots = FileSnapshotStore::open(&dir, 100).unwrap();
+    snapshots.begin(Position::new(1, 4)).unwrap();
+    let names = private_files(root.path());
+    for suffix in ["LOCK", ".wal", "vote.state", "snapshot", ".synod.tmp"] {
+        assert!(names.iter().any(|name| name.ends_with(suffix)), "no {suffix} in {names:?}");
+    }
+}
+
+#[test]
+fn existing_directories_keep_their_permissions() {
+    let root = tempfile::tempdir().unwrap();
+    fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    use_all(root.path());
+    use_all(&root.path().join("data"));
+    assert_eq!(mode(root.path()), 0o755);
+    assert!(!private_files(root.path()).is_empty());
 }
