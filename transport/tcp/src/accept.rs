@@ -1,27 +1,36 @@
 //! Accepts connections, checks who is calling, and hands the connections of peers to the receiver.
 
+use std::collections::VecDeque;
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::admission::{Admission, Pass};
 use crate::dial::Outgoing;
 use crate::error::{ConnectionError, Refusal};
-use crate::handshake::{Hello, MAGIC, connection_error, read_hello, send_answer};
+use crate::handshake::{Hello, MAGIC, TLS_HANDSHAKE, connection_error, linger, read_hello, send_answer};
 use crate::inbound::Incoming;
 use crate::network::{Listener, Stream};
 use crate::options::TcpOptions;
+use crate::peek::Peekable;
 use crate::status::Status;
+#[cfg(feature = "tls")]
+use crate::{role::Role, tls::TlsMode};
 
 /// How long to wait when the system can't accept a connection, for example because too many files are open.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// How long a connection over the limit has for its first byte. Peers send it without waiting for a round trip.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_millis(250);
+/// Anyone can cause a warning here, so there is at most one in this time.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where connections come from. Only the system's sockets can be passed on as [guests](TcpOptions::guests).
 pub(crate) enum Source {
@@ -31,7 +40,21 @@ pub(crate) enum Source {
 
 enum Accepted {
     Tcp(TcpStream),
-    Other(Box<dyn Stream>),
+    Other(Peekable),
+}
+
+impl Accepted {
+    /// Waits for the first byte without consuming it.
+    async fn peek(&mut self) -> Result<u8, ConnectionError> {
+        match self {
+            Self::Tcp(stream) => {
+                let mut first = [0];
+                let count = stream.peek(&mut first).await.map_err(connection_error)?;
+                if count == 0 { Err(ConnectionError::Closed) } else { Ok(u8::from_le_bytes(first)) }
+            }
+            Self::Other(stream) => stream.peek().await.map_err(connection_error),
+        }
+    }
 }
 
 impl Source {
@@ -48,7 +71,7 @@ impl Source {
                 listener.accept().await.map(|(stream, from)| (Accepted::Tcp(stream), from))
             }
             Self::Other(listener) => {
-                listener.accept().await.map(|(stream, from)| (Accepted::Other(stream), from))
+                listener.accept().await.map(|(stream, from)| (Accepted::Other(Peekable::new(stream)), from))
             }
         }
     }
@@ -61,29 +84,58 @@ pub(crate) struct Acceptor {
     pub(crate) options: Arc<TcpOptions>,
     pub(crate) admission: Arc<Admission<Incoming, Outgoing>>,
     pub(crate) status: Arc<Status>,
+    /// When the last warning was logged, and how many were suppressed since.
+    pub(crate) warnings: Mutex<Option<(Instant, u64)>>,
 }
 
 impl Acceptor {
     /// Accepts connections until the task is aborted. Unfinished handshakes end with it.
+    ///
+    /// At the limit, a new connection replaces the oldest handshake, but only once it has sent something. So silent connections
+    /// neither keep peers out nor interrupt their handshakes.
     pub(crate) async fn run(self: Arc<Self>, mut listener: Source) {
-        let mut handshakes = JoinSet::new();
+        let limit = self.options.max_handshakes;
+        let (mut handshakes, mut waiting) = (Pool::new(limit), Pool::new(limit));
         loop {
-            tokio::select! {
-                Some(_) = handshakes.join_next() => {}
+            let evicted = tokio::select! {
+                biased;
+                Some(_) = handshakes.tasks.join_next() => None,
+                Some(ended) = waiting.tasks.join_next() => match ended {
+                    Ok(Some((stream, address))) => {
+                        handshakes.spawn(address, Arc::clone(&self).accept(stream, address))
+                    }
+                    _ => None, // counted as refused already
+                },
                 accepted = listener.accept() => match accepted {
-                    Ok((_, address)) if handshakes.len() >= self.options.max_handshakes => {
-                        self.refuse(address, None, ConnectionError::TooManyHandshakes);
+                    Ok((stream, address)) if handshakes.is_full() => {
+                        waiting.spawn(address, Arc::clone(&self).wait(stream, address))
                     }
                     Ok((stream, address)) => {
-                        handshakes.spawn(Arc::clone(&self).accept(stream, address));
+                        handshakes.spawn(address, Arc::clone(&self).accept(stream, address))
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "cannot accept a connection");
+                        self.warn(format_args!("cannot accept a connection: {error}"));
                         sleep(ACCEPT_RETRY).await;
+                        None
                     }
                 },
+            };
+            if let Some(address) = evicted {
+                self.refuse(address, None, ConnectionError::TooManyHandshakes);
+                tokio::task::yield_now().await; // lets the aborted task close its socket, and the others read
             }
         }
+    }
+
+    /// Returns the connection if it sends something soon.
+    async fn wait(
+        self: Arc<Self>,
+        mut accepted: Accepted,
+        address: SocketAddr,
+    ) -> Option<(Accepted, SocketAddr)> {
+        let peeked = timeout(FIRST_BYTE_TIMEOUT, accepted.peek()).await;
+        let peeked = peeked.unwrap_or(Err(ConnectionError::TooManyHandshakes));
+        peeked.map_err(|error| self.refuse(address, None, error)).ok().map(|_| (accepted, address))
     }
 
     async fn accept(self: Arc<Self>, accepted: Accepted, address: SocketAddr) {
@@ -93,36 +145,73 @@ impl Acceptor {
         }
     }
 
-    async fn admit(&self, accepted: Accepted, address: SocketAddr) -> Result<(), Failure> {
-        let mut stream = match (accepted, &self.options.guests) {
-            (Accepted::Tcp(stream), Some(guests)) if is_guest(&stream).await? => {
+    async fn admit(&self, mut accepted: Accepted, address: SocketAddr) -> Result<(), Failure> {
+        let first = accepted.peek().await.map_err(|error| (None, error))?;
+        let stream = match (accepted, &self.options.guests) {
+            (Accepted::Tcp(stream), Some(guests)) if self.is_guest(first) => {
                 if guests.try_send(stream).is_err() {
-                    tracing::warn!(%address, "closed a connection, because too many others are waiting");
+                    self.warn(format_args!(
+                        "closed a connection from {address}, because too many others are waiting"
+                    ));
                 }
                 return Ok(());
             }
             (Accepted::Tcp(stream), _) => {
                 self.options.tcp().configure(stream).map_err(|error| (None, connection_error(error)))?
             }
-            (Accepted::Other(stream), _) => stream,
+            (Accepted::Other(stream), _) => Box::new(stream),
         };
-        let (hello, class, pass) = self.handshake(&mut *stream, address).await?;
+        #[cfg(feature = "tls")]
+        let (mut stream, refusal) = self.authenticate(stream, first).await?;
+        #[cfg(not(feature = "tls"))]
+        let (mut stream, refusal) = (stream, None);
+        let answered = self.handshake(&mut *stream, address, refusal).await;
+        if first == TLS_HANDSHAKE && matches!(answered, Err((_, ConnectionError::Refused(Refusal::Tls)))) {
+            linger(&mut *stream).await; // most of the ClientHello is unread
+        }
+        let (hello, class, pass) = answered?;
         tracing::debug!(peer = ?hello.from, ?class, %address, "accepted a connection");
         self.admission.add(Incoming::new(&hello, class, pass, stream, &self.options));
         self.status.accepted();
         Ok(())
     }
 
-    /// Reads the hello and answers it.
+    /// Whether a connection with this first byte speaks another protocol.
+    fn is_guest(&self, first: u8) -> bool {
+        #[cfg(feature = "tls")]
+        if first == TLS_HANDSHAKE && self.options.tls.is_some() {
+            return false;
+        }
+        !MAGIC.starts_with(&[first])
+    }
+
+    /// Makes the TLS handshake if the caller starts one. Also returns the refusal for its hello, if it may not be a peer.
+    #[cfg(feature = "tls")]
+    async fn authenticate(
+        &self,
+        stream: Box<dyn Stream>,
+        first: u8,
+    ) -> Result<(Box<dyn Stream>, Option<Refusal>), Failure> {
+        let Some(tls) = &self.options.tls else { return Ok((stream, None)) };
+        if first != TLS_HANDSHAKE {
+            return Ok((stream, (tls.mode() == TlsMode::Require).then_some(Refusal::Plaintext)));
+        }
+        let (stream, credentials) =
+            tls.accept(stream).await.map_err(|error| (None, connection_error(error)))?;
+        Ok((stream, (credentials.role() != Role::Peer).then_some(Refusal::Role)))
+    }
+
+    /// Reads the hello and answers it. With a refusal, the hello isn't looked at, so it changes nothing.
     async fn handshake(
         &self,
         stream: &mut dyn Stream,
         address: SocketAddr,
+        refusal: Option<Refusal>,
     ) -> Result<(Hello, Class, Pass), Failure> {
-        let checked = match read_hello(stream).await {
-            Ok(hello) => self.check(&hello, address).map(|(class, pass)| (hello, class, pass)),
-            Err(ConnectionError::Refused(refusal)) => Err((None, refusal)),
-            Err(error) => return Err((None, error)),
+        let checked = match (read_hello(stream).await, refusal) {
+            (Ok(hello), None) => self.check(&hello, address).map(|(class, pass)| (hello, class, pass)),
+            (Ok(_), Some(refusal)) | (Err(ConnectionError::Refused(refusal)), _) => Err((None, refusal)),
+            (Err(error), _) => return Err((None, error)),
         };
         let answer = checked.as_ref().map(|_| ()).map_err(|(_, refusal)| *refusal);
         let answered = send_answer(stream, answer).await;
@@ -154,17 +243,55 @@ impl Acceptor {
     }
 
     fn refuse(&self, address: SocketAddr, peer: Option<NodeId>, error: ConnectionError) {
-        tracing::warn!(%address, ?peer, "refused a connection: {error}");
+        match peer {
+            Some(peer) => self.warn(format_args!("refused a connection from {peer:?} at {address}: {error}")),
+            None => self.warn(format_args!("refused a connection from {address}: {error}")),
+        }
         self.status.refused(peer, error);
+    }
+
+    fn warn(&self, message: fmt::Arguments<'_>) {
+        let mut last = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, suppressed)) = last.as_mut().filter(|(at, _)| at.elapsed() < WARNING_INTERVAL) {
+            *suppressed += 1;
+            drop(last);
+            tracing::debug!("{message}");
+        } else {
+            let suppressed = last.replace((Instant::now(), 0)).map_or(0, |(_, suppressed)| suppressed);
+            drop(last);
+            tracing::warn!(suppressed, "{message}");
+        }
     }
 }
 
-/// Whether a connection begins like another protocol.
-async fn is_guest(stream: &TcpStream) -> Result<bool, Failure> {
-    let mut first = [0];
-    match stream.peek(&mut first).await {
-        Ok(0) => Err((None, ConnectionError::Closed)),
-        Ok(_) => Ok(!MAGIC.starts_with(&first)),
-        Err(error) => Err((None, connection_error(error))),
+/// A limited number of tasks, one per connection.
+struct Pool<T> {
+    tasks: JoinSet<T>,
+    /// Oldest first.
+    running: VecDeque<(AbortHandle, SocketAddr)>,
+    limit: usize,
+}
+
+impl<T: Send + 'static> Pool<T> {
+    fn new(limit: usize) -> Self {
+        Self { tasks: JoinSet::new(), running: VecDeque::new(), limit }
+    }
+
+    fn is_full(&mut self) -> bool {
+        self.running.retain(|(task, _)| !task.is_finished());
+        self.running.len() >= self.limit
+    }
+
+    /// Starts a task. If the pool is full, aborts the oldest one and returns its address.
+    fn spawn(
+        &mut self,
+        address: SocketAddr,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Option<SocketAddr> {
+        let oldest = if self.is_full() { self.running.pop_front() } else { None };
+        self.running.push_back((self.tasks.spawn(task), address));
+        let (task, address) = oldest?;
+        task.abort();
+        Some(address)
     }
 }

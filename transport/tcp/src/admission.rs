@@ -8,13 +8,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::task::{Context, Waker};
 
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::net::Class;
 
 use crate::error::{ConnectionError, Refusal, TcpError};
+use crate::route::Route;
 use crate::status::Status;
 use crate::sync::{Mutex, MutexGuard};
 
@@ -44,8 +45,8 @@ pub(crate) trait Connection {
     }
 }
 
-/// Starts to send frames to a peer at either address, until the result is dropped.
-type Start<S> = dyn Fn(NodeId, [SocketAddr; 2]) -> S + Send + Sync;
+/// Starts to send frames to a peer on this route, until the result is dropped.
+type Start<S> = dyn Fn(NodeId, Arc<Route>) -> S + Send + Sync;
 
 /// Shared between the acceptor, the transport and everyone who changes peers.
 pub(crate) struct Admission<C, S> {
@@ -59,7 +60,7 @@ struct State<C, S> {
     removed: BTreeSet<NodeId>,
     /// Whether a peer must always come with the data folder that it had first.
     pins_stores: bool,
-    /// How many peers without a configured address there may be. With 0, no address is learned.
+    /// How many peers without a configured address or name there may be. With 0, no address is learned.
     max_learned: usize,
     accepted: Vec<C>,
     receiver: Option<Waker>,
@@ -72,6 +73,7 @@ struct State<C, S> {
 
 struct Peer<S> {
     configured: Option<SocketAddr>,
+    name: Option<String>,
     /// Where its newest incarnation says that it can be reached.
     learned: Option<SocketAddr>,
     newest: Option<Incarnation>,
@@ -81,13 +83,27 @@ struct Peer<S> {
     seen: Option<u64>,
     pass: Arc<()>,
     sender: Option<S>,
+    /// The route that `sender` uses.
+    route: Option<Arc<Route>>,
 }
 
 impl<S> Peer<S> {
-    /// The address to try first, and the one to try if that fails.
-    fn addresses(&self) -> Option<[SocketAddr; 2]> {
-        let first = self.configured.or(self.learned)?;
-        Some([first, self.learned.unwrap_or(first)])
+    /// Returns a new route if the sender must start again, because it would dial other addresses or another name.
+    fn reroute(&mut self) -> Option<Arc<Route>> {
+        let learned = self.learned.map_or_else(OnceLock::new, OnceLock::from);
+        let new = Route { name: self.name.clone(), configured: self.configured, learned };
+        if let Some(old) = self.route.as_ref().filter(|old| old.name == new.name) {
+            if let Some(address) = self.learned.filter(|_| old.name.is_some()) {
+                old.learned.get_or_init(|| address);
+            }
+            if old.addresses() == new.addresses() {
+                return None;
+            }
+        }
+        if new.name.is_none() && new.addresses().is_empty() {
+            return None;
+        }
+        Some(Arc::clone(self.route.insert(Arc::new(new))))
     }
 }
 
@@ -108,12 +124,20 @@ impl<C: Connection, S> Admission<C, S> {
     }
 
     pub(crate) fn set_peer(&self, id: NodeId, address: SocketAddr) -> Result<(), TcpError> {
+        self.configure(id, |peer| peer.configured = Some(address))
+    }
+
+    pub(crate) fn set_name(&self, id: NodeId, name: String) -> Result<(), TcpError> {
+        self.configure(id, |peer| peer.name = Some(name))
+    }
+
+    fn configure(&self, id: NodeId, change: impl FnOnce(&mut Peer<S>)) -> Result<(), TcpError> {
         let mut state = self.lock();
         if state.closed {
             return Err(TcpError::Closed);
         }
         state.removed.remove(&id);
-        self.change_peer(&mut state, id, |peer| peer.configured = Some(address));
+        self.change_peer(&mut state, id, change);
         self.unlock(state);
         Ok(())
     }
@@ -126,6 +150,10 @@ impl<C: Connection, S> Admission<C, S> {
 
     pub(crate) fn last_error(&self, id: NodeId) -> Option<ConnectionError> {
         self.status.last_error(id)
+    }
+
+    pub(crate) fn reached(&self, id: NodeId) -> Option<SocketAddr> {
+        self.status.reached(id)
     }
 
     pub(crate) fn pin_stores(&self) {
@@ -150,7 +178,7 @@ impl<C: Connection, S> Admission<C, S> {
     /// All peers, with their configured or else their learned address.
     pub(crate) fn peers(&self) -> BTreeMap<NodeId, SocketAddr> {
         let state = self.lock();
-        state.peers.iter().filter_map(|(id, peer)| Some((*id, peer.addresses()?[0]))).collect()
+        state.peers.iter().filter_map(|(id, peer)| Some((*id, peer.configured.or(peer.learned)?))).collect()
     }
 
     /// The data folders of the peers that are expected or have connected.
@@ -249,7 +277,8 @@ impl<C: Connection, S> Admission<C, S> {
             return Err(Refusal::Sender);
         }
         address.ok_or(Refusal::Address)?;
-        let learned = || state.peers.iter().filter(|(_, peer)| peer.configured.is_none());
+        let learned =
+            || state.peers.iter().filter(|(_, peer)| peer.configured.is_none() && peer.name.is_none());
         if learned().count() >= state.max_learned {
             let idle = learned().find(|(_, peer)| Arc::weak_count(&peer.pass) == 0).map(|(id, _)| *id);
             self.end_peer(state, idle.ok_or(Refusal::TooManyPeers)?);
@@ -257,23 +286,24 @@ impl<C: Connection, S> Admission<C, S> {
         Ok(())
     }
 
-    /// Adds or changes a peer, and connects to it again if that changes its addresses.
+    /// Adds or changes a peer, and connects to it again if that changes its route.
     fn change_peer(&self, state: &mut State<C, S>, id: NodeId, change: impl FnOnce(&mut Peer<S>)) -> Pass {
         let new = || Peer {
             configured: None,
+            name: None,
             learned: None,
             newest: None,
             store: None,
             seen: None,
             pass: Arc::new(()),
             sender: None,
+            route: None,
         };
         let peer = state.peers.entry(id).or_insert_with(new);
-        let before = peer.addresses();
         change(peer);
-        if let Some(addresses) = peer.addresses().filter(|now| Some(*now) != before) {
+        if let Some(route) = peer.reroute() {
             self.status.add_peer(id);
-            state.ended.extend(peer.sender.replace((self.start)(id, addresses)));
+            state.ended.extend(peer.sender.replace((self.start)(id, route)));
         }
         Arc::downgrade(&peer.pass)
     }

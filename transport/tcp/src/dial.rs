@@ -1,7 +1,6 @@
 //! Outgoing connections. One task per peer and class connects, introduces this node, and sends the frames of its queue.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -16,10 +15,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::batch::Batch;
+use crate::connect::{Connected, Connector};
 use crate::error::ConnectionError;
-use crate::handshake::{Hello, connection_error, send_hello};
+use crate::handshake::connection_error;
 use crate::network::{Network, Stream};
 use crate::options::TcpOptions;
+use crate::route::Route;
 use crate::send_queue::SendQueue;
 use crate::status::Status;
 
@@ -30,10 +31,10 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Connects to a peer at either of its addresses.
+    /// Starts to connect to a peer.
     pub(crate) fn start(
         peer: NodeId,
-        addresses: [SocketAddr; 2],
+        route: &Arc<Route>,
         options: &Arc<TcpOptions>,
         status: &Arc<Status>,
         network: &Arc<dyn Network>,
@@ -44,8 +45,10 @@ impl Outgoing {
         let mut tasks = JoinSet::new();
         for queue in &queues {
             let (queue, options, status) = (Arc::clone(queue), Arc::clone(options), Arc::clone(status));
-            let network = Arc::clone(network);
-            tasks.spawn_on(Dialler { queue, addresses, options, status, network }.run(), runtime);
+            let (route, network) = (Arc::clone(route), Arc::clone(network));
+            let connector =
+                Connector { peer, class: queue.class, route, options: Arc::clone(&options), network };
+            tasks.spawn_on(Dialler { queue, connector, options, status }.run(), runtime);
         }
         Self { queues, tasks }
     }
@@ -68,66 +71,66 @@ impl Drop for Outgoing {
 
 struct Dialler {
     queue: Arc<SendQueue>,
-    /// The address to try next, and the one to try if that fails. Often they are the same.
-    addresses: [SocketAddr; 2],
+    connector: Connector,
     options: Arc<TcpOptions>,
     status: Arc<Status>,
-    network: Arc<dyn Network>,
 }
 
 impl Dialler {
     /// Connects again and again until the task is aborted.
-    async fn run(mut self) {
+    async fn run(self) {
         let (peer, class) = (self.queue.peer, self.queue.class);
         let number = peer.get().wrapping_mul(3).wrapping_add(class.number().into());
         let mut rng = Rng::new(self.options.seed).fork(number);
         let (shortest, longest) = self.options.reconnect;
         let mut wait = shortest;
         let mut batch = Batch::default();
-        let mut warned = None;
+        let (mut warned, mut last, mut failures) = (None, None, 0_usize);
         loop {
-            let dialled = timeout(self.options.handshake_timeout, self.dial()).await;
-            let error = match dialled.unwrap_or(Err(ConnectionError::HandshakeTimeout)) {
-                Ok(mut stream) => {
-                    wait = shortest;
-                    self.status.dialled(peer, class);
-                    tracing::debug!(?peer, ?class, "connected");
+            let error = match self.connector.connect(last, failures).await {
+                Ok(Connected { mut stream, address, lookup_error }) => {
+                    (wait, last) = (shortest, Some(address));
+                    if let Some(error) = lookup_error {
+                        self.log(error, &mut warned);
+                        self.status.set_error(peer, error);
+                    }
+                    self.status.dialled(peer, class, address);
+                    tracing::debug!(?peer, ?class, %address, "connected");
                     self.send_frames(&mut *stream, &mut batch).await
                 }
                 Err(error) => {
-                    self.addresses.swap(0, 1);
+                    failures = failures.wrapping_add(1);
                     error
                 }
             };
-            match error {
-                ConnectionError::RefusedByPeer(refusal) if warned != Some(refusal) => {
-                    tracing::warn!(?peer, ?class, ?refusal, "{error}");
-                    warned = Some(refusal);
-                }
-                _ => tracing::debug!(?peer, ?class, "{error}"),
-            }
+            self.log(error, &mut warned);
             self.status.failed(peer, class, error);
             sleep(jittered(wait, &mut rng)).await;
             wait = wait.saturating_mul(2).min(longest);
         }
     }
 
-    async fn dial(&self) -> Result<Box<dyn Stream>, ConnectionError> {
-        let [address, _] = self.addresses;
-        let mut stream =
-            self.network.connect(address).await.map_err(|error| ConnectionError::Dial(error.kind()))?;
-        let hello = Hello {
-            class: self.queue.class.number(),
-            max_frame_bytes: u32::try_from(self.options.max_frame_bytes).unwrap_or(u32::MAX),
-            cluster: self.options.cluster,
-            from: self.options.id,
-            to: self.queue.peer,
-            incarnation: self.options.incarnation,
-            store: self.options.store,
-            address: self.options.advertise.unwrap_or(self.options.listen),
+    /// Warns of an error that points to a wrong configuration, unless the last warning was of the same kind.
+    fn log(&self, error: ConnectionError, warned: &mut Option<ConnectionError>) {
+        let (peer, class, name) = (self.queue.peer, self.queue.class, self.connector.route.name.as_deref());
+        let is_news = match (error, *warned) {
+            // Round-robin DNS gives another address each time.
+            (ConnectionError::NotLoopback(_), Some(ConnectionError::NotLoopback(_))) => false,
+            (
+                ConnectionError::RefusedByPeer(_)
+                | ConnectionError::Tls(_)
+                | ConnectionError::Resolve(_)
+                | ConnectionError::NotLoopback(_),
+                _,
+            ) => *warned != Some(error),
+            _ => false,
         };
-        send_hello(&mut *stream, &hello).await?;
-        Ok(stream)
+        if is_news {
+            tracing::warn!(?peer, ?class, name, "{error}");
+            *warned = Some(error);
+        } else {
+            tracing::debug!(?peer, ?class, name, "{error}");
+        }
     }
 
     /// Sends batches until the connection ends, and returns the reason.

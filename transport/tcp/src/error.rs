@@ -41,6 +41,14 @@ pub enum TcpError {
         /// The system's error.
         source: io::Error,
     },
+    /// A peer's name is not a valid `host:port`.
+    #[error("peer {peer:?} has an {source}")]
+    Name {
+        /// The peer.
+        peer: NodeId,
+        /// What [`parse_address`](crate::parse_address) says.
+        source: io::Error,
+    },
     /// The transport was shut down.
     #[error("the transport is closed")]
     Closed,
@@ -87,10 +95,19 @@ pub enum Refusal {
     /// The sender is unknown, and too many such peers are connected already.
     #[error("is not a known peer, and there are too many of them")]
     TooManyPeers,
+    /// The sender doesn't use TLS, and the node that refused requires it.
+    #[error("connects in plaintext, but TLS is required")]
+    Plaintext,
+    /// The sender's certificate has another role than [`Role::Peer`](crate::Role::Peer).
+    #[error("has a certificate without the role peer")]
+    Role,
+    /// The sender starts a TLS handshake, and the node that refused has no credentials.
+    #[error("connects with TLS, which is not configured here")]
+    Tls,
 }
 
 impl Refusal {
-    const NUMBERED: [(u8, Self); 11] = [
+    const NUMBERED: [(u8, Self); 14] = [
         (1, Self::Version),
         (2, Self::Damaged),
         (3, Self::Cluster),
@@ -102,7 +119,24 @@ impl Refusal {
         (9, Self::Address),
         (10, Self::TooManyPeers),
         (11, Self::Store),
+        (12, Self::Plaintext),
+        (13, Self::Role),
+        (14, Self::Tls),
     ];
+
+    /// Whether a node says this only after it has checked that it is the one that the sender wants to reach.
+    pub(crate) fn identifies_receiver(self) -> bool {
+        matches!(
+            self,
+            Self::Sender
+                | Self::Store
+                | Self::Incarnation
+                | Self::Class
+                | Self::FrameLimit
+                | Self::Address
+                | Self::TooManyPeers
+        )
+    }
 
     /// The number in the answer, or `None` if there is no answer.
     pub(crate) fn number(self) -> Option<u8> {
@@ -159,6 +193,22 @@ pub enum ConnectionError {
     /// The peer sent bytes on a connection that only we use for sending.
     #[error("the peer sent unexpected bytes")]
     Unexpected,
+    /// The lookup of the peer's name failed or timed out.
+    #[error("cannot resolve the peer's host name: {0}")]
+    Resolve(io::ErrorKind),
+    /// The peer's name resolves to this address, where plaintext is not allowed.
+    #[error("{0} is not on loopback; require TLS, or set plaintext to Plaintext::AcceptTheRisk")]
+    NotLoopback(SocketAddr),
+    /// One side refused the other's credentials, or doesn't speak TLS. The text is for people, and may change.
+    #[error("TLS: {0}")]
+    Tls(&'static str),
+}
+
+impl ConnectionError {
+    /// The refusal inside an error of a TLS stream, if there is one.
+    pub(crate) fn from_tls(error: &io::Error) -> Option<Self> {
+        error.get_ref()?.downcast_ref().copied()
+    }
 }
 
 fn refused_text(refusal: Refusal) -> String {

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_transport::ids::{ClusterId, Incarnation, NodeId};
 use synod_transport::wire::{Reader, WireError, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
 
 use crate::error::{ConnectionError, Refusal};
 use crate::network::Stream;
@@ -20,6 +22,10 @@ const PREFIX_BYTES: usize = 10;
 pub(crate) const HELLO_BYTES: usize = 86;
 const ANSWER_BYTES: usize = 12;
 const ACCEPTED: u8 = 0;
+/// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1).
+pub(crate) const TLS_HANDSHAKE: u8 = 22;
+/// How long a refused caller has to read the reason. Longer than a round trip.
+const LINGER: Duration = Duration::from_millis(500);
 
 /// Who wants to reach whom, and for which class of frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,6 +124,7 @@ pub(crate) async fn read_hello(stream: &mut dyn Stream) -> Result<Hello, Connect
                 return Err(ConnectionError::Refused(Refusal::Version));
             }
         }
+        [TLS_HANDSHAKE, 3, ..] => return Err(ConnectionError::Refused(Refusal::Tls)),
         _ => return Err(ConnectionError::Refused(Refusal::Magic)),
     }
     stream.read_exact(rest).await.map_err(connection_error)?;
@@ -143,10 +150,37 @@ pub(crate) async fn send_answer(
     stream.flush().await.map_err(connection_error)
 }
 
+/// Reads a hello and answers it with this refusal, for a listener that shares its port. The caller sets the timeout. The start of
+/// a TLS handshake is answered too, in plaintext, which tells the other side that we don't speak TLS.
+#[doc(hidden)]
+pub async fn refuse(stream: &mut dyn Stream, refusal: Refusal) {
+    let answered = match read_hello(stream).await {
+        Ok(_) => send_answer(stream, Err(refusal)).await,
+        Err(ConnectionError::Refused(other)) => send_answer(stream, Err(other)).await,
+        Err(error) => Err(error),
+    };
+    match answered {
+        Ok(()) => linger(stream).await,
+        Err(error) => tracing::debug!(?refusal, "cannot send a refusal: {error}"),
+    }
+}
+
+/// Closes our direction, and discards input until the other side closes too. Closing a socket with unread data resets the
+/// connection, which can destroy what we have just sent (RFC 9112, section 9.6).
+pub(crate) async fn linger(stream: &mut dyn Stream) {
+    let drain = async {
+        stream.shutdown().await?;
+        tokio::io::copy(stream, &mut tokio::io::sink()).await
+    };
+    if let Err(error) = timeout(LINGER, drain).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        tracing::debug!(%error, "a refused connection did not close in order");
+    }
+}
+
 #[expect(clippy::needless_pass_by_value)] // so that it fits map_err
 pub(crate) fn connection_error(error: io::Error) -> ConnectionError {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         return ConnectionError::Closed;
     }
-    ConnectionError::Lost(error.kind())
+    ConnectionError::from_tls(&error).unwrap_or(ConnectionError::Lost(error.kind()))
 }

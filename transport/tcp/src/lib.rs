@@ -1,16 +1,21 @@
 #![doc = include_str!("../README.md")]
 
 mod accept;
+mod address;
 mod admission;
 mod batch;
 mod compat;
+mod connect;
 mod dial;
 mod error;
 mod handshake;
 mod inbound;
 mod network;
 mod options;
+mod peek;
 mod peers;
+mod role;
+mod route;
 mod send_queue;
 mod status;
 mod sync;
@@ -19,12 +24,18 @@ mod sync;
 pub mod testing;
 #[cfg(test)]
 mod threads;
+#[cfg(feature = "tls")]
+mod tls;
 mod transport;
 
+pub use address::{parse_address, split_addresses};
 pub use error::{ConnectionError, Refusal, TcpError};
-pub use handshake::PROTOCOL_VERSION;
+pub use handshake::{PROTOCOL_VERSION, refuse};
 pub use network::{Listener, Network, Stream, Tcp};
 pub use options::{Plaintext, TcpOptions};
 pub use peers::Peers;
+pub use role::Role;
 pub use status::Stats;
+#[cfg(feature = "tls")]
+pub use tls::{Authority, Credentials, Issued, Tls, TlsError, TlsMode};
 pub use transport::TcpTransport;

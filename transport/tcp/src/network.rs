@@ -1,5 +1,6 @@
 //! The byte streams that a transport runs on.
 
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
+
+use crate::address::parse_address;
 
 /// A reliable, ordered connection. Every type with the required traits is one.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {}
@@ -22,6 +25,22 @@ pub trait Network: Send + Sync + 'static {
 
     /// Connects to a listener. The caller sets the timeout.
     async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>>;
+
+    /// Looks up a `host:port`, and returns all its addresses, at least one. The caller sets the timeout. By default, this asks the
+    /// system's resolver on a blocking thread.
+    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        let name = parse_address(name)?;
+        let failed = |cause: &dyn fmt::Display| {
+            io::Error::new(io::ErrorKind::NotFound, format!("cannot resolve {name}: {cause}"))
+        };
+        let mut records = Vec::new();
+        for record in lookup_host(&name).await.map_err(|error| failed(&error))? {
+            if !records.contains(&record) {
+                records.push(record);
+            }
+        }
+        if records.is_empty() { Err(failed(&"it has no address")) } else { Ok(records) }
+    }
 }
 
 /// Accepts the connections to one address, until it is dropped.

@@ -8,6 +8,11 @@ use tokio::sync::mpsc;
 
 use crate::error::TcpError;
 use crate::network::Tcp;
+#[cfg(feature = "tls")]
+use crate::{
+    role::Role,
+    tls::{Tls, TlsMode},
+};
 
 /// Whether unencrypted and unauthenticated messages may leave this computer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -59,7 +64,8 @@ pub struct TcpOptions {
     pub write_timeout: Duration,
     /// Shortest and longest wait before connecting again. The wait doubles with each failure and has jitter.
     pub reconnect: (Duration, Duration),
-    /// How many incoming handshakes may run at the same time. Further connections are closed.
+    /// How many incoming handshakes may run at the same time. As many further connections may wait briefly for their first
+    /// byte. Each then replaces the oldest handshake, so idle connections can't lock peers out.
     pub max_handshakes: usize,
     /// Seed for the jitter.
     pub seed: u64,
@@ -68,6 +74,10 @@ pub struct TcpOptions {
     /// Receives connections that speak another protocol, so that it can share the port: those whose first byte isn't `S`. Nothing was
     /// read from them. If the channel is full, they are closed. With `None`, they are refused.
     pub guests: Option<mpsc::Sender<TcpStream>>,
+    /// Mutual TLS. The credentials must have the role peer, and so must whoever connects. With [`TlsMode::Require`], any address
+    /// is allowed whatever `plaintext` says. Connections that start a TLS handshake never go to `guests`.
+    #[cfg(feature = "tls")]
+    pub tls: Option<Tls>,
 }
 
 impl TcpOptions {
@@ -94,10 +104,14 @@ impl TcpOptions {
             seed: id.get().rotate_left(32) ^ incarnation.get(),
             plaintext: Plaintext::default(),
             guests: None,
+            #[cfg(feature = "tls")]
+            tls: None,
         }
     }
 
-    pub(crate) fn tcp(&self) -> Tcp {
+    /// The system's TCP with the socket options from here.
+    #[doc(hidden)]
+    pub fn tcp(&self) -> Tcp {
         Tcp { send_buffer_bytes: self.send_buffer_bytes, write_timeout: self.write_timeout }
     }
 
@@ -126,6 +140,10 @@ impl TcpOptions {
         }
         if self.peers.contains_key(&self.id) {
             return wrong("peers", "must not name this node itself");
+        }
+        #[cfg(feature = "tls")]
+        if self.tls.as_ref().is_some_and(|tls| tls.credentials().role() != Role::Peer) {
+            return wrong("tls", "must have a certificate with the role peer (the DNS name peer.synod)");
         }
         if !self.may_use(self.listen) {
             return Err(TcpError::PlaintextListen { listen: self.listen });
@@ -157,7 +175,11 @@ impl TcpOptions {
         (is_allowed && address.port() != 0).then_some(address)
     }
 
-    fn may_use(&self, address: SocketAddr) -> bool {
+    pub(crate) fn may_use(&self, address: SocketAddr) -> bool {
+        #[cfg(feature = "tls")]
+        if self.tls.as_ref().is_some_and(|tls| tls.mode() == TlsMode::Require) {
+            return true;
+        }
         address.ip().to_canonical().is_loopback() || self.plaintext == Plaintext::AcceptTheRisk
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use synod_transport::ids::NodeId;
 
+use crate::address::parse_address;
 use crate::admission::Admission;
 use crate::dial::Outgoing;
 use crate::error::{ConnectionError, TcpError};
@@ -26,6 +27,26 @@ impl Peers {
     pub fn set(&self, peer: NodeId, address: SocketAddr) -> Result<(), TcpError> {
         self.options.check_peer(peer, address)?;
         self.admission.set_peer(peer, address)
+    }
+
+    /// Adds a peer by its `host:port`, or changes that name. Addresses that were set or learned stay in use. A new name makes new
+    /// connections and drops waiting frames; the same name changes nothing.
+    ///
+    /// The address that worked last is tried first. If it fails, the name is resolved again, and all its records are tried, then
+    /// the other addresses. A lookup may take 10 s; after 1 s, the other addresses are tried meanwhile.
+    ///
+    /// # Errors
+    /// [`TcpError::Name`], and those of [`set`](Self::set). A failed lookup shows in [`last_error`](Self::last_error).
+    pub fn set_name(&self, peer: NodeId, name: &str) -> Result<(), TcpError> {
+        let name = parse_address(name).map_err(|source| TcpError::Name { peer, source })?;
+        // The records of a host name are checked when they are dialled. Our own address always passes.
+        self.options.check_peer(peer, name.parse().unwrap_or(self.options.listen))?;
+        self.admission.set_name(peer, name)
+    }
+
+    /// The address of the current outgoing connection to this peer, if there is one.
+    pub fn reached(&self, peer: NodeId) -> Option<SocketAddr> {
+        self.admission.reached(peer)
     }
 
     /// From now on, accepts this peer only with this data folder ([`TcpOptions::store`]). Does nothing if the peer isn't known.
@@ -55,7 +76,7 @@ impl Peers {
         self.admission.remove_peer(peer);
     }
 
-    /// All peers and their addresses, including those that this node has learned.
+    /// All peers and their addresses, including those that this node has learned. A peer that has only a name is missing.
     pub fn list(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.admission.peers()
     }

@@ -1,4 +1,5 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::PoisonError;
 
 use synod_transport::ids::NodeId;
@@ -41,7 +42,7 @@ pub struct Stats {
 #[derive(Default)]
 struct State {
     stats: Stats,
-    connected: BTreeSet<(NodeId, Class)>,
+    connected: BTreeMap<(NodeId, Class), SocketAddr>,
     /// The last error of each peer. Tasks that outlive their peer add nothing here.
     errors: BTreeMap<NodeId, Option<ConnectionError>>,
     last_refused: Option<ConnectionError>,
@@ -79,7 +80,12 @@ impl Status {
     }
 
     pub(crate) fn is_connected(&self, peer: NodeId, class: Class) -> bool {
-        self.lock().connected.contains(&(peer, class))
+        self.lock().connected.contains_key(&(peer, class))
+    }
+
+    pub(crate) fn reached(&self, peer: NodeId) -> Option<SocketAddr> {
+        let state = self.lock();
+        Class::ALL.iter().find_map(|class| state.connected.get(&(peer, *class))).copied()
     }
 
     /// Waits until the condition holds. Checks it again whenever a connection changes.
@@ -106,11 +112,11 @@ impl Status {
         change(&mut self.lock().stats);
     }
 
-    pub(crate) fn dialled(&self, peer: NodeId, class: Class) {
+    pub(crate) fn dialled(&self, peer: NodeId, class: Class, address: SocketAddr) {
         let mut state = self.lock();
         state.stats.dialled += 1;
         if state.errors.contains_key(&peer) {
-            state.connected.insert((peer, class));
+            state.connected.insert((peer, class), address);
         }
         drop(state);
         self.changed.notify_waiters();
@@ -123,6 +129,11 @@ impl Status {
         state.set_error(peer, error);
         drop(state);
         self.changed.notify_waiters();
+    }
+
+    /// Records an error that didn't prevent the connection.
+    pub(crate) fn set_error(&self, peer: NodeId, error: ConnectionError) {
+        self.lock().set_error(peer, error);
     }
 
     pub(crate) fn accepted(&self) {
@@ -152,13 +163,13 @@ impl Status {
     /// Adds a peer, or forgets its connections because new ones are made.
     pub(crate) fn add_peer(&self, peer: NodeId) {
         let mut state = self.lock();
-        state.connected.retain(|(other, _)| *other != peer);
+        state.connected.retain(|(other, _), _| *other != peer);
         state.errors.entry(peer).or_default();
     }
 
     pub(crate) fn remove_peer(&self, peer: NodeId) {
         let mut state = self.lock();
-        state.connected.retain(|(other, _)| *other != peer);
+        state.connected.retain(|(other, _), _| *other != peer);
         state.errors.remove(&peer);
     }
 

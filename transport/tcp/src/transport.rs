@@ -1,7 +1,7 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use synod_transport::ids::NodeId;
@@ -75,7 +75,7 @@ impl TcpTransport {
         let (options, status, runtime) = (Arc::new(options), Arc::new(Status::new()), Handle::current());
         let start = {
             let (options, status) = (Arc::clone(&options), Arc::clone(&status));
-            move |peer, addresses| Outgoing::start(peer, addresses, &options, &status, &network, &runtime)
+            move |peer, route| Outgoing::start(peer, &route, &options, &status, &network, &runtime)
         };
         let admission = Admission::new(Arc::clone(&status), options.max_learned_peers, Box::new(start));
         let admission = Arc::new(admission);
@@ -83,6 +83,7 @@ impl TcpTransport {
             options: Arc::clone(&options),
             admission: Arc::clone(&admission),
             status: Arc::clone(&status),
+            warnings: Mutex::default(),
         };
         let mut transport = Self {
             admission,

@@ -51,11 +51,11 @@ fn address() -> SocketAddr {
 }
 
 /// The real admission. What sends frames to a peer is only its addresses.
-type Real = Admission<Call, [SocketAddr; 2]>;
+type Real = Admission<Call, Vec<SocketAddr>>;
 
 /// Accepts this many unknown peers.
 fn real(max_learned: usize) -> Real {
-    Admission::new(Arc::new(Status::new()), max_learned, Box::new(|_, addresses| addresses))
+    Admission::new(Arc::new(Status::new()), max_learned, Box::new(|_, route| route.addresses()))
 }
 
 /// The real admission or a naive version.

@@ -1,5 +1,6 @@
 //! A task waits for connections that other tasks open and close.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use synod_interleave::{Bound, block_on, holds, spawn};
@@ -9,6 +10,7 @@ use synod_transport::net::Class;
 use crate::error::ConnectionError;
 use crate::status::Status;
 
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7001);
 const PEERS: [NodeId; 2] = [NodeId::new(1), NodeId::new(2)];
 
 fn status() -> Arc<Status> {
@@ -36,7 +38,7 @@ fn two_connections_start(wait: impl Wait) {
     let status = status();
     let threads = PEERS.map(|peer| {
         let status = Arc::clone(&status);
-        spawn(move || status.dialled(peer, Class::Data))
+        spawn(move || status.dialled(peer, Class::Data, ADDRESS))
     });
     wait.wait(&status, || PEERS.iter().all(|peer| status.is_connected(*peer, Class::Data)));
     threads.into_iter().for_each(synod_interleave::Thread::join);
@@ -46,7 +48,7 @@ fn two_connections_start(wait: impl Wait) {
 /// One connection ends and another one starts. A task that waits for each of these changes doesn't hang.
 fn a_connection_ends(wait: impl Wait) {
     let status = status();
-    status.dialled(PEERS[0], Class::Data);
+    status.dialled(PEERS[0], Class::Data, ADDRESS);
     let other = Arc::clone(&status);
     let thread = spawn(move || {
         other.failed(PEERS[0], Class::Data, ConnectionError::Closed);
@@ -71,7 +73,7 @@ fn a_peer_is_removed_while_a_task_connects() {
         let status = status();
         let other = Arc::clone(&status);
         let thread = spawn(move || {
-            other.dialled(PEERS[0], Class::Data);
+            other.dialled(PEERS[0], Class::Data, ADDRESS);
             other.failed(PEERS[0], Class::Bulk, ConnectionError::Closed);
         });
         status.remove_peer(PEERS[0]);

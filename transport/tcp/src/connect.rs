@@ -1,0 +1,169 @@
+//! Finds a peer among its addresses and the records of its name, and makes the handshake.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_transport::ids::NodeId;
+use synod_transport::net::Class;
+use tokio::time::{sleep, timeout};
+
+use crate::error::ConnectionError;
+use crate::handshake::{Hello, send_hello};
+use crate::network::{Network, Stream};
+use crate::options::TcpOptions;
+use crate::route::Route;
+
+/// The system's resolver asks the next server after 5 s.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// While a lookup hangs, the known addresses are tried at this interval, so that an outage of DNS doesn't delay a reconnect.
+const SLOW_LOOKUP: Duration = Duration::from_secs(1);
+
+/// A connection that the peer has accepted.
+pub(crate) struct Connected {
+    pub(crate) stream: Box<dyn Stream>,
+    pub(crate) address: SocketAddr,
+    /// Set if the peer was found although its name didn't resolve.
+    pub(crate) lookup_error: Option<ConnectionError>,
+}
+
+pub(crate) struct Connector {
+    pub(crate) peer: NodeId,
+    pub(crate) class: Class,
+    pub(crate) route: Arc<Route>,
+    pub(crate) options: Arc<TcpOptions>,
+    pub(crate) network: Arc<dyn Network>,
+}
+
+impl Connector {
+    /// Makes one attempt. `last` is the address that worked last, and `failures` counts all failed attempts so far.
+    pub(crate) async fn connect(
+        &self,
+        last: Option<SocketAddr>,
+        failures: usize,
+    ) -> Result<Connected, ConnectionError> {
+        if let Some(name) = &self.route.name {
+            return self.connect_by_name(name, last).await;
+        }
+        let addresses = self.route.addresses();
+        let next = failures.checked_rem(addresses.len()).and_then(|index| addresses.get(index));
+        self.dial(*next.ok_or(ConnectionError::Dial(io::ErrorKind::AddrNotAvailable))?).await
+    }
+
+    async fn connect_by_name(
+        &self,
+        name: &str,
+        last: Option<SocketAddr>,
+    ) -> Result<Connected, ConnectionError> {
+        let mut failed = Vec::new();
+        if let Some(connected) = self.dial_any(last, &mut failed).await {
+            return Ok(connected);
+        }
+        let lookup = tokio::select! {
+            biased;
+            lookup = self.resolve(name) => lookup,
+            connected = self.dial_during_lookup(last) => return Ok(connected),
+        };
+        let lookup_error = lookup.as_ref().err().copied();
+        let records = lookup.unwrap_or_default();
+        let candidates = [records.clone(), self.route.addresses()].concat();
+        match self.dial_any(candidates, &mut failed).await {
+            Some(connected) => Ok(Connected { lookup_error, ..connected }),
+            None => Err(most_relevant(&failed, &records, lookup_error)),
+        }
+    }
+
+    async fn resolve(&self, name: &str) -> Result<Vec<SocketAddr>, ConnectionError> {
+        if let Ok(address) = name.parse() {
+            return Ok(vec![address]);
+        }
+        match timeout(LOOKUP_TIMEOUT, self.network.resolve(name)).await {
+            Ok(Ok(records)) if records.is_empty() => Err(ConnectionError::Resolve(io::ErrorKind::NotFound)),
+            Ok(Ok(records)) => Ok(records),
+            Ok(Err(error)) => {
+                tracing::debug!(peer = ?self.peer, "{error}");
+                Err(ConnectionError::Resolve(error.kind()))
+            }
+            Err(_) => Err(ConnectionError::Resolve(io::ErrorKind::TimedOut)),
+        }
+    }
+
+    async fn dial_during_lookup(&self, last: Option<SocketAddr>) -> Connected {
+        loop {
+            sleep(SLOW_LOOKUP).await;
+            let candidates = last.into_iter().chain(self.route.addresses());
+            if let Some(connected) = self.dial_any(candidates, &mut Vec::new()).await {
+                return connected;
+            }
+        }
+    }
+
+    /// Tries each address that hasn't failed yet, until one works.
+    async fn dial_any(
+        &self,
+        addresses: impl IntoIterator<Item = SocketAddr>,
+        failed: &mut Vec<(SocketAddr, ConnectionError)>,
+    ) -> Option<Connected> {
+        for address in addresses {
+            if failed.iter().all(|(other, _)| *other != address) {
+                match self.dial(address).await {
+                    Ok(connected) => return Some(connected),
+                    Err(error) => {
+                        tracing::debug!(peer = ?self.peer, %address, "{error}");
+                        failed.push((address, error));
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    async fn dial(&self, address: SocketAddr) -> Result<Connected, ConnectionError> {
+        if !self.options.may_use(address) {
+            return Err(ConnectionError::NotLoopback(address));
+        }
+        let stream = timeout(self.options.handshake_timeout, self.handshake(address)).await;
+        let stream = stream.unwrap_or(Err(ConnectionError::HandshakeTimeout))?;
+        Ok(Connected { stream, address, lookup_error: None })
+    }
+
+    async fn handshake(&self, address: SocketAddr) -> Result<Box<dyn Stream>, ConnectionError> {
+        let connected = self.network.connect(address).await;
+        let mut stream = connected.map_err(|error| {
+            ConnectionError::from_tls(&error).unwrap_or(ConnectionError::Dial(error.kind()))
+        })?;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = self.options.tls.as_ref().filter(|tls| tls.mode() != crate::tls::TlsMode::Allow) {
+            stream = tls.connect(stream).await.map_err(crate::handshake::connection_error)?;
+        }
+        let hello = Hello {
+            class: self.class.number(),
+            max_frame_bytes: u32::try_from(self.options.max_frame_bytes).unwrap_or(u32::MAX),
+            cluster: self.options.cluster,
+            from: self.options.id,
+            to: self.peer,
+            incarnation: self.options.incarnation,
+            store: self.options.store,
+            address: self.options.advertise.unwrap_or(self.options.listen),
+        };
+        send_hello(&mut *stream, &hello).await?;
+        Ok(stream)
+    }
+}
+
+/// Chooses the error to report. An old address may belong to a stranger by now, whose refusal says nothing about the peer.
+fn most_relevant(
+    failed: &[(SocketAddr, ConnectionError)],
+    records: &[SocketAddr],
+    lookup_error: Option<ConnectionError>,
+) -> ConnectionError {
+    let rank = |&(address, error): &(SocketAddr, ConnectionError)| match error {
+        ConnectionError::RefusedByPeer(refusal) if refusal.identifies_receiver() => (3, error),
+        _ if !records.contains(&address) => (0, lookup_error.unwrap_or(error)),
+        ConnectionError::RefusedByPeer(_) | ConnectionError::Tls(_) => (2, error),
+        _ => (1, error),
+    };
+    let best = failed.iter().rev().map(rank).max_by_key(|(rank, _)| *rank).map(|(_, error)| error);
+    best.or(lookup_error).unwrap_or(ConnectionError::Resolve(io::ErrorKind::NotFound))
+}

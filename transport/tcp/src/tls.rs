@@ -1,0 +1,206 @@
+//! Mutual TLS 1.3 with rustls and its stock verifiers.
+//!
+//! A certificate's role is a DNS name among its subject alternative names, as in Consul. So "is this server a peer?" is the
+//! ordinary check of a host name, against `peer.synod`, and certificates stay valid when addresses change.
+
+mod authority;
+mod config;
+mod credentials;
+mod error;
+mod files;
+mod pem;
+mod reload;
+mod secret;
+mod stream;
+
+use std::fmt;
+use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use rustls::pki_types::ServerName;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+pub use self::authority::{Authority, Issued};
+use self::config::Source;
+pub use self::credentials::Credentials;
+use self::credentials::{NO_ROLE, role_name};
+pub use self::error::TlsError;
+use self::files::absolute;
+use self::reload::Reloader;
+use self::stream::{TlsStream, buffered, denied, fail};
+use crate::handshake::linger;
+use crate::network::Stream;
+use crate::role::Role;
+
+/// Credentials for mutual TLS, and whom they trust. Clones are cheap and share them.
+///
+/// - Load: [`from_pem_files`](Self::from_pem_files) or [`from_secret_file`](Self::from_secret_file)
+/// - Use: [`TcpOptions::tls`](crate::TcpOptions::tls), or [`accept`](Self::accept) and [`connect`](Self::connect) on any stream
+///
+/// The files are read again when a handshake begins, at most once a second. If they are broken, the previous credentials stay in
+/// use, and one warning is logged. Established connections aren't affected.
+#[derive(Clone)]
+pub struct Tls {
+    reloader: Arc<Reloader>,
+    mode: TlsMode,
+}
+
+/// Whether plaintext is still in use. To move a running cluster to TLS, restart all nodes with each mode in turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub enum TlsMode {
+    /// Accepts TLS and plaintext, and dials plaintext.
+    Allow,
+    /// Accepts TLS and plaintext, and dials TLS.
+    Prefer,
+    /// Accepts and dials only TLS. Only this mode keeps anyone out.
+    #[default]
+    Require,
+}
+
+impl Tls {
+    /// Reads a certificate with its intermediates, its private key, and the CAs to trust. The paths may name the same file.
+    ///
+    /// # Errors
+    /// [`TlsError::Read`], or [`TlsError::Invalid`], also if the certificate has no role.
+    pub fn from_pem_files(
+        cert: impl AsRef<Path>,
+        key: impl AsRef<Path>,
+        ca: impl AsRef<Path>,
+    ) -> Result<Self, TlsError> {
+        let (cert, key, ca) = (absolute(cert.as_ref())?, absolute(key.as_ref())?, absolute(ca.as_ref())?);
+        Self::load(Source::Pem { cert, key, ca })
+    }
+
+    /// Derives a CA from a shared secret, and issues itself a certificate with the role [`Role::Peer`].
+    ///
+    /// The file has one random secret of at least 32 characters per line, such as one from [`Authority::new_secret`]. The first
+    /// signs, and all are trusted. Lines that start with `#` are comments.
+    ///
+    /// # Errors
+    /// [`TlsError::Read`], or [`TlsError::Invalid`] if a secret is short or obviously not random.
+    pub fn from_secret_file(path: impl AsRef<Path>) -> Result<Self, TlsError> {
+        let hosts = ["localhost", "127.0.0.1", "::1"].map(String::from).into();
+        Self::load(Source::Secret { path: absolute(path.as_ref())?, hosts })
+    }
+
+    fn load(source: Source) -> Result<Self, TlsError> {
+        Ok(Self { reloader: Arc::new(Reloader::new(source)?), mode: TlsMode::default() })
+    }
+
+    /// Sets the mode. It is for the callers of [`accept`](Self::accept) and [`connect`](Self::connect), which always use TLS.
+    #[must_use]
+    pub fn with_mode(self, mode: TlsMode) -> Self {
+        Self { mode, ..self }
+    }
+
+    /// Adds a host name or IP address to the certificate that is issued from a secret, for clients like `curl` that verify the
+    /// host. `localhost`, `127.0.0.1` and `::1` are always there. Does nothing for PEM files.
+    ///
+    /// # Errors
+    /// [`TlsError::Issue`] if it is neither a host name nor an IP address.
+    pub fn with_host(self, name: impl AsRef<str>) -> Result<Self, TlsError> {
+        let reloader = self.reloader.with_host(name.as_ref())?.map_or(self.reloader, Arc::new);
+        Ok(Self { reloader, mode: self.mode })
+    }
+
+    /// Whether plaintext is still in use.
+    pub fn mode(&self) -> TlsMode {
+        self.mode
+    }
+
+    /// Who we are to others.
+    pub fn credentials(&self) -> Credentials {
+        self.reloader.current().credentials.clone()
+    }
+
+    /// When the first certificate of our chain expires, or `None` with a secret. Reads the files on the calling thread if they
+    /// weren't checked within the last second.
+    pub fn expires_at(&self) -> Option<SystemTime> {
+        self.reloader.refresh_blocking().expires_at
+    }
+
+    /// Makes the server's handshake, and returns the stream and who the client is. The caller sets the timeout, and must flush
+    /// what it writes. A close without `close_notify` reads as the end of the stream, so messages must carry their length.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::PermissionDenied`] if either side refuses the other, or the client doesn't speak TLS 1.3. Errors of the
+    /// stream keep their kind.
+    pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Credentials)> {
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.reloader.refresh().await.server));
+        let stream = match acceptor.accept(buffered(stream)).into_fallible().await {
+            Ok(stream) => stream,
+            Err((error, mut stream)) => return Err(fail(error, &mut stream).await),
+        };
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let credentials = leaf.map_or(Err(NO_ROLE), |leaf| Credentials::from_der(leaf));
+        let mut stream = TlsStream(stream);
+        match credentials {
+            Ok(credentials) => Ok((Box::new(stream), credentials)),
+            Err(reason) => {
+                linger(&mut stream).await;
+                Err(denied(reason))
+            }
+        }
+    }
+
+    /// Makes the client's handshake, and verifies that the server has the role [`Role::Peer`]. The stream behaves like that of
+    /// [`accept`](Self::accept).
+    ///
+    /// # Errors
+    /// As for `accept`. In TLS 1.3 the client finishes first, so if the server refuses us, the first read returns that error.
+    pub async fn connect(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
+        let connector = TlsConnector::from(Arc::clone(&self.reloader.refresh().await.client));
+        let name = ServerName::try_from(role_name(Role::Peer)).map_err(io::Error::other)?;
+        match connector.connect(name, buffered(stream)).into_fallible().await {
+            Ok(stream) => Ok(Box::new(TlsStream(stream))),
+            Err((error, mut stream)) => Err(fail(error, &mut stream).await),
+        }
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls")
+            .field("source", self.reloader.source())
+            .field("credentials", &self.credentials())
+            .field("mode", &self.mode)
+            .finish()
+    }
+}
+
+// Credentials are only replaced as a whole. Without these, the feature would take the traits away from `TcpOptions`.
+impl UnwindSafe for Tls {}
+impl RefUnwindSafe for Tls {}
+
+impl TlsMode {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Prefer => "prefer",
+            Self::Require => "require",
+        }
+    }
+}
+
+impl fmt::Display for TlsMode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl FromStr for TlsMode {
+    type Err = io::Error;
+
+    fn from_str(text: &str) -> io::Result<Self> {
+        let mut modes = [Self::Allow, Self::Prefer, Self::Require].into_iter();
+        modes.find(|mode| mode.as_str().eq_ignore_ascii_case(text.trim())).ok_or_else(|| {
+            let message = format!("{text:?} is not a TLS mode; use allow, prefer or require");
+            io::Error::new(io::ErrorKind::InvalidInput, message)
+        })
+    }
+}

@@ -1,0 +1,74 @@
+use std::sync::Arc;
+
+use ring::digest::{Context, SHA256};
+use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
+use x509_parser::prelude::{GeneralName, X509Certificate};
+
+use super::pem::parse;
+use crate::role::Role;
+
+/// The limit for a common name in RFC 5280, appendix A.
+const MAX_NAME_BYTES: usize = 64;
+pub(super) const NO_ROLE: &str = "the certificate has no role; it needs one of the DNS names peer.synod, admin.synod, \
+    client.synod or read-only.synod as a subject alternative name";
+
+/// Whom a certificate was issued to.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Credentials {
+    name: Arc<str>,
+    role: Role,
+}
+
+impl Credentials {
+    /// The subject's common name. If that is missing, longer than 64 bytes or not printable, 32 hexadecimal digits of a SHA-256
+    /// of the subject and its alternative names. Either way, it survives a renewal.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The highest role among the subject alternative names.
+    pub fn role(&self) -> Role {
+        self.role
+    }
+
+    pub(super) fn from_der(der: &[u8]) -> Result<Self, &'static str> {
+        const DAMAGED: &str = "the certificate is damaged";
+        let certificate = parse(der).ok_or(DAMAGED)?;
+        let names = certificate.subject_alternative_name().map_err(|_| DAMAGED)?.ok_or(NO_ROLE)?;
+        let roles = names.value.general_names.iter().filter_map(|name| match name {
+            GeneralName::DNSName(name) => role_of(name),
+            _ => None,
+        });
+        let role = roles.max().ok_or(NO_ROLE)?;
+        let common = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+        let name =
+            common.filter(|name| is_usable(name)).map_or_else(|| digest(&certificate).into(), Arc::from);
+        Ok(Self { name, role })
+    }
+}
+
+/// The DNS name that stands for a role.
+pub(super) fn role_name(role: Role) -> String {
+    format!("{role}.synod")
+}
+
+pub(super) fn role_of(name: &str) -> Option<Role> {
+    Role::ALL.into_iter().find(|role| role_name(*role).eq_ignore_ascii_case(name))
+}
+
+pub(super) fn is_usable(name: &str) -> bool {
+    !name.trim().is_empty() && name.len() <= MAX_NAME_BYTES && !name.contains(char::is_control)
+}
+
+pub(super) fn hex<'a>(bytes: impl IntoIterator<Item = &'a u8>) -> String {
+    let digits = bytes.into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+fn digest(certificate: &X509Certificate<'_>) -> String {
+    let mut hash = Context::new(&SHA256);
+    hash.update(certificate.subject().as_raw());
+    let names = certificate.extensions().iter().filter(|it| it.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
+    names.for_each(|names| hash.update(names.value));
+    hex(hash.finish().as_ref().iter().take(16))
+}

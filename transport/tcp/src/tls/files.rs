@@ -1,0 +1,72 @@
+//! Reads text files as editors and shells save them.
+
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use super::error::TlsError;
+
+const MAX_BYTES: u64 = 1 << 20;
+
+/// The text of a file. It has no `Debug`, because it may be secret.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct File {
+    pub(super) path: PathBuf,
+    text: String,
+}
+
+impl File {
+    pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
+        let unreadable = |source| TlsError::Read { path: path.to_owned(), source };
+        // Opening a pipe could block for ever, and it couldn't be read again.
+        if !fs::metadata(path).map_err(unreadable)?.is_file() {
+            return Err(TlsError::invalid(path, "is not a regular file"));
+        }
+        let mut bytes = Vec::new();
+        let file = fs::File::open(path).map_err(unreadable)?;
+        file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+        if bytes.len() as u64 > MAX_BYTES {
+            return Err(TlsError::invalid(path, "is larger than 1 MiB"));
+        }
+        let text = decode(&bytes).map_err(|reason| TlsError::invalid(path, reason))?;
+        Ok(Self { path: path.to_owned(), text })
+    }
+
+    /// The trimmed lines. Concatenated files can have a byte order mark at the start of any line.
+    pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
+        let lines = self.text.lines().flat_map(|line| line.split('\r'));
+        lines.map(|line| line.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}'))
+    }
+
+    pub(super) fn invalid(&self, reason: impl Into<String>) -> TlsError {
+        TlsError::invalid(&self.path, reason)
+    }
+}
+
+/// Makes a path independent of the working directory. Symbolic links stay, because Kubernetes updates files by replacing one.
+pub(super) fn absolute(path: &Path) -> Result<PathBuf, TlsError> {
+    std::path::absolute(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+}
+
+fn decode(bytes: &[u8]) -> Result<String, &'static str> {
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
+        // Text around PEM blocks may be in a legacy encoding.
+        _ => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    let is_binary = text.contains(|c: char| c.is_ascii_control() && !c.is_whitespace());
+    match bytes {
+        _ if !is_binary || text.contains("-----BEGIN ") => Ok(text),
+        [0x30, ..] => {
+            Err("is binary, probably DER or PKCS#12; convert it to PEM with `openssl x509 -inform der`, \
+            `openssl pkey -inform der` or `openssl pkcs12 -noenc`")
+        }
+        _ => Err("is not text; save it as UTF-8, or as UTF-16 with a byte order mark"),
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'static str> {
+    let units: Option<Vec<_>> = bytes.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
+    units.and_then(|units| String::from_utf16(&units).ok()).ok_or("is not valid UTF-16")
+}

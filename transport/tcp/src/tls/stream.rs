@@ -1,0 +1,212 @@
+//! The streams above and below rustls, and what its errors mean to an operator.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
+
+use crate::error::ConnectionError;
+use crate::handshake::linger;
+use crate::network::Stream;
+
+/// rustls reads 4 KiB at a time. This saves most of those system calls.
+const READ_BYTES: usize = 32 << 10;
+
+/// Prepares a stream for rustls.
+pub(super) fn buffered(stream: Box<dyn Stream>) -> impl Stream {
+    BufReader::with_capacity(READ_BYTES, Gathering(stream))
+}
+
+/// Ends a failed handshake so that our alert arrives, and explains the error.
+pub(super) async fn fail(error: io::Error, stream: &mut dyn Stream) -> io::Error {
+    if let Some(reason) = refusal(&error) {
+        linger(stream).await;
+        return denied(reason);
+    }
+    match error.kind() {
+        kind @ (io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => io::Error::new(
+            kind,
+            "the other side closed the connection during the TLS handshake; does it use TLS?",
+        ),
+        _ => error,
+    }
+}
+
+pub(super) fn denied(reason: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, ConnectionError::Tls(reason))
+}
+
+/// An established connection.
+pub(super) struct TlsStream<S>(pub(super) S);
+
+impl<S: AsyncBufRead + Unpin> TlsStream<S> {
+    /// A write fails if the server has refused us and closed the connection. Then its alert says why.
+    fn written<T>(&mut self, cx: &mut Context<'_>, result: io::Result<T>) -> Poll<io::Result<T>> {
+        Poll::Ready(result.map_err(|error| match Pin::new(&mut self.0).poll_fill_buf(cx) {
+            Poll::Ready(Err(alert)) => late_refusal(&alert).unwrap_or(error),
+            _ => error,
+        }))
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for TlsStream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Poll::Ready(match ready!(Pin::new(&mut self.0).poll_read(cx, buf)) {
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                Err(late_refusal(&error).unwrap_or(error))
+            }
+            _ => Ok(()),
+        })
+    }
+}
+
+impl<S: AsyncBufRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let result = ready!(Pin::new(&mut self.0).poll_write(cx, buf));
+        self.written(cx, result)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let result = ready!(Pin::new(&mut self.0).poll_write_vectored(cx, bufs));
+        self.written(cx, result)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let result = ready!(Pin::new(&mut self.0).poll_flush(cx));
+        self.written(cx, result)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+/// Gives any stream vectored writes. After an error, tokio-rustls makes only one more write, and the alert may not be its first
+/// slice.
+struct Gathering(Box<dyn Stream>);
+
+impl AsyncRead for Gathering {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Gathering {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.0.is_write_vectored() || bufs.len() < 2 {
+            return Pin::new(&mut self.0).poll_write_vectored(cx, bufs);
+        }
+        let slices: Vec<&[u8]> = bufs.iter().map(|buf| &**buf).collect();
+        self.poll_write(cx, &slices.concat())
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+const TOO_OLD: &str = "the other side does not support TLS 1.3 with our algorithms";
+
+/// Why a handshake was refused, or `None` if it failed for another reason than credentials or configuration.
+fn refusal(error: &io::Error) -> Option<&'static str> {
+    match error.get_ref()?.downcast_ref()? {
+        Error::InvalidCertificate(error) => {
+            tracing::debug!(%error, "refused a certificate");
+            Some(certificate_reason(error))
+        }
+        Error::AlertReceived(alert) => alert_reason(*alert),
+        Error::NoCertificatesPresented => {
+            Some("the other side sent no certificate; it needs one from this cluster's CA")
+        }
+        Error::InvalidMessage(
+            InvalidMessage::InvalidContentType
+            | InvalidMessage::UnknownProtocolVersion
+            | InvalidMessage::MessageTooLarge,
+        ) => Some("the other side does not speak TLS; check the port, and configure TLS on both sides"),
+        Error::PeerIncompatible(_) => Some(TOO_OLD),
+        _ => None,
+    }
+}
+
+/// The server's refusal of our certificate, which arrives after our part of the handshake has ended.
+fn late_refusal(error: &io::Error) -> Option<io::Error> {
+    let Error::AlertReceived(alert) = error.get_ref()?.downcast_ref()? else { return None };
+    alert_reason(*alert).map(denied)
+}
+
+fn certificate_reason(error: &CertificateError) -> &'static str {
+    match error {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "the other side's certificate is not from a CA that we trust; both sides need the same CA or secret"
+        }
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "the other side's certificate has expired; renew it, or check our clock"
+        }
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "the other side's certificate is not valid yet; check the clocks"
+        }
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            "the server's certificate lacks the role peer (the DNS name peer.synod)"
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "the other side's certificate is not for this use; a server needs the role peer and the extended key usage \
+             serverAuth, and every certificate needs clientAuth"
+        }
+        _ => "the other side's certificate is invalid; check it with `openssl verify -x509_strict`",
+    }
+}
+
+fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
+    Some(match alert {
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            "the other side does not trust the CA of our certificate; both sides need the same CA or secret"
+        }
+        AlertDescription::CertificateExpired => {
+            "the other side says that our certificate has expired or is not valid yet; renew it, or check the clocks"
+        }
+        AlertDescription::CertificateRequired => "the other side requires a certificate",
+        AlertDescription::BadCertificate
+        | AlertDescription::UnsupportedCertificate
+        | AlertDescription::CertificateRevoked
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::AccessDenied => {
+            "the other side refused our certificate; check its role, host names and extended key usage"
+        }
+        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => TOO_OLD,
+        _ => return None,
+    })
+}
