@@ -132,9 +132,10 @@ impl Admin {
     /// Each operation describes a goal, so it can be repeated.
     async fn until_done(&self, request: &Request) -> Result<Response, AdminError> {
         match until_final(&*self.cluster, request, self.timeout).await {
-            Response::Refused(why) | Response::Removed(why) | Response::Unsupported(why) | Response::Denied(why) => {
-                Err(AdminError::Refused(why))
-            }
+            Response::Refused(why)
+            | Response::Removed(why)
+            | Response::Unsupported(why)
+            | Response::Denied(why) => Err(AdminError::Refused(why)),
             response if response.is_temporary() => Err(AdminError::Unavailable(response.to_string())),
             response => Ok(response),
         }

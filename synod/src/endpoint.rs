@@ -52,7 +52,10 @@ impl Endpoint {
             return Err(TcpError::PlaintextListen { listen });
         }
         if !security.fits_a_node() {
-            return Err(TcpError::Option { field: "tls", reason: "must have a certificate with the role peer" });
+            return Err(TcpError::Option {
+                field: "tls",
+                reason: "must have a certificate with the role peer",
+            });
         }
         let failed = |source| TcpError::Listen { listen, source };
         let listener = network.listen(listen).await.map_err(failed)?;

@@ -247,7 +247,8 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
             socket.connect((far, 9)).and_then(|()| socket.local_addr()).ok().map(|it| it.ip())
         };
         let v4 = source(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
-        let v6 = || source(Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
+        let v6 =
+            || source(Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
         let outgoing = v4.or_else(|| address.is_ipv6().then(v6).flatten());
         address.set_ip(outgoing.unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }

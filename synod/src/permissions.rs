@@ -23,14 +23,18 @@ pub(crate) fn authorize(caller: &Caller, request: Request) -> Result<Request, St
 fn required_role(request: &Request) -> Role {
     let for_data = |is_read| if is_read { Role::ReadOnly } else { Role::Client };
     match request {
-        Request::Query(_) | Request::Stale(_) | Request::Watch { .. } | Request::Status | Request::Overview => {
-            Role::ReadOnly
-        }
+        Request::Query(_)
+        | Request::Stale(_)
+        | Request::Watch { .. }
+        | Request::Status
+        | Request::Overview => Role::ReadOnly,
         Request::Locks(request) => for_data(matches!(
             postcard::from_bytes(request),
             Ok(LockRequest::Query(_) | LockRequest::AwaitHolders(..))
         )),
-        Request::Register(request) => for_data(Operation::decode(request).is_ok_and(|it| it.change == Change::Read)),
+        Request::Register(request) => {
+            for_data(Operation::decode(request).is_ok_and(|it| it.change == Change::Read))
+        }
         Request::Call(_) => Role::Client,
         Request::Promote { .. }
         | Request::Replace { .. }
@@ -38,6 +42,8 @@ fn required_role(request: &Request) -> Role {
         | Request::Transfer { .. }
         | Request::CanMigrate
         | Request::Migrate => Role::Admin,
-        Request::Join { .. } | Request::Move { .. } | Request::Describe { .. } | Request::CallAs { .. } => Role::Peer,
+        Request::Join { .. } | Request::Move { .. } | Request::Describe { .. } | Request::CallAs { .. } => {
+            Role::Peer
+        }
     }
 }

@@ -333,7 +333,13 @@ fn server(
         let others = peers.list().into_iter().map(|(id, listed)| peers.reached(id).unwrap_or(listed));
         others.chain([own]).map(|address| (address, None)).collect()
     });
-    Server { handler: local.clone(), cluster: Some(cluster), members, max_command_bytes, shutdown: CancellationToken::new() }
+    Server {
+        handler: local.clone(),
+        cluster: Some(cluster),
+        members,
+        max_command_bytes,
+        shutdown: CancellationToken::new(),
+    }
 }
 
 /// The name of a founder that is gone may no longer exist. If that node does connect, it says where it is.

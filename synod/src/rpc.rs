@@ -21,10 +21,10 @@ use synod_transport::time::Instant;
 
 use crate::environment::Environment;
 use crate::retry::Retry;
-pub use message::{MemberStatus, NodeStatus, Overview};
 pub(crate) use connection::Connection;
 pub(crate) use dial::Target;
 pub(crate) use message::{Charter, Description, Refusal, Request, Response, Stage};
+pub use message::{MemberStatus, NodeStatus, Overview};
 pub(crate) use router::Router;
 pub(crate) use server::{Clients, Roster, Server, refuse, serve};
 
@@ -85,9 +85,10 @@ impl Cluster for Application {
         match self.rpc.request(request).await {
             Response::Done(reply) => Answer::Done(reply),
             Response::NotDone(why) | Response::Busy(why) => Answer::NotDone(why),
-            Response::Refused(why) | Response::Removed(why) | Response::Unsupported(why) | Response::Denied(why) => {
-                Answer::Refused(why)
-            }
+            Response::Refused(why)
+            | Response::Removed(why)
+            | Response::Unsupported(why)
+            | Response::Denied(why) => Answer::Refused(why),
             Response::InDoubt(why) => Answer::InDoubt(why),
             response => Answer::InDoubt(format!("unexpected response: {response}")),
         }
@@ -113,7 +114,9 @@ impl Cluster for Application {
                     _ => WatchError::Unsupported,
                 };
                 match error {
-                    WatchError::Denied | WatchError::Unsupported => tracing::warn!("a watch has failed: {response}"),
+                    WatchError::Denied | WatchError::Unsupported => {
+                        tracing::warn!("a watch has failed: {response}")
+                    }
                     _ => tracing::debug!("a watch can't continue: {response}"),
                 }
                 Err(error)

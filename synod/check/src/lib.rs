@@ -46,7 +46,11 @@ pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> 
         Fault::LongLease | Fault::NoExpiry => Episode::CrashedHolder,
         Fault::ImpatientRead | Fault::SnapshotWithoutBuiltins => Episode::PowerFailure,
         Fault::NoDrain => Episode::CleanStop,
-        Fault::ForgetJoin | Fault::ForgetVote | Fault::KeepGhosts | Fault::PredecessorByAddress | Fault::AnySeat => Episode::LostDisk,
+        Fault::ForgetJoin
+        | Fault::ForgetVote
+        | Fault::KeepGhosts
+        | Fault::PredecessorByAddress
+        | Fault::AnySeat => Episode::LostDisk,
         Fault::NoWithdrawal => Episode::FailedJoin,
         Fault::NeverMove => Episode::Move,
         _ => Episode::Chaos,

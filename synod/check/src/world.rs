@@ -130,7 +130,8 @@ impl World {
         let (builder, has_names) = (self.builder(storage, Ledger::default(), at < VOTERS), self.has_names);
         let host = self.host(at);
         host.network.set_records(&format!("host-{at}"), [host.address.ip()]);
-        let (builder, process) = (builder.network(host.network.clone()).listen(host.address), host.process.clone());
+        let (builder, process) =
+            (builder.network(host.network.clone()).listen(host.address), host.process.clone());
         let started = async move {
             match at {
                 _ if !has_names => builder.start(start).await,
@@ -215,5 +216,9 @@ fn name(at: usize) -> String {
 }
 
 fn seeds(hosts: &[Host], has_names: bool) -> Vec<String> {
-    hosts.iter().enumerate().map(|(at, host)| if has_names { name(at) } else { host.address.to_string() }).collect()
+    hosts
+        .iter()
+        .enumerate()
+        .map(|(at, host)| if has_names { name(at) } else { host.address.to_string() })
+        .collect()
 }

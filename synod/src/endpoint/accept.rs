@@ -50,7 +50,11 @@ pub(super) async fn accept(mut listener: Box<dyn Listener>, routes: Arc<Routes>,
             }
         }
         let from = accepted.1;
-        open.push(Handshake { from, begun: Instant::now(), task: tasks.spawn(greet(accepted, Arc::clone(&routes))) });
+        open.push(Handshake {
+            from,
+            begun: Instant::now(),
+            task: tasks.spawn(greet(accepted, Arc::clone(&routes))),
+        });
     }
 }
 
@@ -66,6 +70,8 @@ async fn greet(accepted: Accepted, routes: Arc<Routes>) {
     match timeout(HANDSHAKE_TIMEOUT, routes.route(accepted)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%from, "a connection has ended during its handshake: {error}"),
-        Err(_) => routes.refusals.note("timeout", from, &format_args!("no handshake within {HANDSHAKE_TIMEOUT:?}")),
+        Err(_) => {
+            routes.refusals.note("timeout", from, &format_args!("no handshake within {HANDSHAKE_TIMEOUT:?}"))
+        }
     }
 }

@@ -89,13 +89,15 @@ impl Routes {
         let (reason, refusal) = match caller.role {
             _ if lacks_tls => ("plaintext", Refusal::Plaintext),
             Role::Peer => {
-                let listener = self.peers.lock().unwrap_or_else(PoisonError::into_inner).get(&channel).cloned();
+                let listener =
+                    self.peers.lock().unwrap_or_else(PoisonError::into_inner).get(&channel).cloned();
                 return pass(listener, (Box::new(stream), from)).await;
             }
             _ => ("role", Refusal::Role),
         };
         self.refusals.note(reason, from, &format_args!("it {refusal}"));
-        synod_tcp::refuse(&mut stream, refusal).await.map_err(io::Error::other)
+        synod_tcp::refuse(&mut stream, refusal).await;
+        Ok(())
     }
 }
 

@@ -68,7 +68,8 @@ impl Seeds {
     /// Looks up all names at once, so that slow lookups don't add up.
     async fn refresh(&mut self) {
         let look_up = async |(at, name): (usize, String)| (at, resolve_all(&Tcp::default(), &name).await);
-        let lookups: JoinSet<_> = self.seeds.iter().map(|it| it.name.clone()).enumerate().map(look_up).collect();
+        let lookups: JoinSet<_> =
+            self.seeds.iter().map(|it| it.name.clone()).enumerate().map(look_up).collect();
         for (at, found) in lookups.join_all().await {
             match (self.seeds.get_mut(at), found) {
                 (Some(seed), Ok(mut found)) => {

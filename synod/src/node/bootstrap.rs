@@ -60,11 +60,26 @@ pub(super) struct Search<'a, V> {
 }
 
 impl<'a, V> Search<'a, V> {
-    pub(super) fn new(launch: &'a mut Launch<V>, lobby: &'a Lobby, store: u64, peers: &'a [String]) -> Result<Self, StartError> {
+    pub(super) fn new(
+        launch: &'a mut Launch<V>,
+        lobby: &'a Lobby,
+        store: u64,
+        peers: &'a [String],
+    ) -> Result<Self, StartError> {
         let network = &launch.endpoint.ports().network;
-        let probe = |peer: &String| Ok(Probe { network: Arc::clone(network), target: Target::parse(peer)?, connection: None });
+        let probe = |peer: &String| {
+            Ok(Probe { network: Arc::clone(network), target: Target::parse(peer)?, connection: None })
+        };
         let probes = peers.iter().map(probe).collect::<Result<_, _>>().map_err(StartError::InvalidAddress)?;
-        Ok(Self { launch, lobby, store, peers, probes, answers: Vec::new(), warn_at: Instant::now() + WARNING_DELAY })
+        Ok(Self {
+            launch,
+            lobby,
+            store,
+            peers,
+            probes,
+            answers: Vec::new(),
+            warn_at: Instant::now() + WARNING_DELAY,
+        })
     }
 
     /// For a node that has run before, and was listed under `earlier` then.
@@ -94,7 +109,9 @@ impl<'a, V> Search<'a, V> {
             }
             let founders = self.founders()?;
             let decision = match self.membership() {
-                None if founders.is_some() && founders == earlier => founders.clone().map(|it| self.charter(it)).transpose()?,
+                None if founders.is_some() && founders == earlier => {
+                    founders.clone().map(|it| self.charter(it)).transpose()?
+                }
                 found => found,
             };
             if let Some(decision) = decision.filter(|_| self.lobby.decide()) {
@@ -132,34 +149,51 @@ impl<'a, V> Search<'a, V> {
             return self.launch.advertise(name.clone()).await.map(|()| true);
         }
         let own = self.launch.address;
-        let is_elsewhere = |peer: &String| peer.parse::<SocketAddr>().is_ok() || !peer.ends_with(&format!(":{}", own.port()));
+        let is_elsewhere = |peer: &String| {
+            peer.parse::<SocketAddr>().is_ok() || !peer.ends_with(&format!(":{}", own.port()))
+        };
         let is_specific = !own.ip().is_unspecified();
-        let is_unlisted = self.peers.iter().zip(&self.answers).all(|(peer, it)| it.is_ok() || (is_specific && is_elsewhere(peer)));
+        let is_unlisted = self
+            .peers
+            .iter()
+            .zip(&self.answers)
+            .all(|(peer, it)| it.is_ok() || (is_specific && is_elsewhere(peer)));
         if is_unlisted && !is_specific { Err(StartError::Unspecified(own)) } else { Ok(is_unlisted) }
     }
 
     fn check_vote(&self) -> Result<(), StartError> {
         match self.launch.options.votes {
             true => Ok(()),
-            false => Err(StartError::Option("`votes` has no effect on a node in the list for `bootstrap`: all of those vote")),
+            false => Err(StartError::Option(
+                "`votes` has no effect on a node in the list for `bootstrap`: all of those vote",
+            )),
         }
     }
 
     /// `None` unless a peer belongs to a cluster. One that has had no leader may still vanish, and a joiner would block its successor.
     fn membership(&self) -> Option<Decision> {
-        let members = || self.answers.iter().flatten().filter_map(|answer| match &answer.stage {
-            Stage::Member { charter, has_led } => Some((charter.clone(), *has_led)),
-            _ => None,
-        });
+        let members = || {
+            self.answers.iter().flatten().filter_map(|answer| match &answer.stage {
+                Stage::Member { charter, has_led } => Some((charter.clone(), *has_led)),
+                _ => None,
+            })
+        };
         let has_seat = |charter: &Charter| charter.founders.iter().any(|(store, ..)| *store == self.store);
-        let led = members().filter_map(|(charter, has_led)| has_led.then_some(charter)).max_by_key(Option::is_some);
-        members().filter_map(|(charter, _)| charter).find(has_seat).map(Decision::Found).or(led.map(Decision::Join))
+        let led =
+            members().filter_map(|(charter, has_led)| has_led.then_some(charter)).max_by_key(Option::is_some);
+        members()
+            .filter_map(|(charter, _)| charter)
+            .find(has_seat)
+            .map(Decision::Found)
+            .or(led.map(Decision::Join))
     }
 
     /// The founders, if this is the first peer and all have confirmed that they are empty.
     fn founders(&self) -> Result<Option<Vec<Founder>>, StartError> {
         let founder = |answer: &Result<Description, String>| match answer.as_ref().ok()? {
-            Description { store, names, stage: Stage::Empty { peers, address }, .. } if peers == self.peers => {
+            Description { store, names, stage: Stage::Empty { peers, address }, .. }
+                if peers == self.peers =>
+            {
                 Some((*store, *address, names.get(store).cloned().flatten()))
             }
             _ => None,
@@ -177,10 +211,15 @@ impl<'a, V> Search<'a, V> {
     }
 
     async fn pause(&mut self, state: &str) {
-        let obstacle = |(peer, answer): (&String, &Result<Description, String>)| match answer.as_ref().map(|it| &it.stage) {
+        let obstacle = |(peer, answer): (&String, &Result<Description, String>)| match answer
+            .as_ref()
+            .map(|it| &it.stage)
+        {
             Err(why) => Some(why.clone()),
             Ok(Stage::Starting) => Some(format!("{peer} is starting, or joins a cluster")),
-            Ok(Stage::Empty { peers, .. }) if peers != self.peers => Some(format!("{peer} has the list {}", peers.join(","))),
+            Ok(Stage::Empty { peers, .. }) if peers != self.peers => {
+                Some(format!("{peer} has the list {}", peers.join(",")))
+            }
             Ok(Stage::Member { .. }) => Some(format!("{peer} belongs to a cluster that has no leader")),
             Ok(_) => None,
         };
@@ -209,7 +248,12 @@ impl Probe {
         match self.connection.get_or_insert_with(open).request(request).await.map_err(|unsent| unsent.why)? {
             Response::Description(description) => Ok(*description),
             // A node of an older version answers only once it is a member.
-            Response::Unsupported(_) => Ok(Description { store: 0, names: [].into(), time: 0, stage: Stage::Member { charter: None, has_led: true } }),
+            Response::Unsupported(_) => Ok(Description {
+                store: 0,
+                names: [].into(),
+                time: 0,
+                stage: Stage::Member { charter: None, has_led: true },
+            }),
             response => Err(format!("{}: {response}", self.target)),
         }
     }

@@ -164,7 +164,10 @@ impl<A: App> NodeBuilder<A> {
     ///
     /// # Errors
     /// See [`StartError`]. While a peer is missing, this waits and logs why.
-    pub async fn bootstrap(self, peers: impl IntoIterator<Item = impl Into<String>>) -> Result<Node<Replica<A>>, StartError> {
+    pub async fn bootstrap(
+        self,
+        peers: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Node<Replica<A>>, StartError> {
         let peers = bootstrap::sorted(peers.into_iter().map(Into::into).collect())?;
         self.run(Entry::Bootstrap(peers)).await
     }
@@ -226,7 +229,9 @@ impl<A: App> NodeBuilder<A> {
                 let name = self.listen.as_deref().and_then(|name| parse_address(name).ok());
                 return Ok(name.filter(|name| name.parse::<SocketAddr>().is_err()));
             }
-            (None, _) => return self.options.advertise.map_or(Ok(()), |_| self.check_reachable()).map(|()| None),
+            (None, _) => {
+                return self.options.advertise.map_or(Ok(()), |_| self.check_reachable()).map(|()| None);
+            }
         };
         let name = parse_address(advertised).map_err(StartError::InvalidAddress)?;
         self.options.advertise = name.parse().ok();

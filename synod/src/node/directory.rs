@@ -95,7 +95,8 @@ impl Directory {
         let seat = founders().find(|(_, (store, ..))| *store == self.record.store().0);
         let (id, _) = seat.ok_or(StoreError::Misuse("this node isn't one of the founders"))?;
         self.prepare()?;
-        let members = founders().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
+        let members =
+            founders().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
         self.save_snapshot(Position::ZERO, Configuration::new(members), Box::new(|_| Ok(())))?;
         self.record.set_charter(charter)?;
         self.record.set_names(founders().map(|(_, (store, _, name))| (*store, name.clone())).collect())?;

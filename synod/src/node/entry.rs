@@ -60,7 +60,9 @@ pub(super) async fn enter<V>(
     let lobby = Lobby::open(launch.endpoint.ports(), directory.record.store().0);
     if let Some(name) = name {
         let port = launch.address.port();
-        launch.advertise(name.strip_suffix(":0").map_or(name.clone(), |host| format!("{host}:{port}"))).await?;
+        launch
+            .advertise(name.strip_suffix(":0").map_or(name.clone(), |host| format!("{host}:{port}")))
+            .await?;
     }
     let read = move || (directory.record.joining(), directory.record.names(), directory);
     let (stored, names, mut directory) = launch.environment.blocking(read).await;
@@ -79,13 +81,15 @@ pub(super) async fn enter<V>(
     let charter = match search.decide().await? {
         Decision::Found(charter) => charter,
         Decision::Join(charter) => {
-            let note = move || charter.map_or(Ok(()), |it| directory.record.set_charter(&it)).map(|()| directory);
+            let note =
+                move || charter.map_or(Ok(()), |it| directory.record.set_charter(&it)).map(|()| directory);
             let directory = launch.environment.blocking(note).await?;
             return begin(launch, directory, Start::Join(peers), None).await;
         }
     };
     launch.engine.mark.check(ClusterId(u128::from_be_bytes(charter.cluster)))?;
-    let directory = launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
+    let directory =
+        launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
     Ok((directory, Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true }, None))
 }
 
@@ -110,13 +114,16 @@ async fn begin<V>(
     let network = launch.endpoint.ports().network.clone();
     let joiner = joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, place));
     if let Some(joiner) = &joiner {
-        let is_own = |seed: &String| parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == launch.name);
+        let is_own = |seed: &String| {
+            parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == launch.name)
+        };
         if place.is_none() && split_addresses(&seeds).iter().all(is_own) {
             return Err(StartError::Refused("the only node that was given is this one".to_owned()));
         }
         directory = joiner.join(directory, mark, address, environment).await?;
     } else if place.is_none() {
-        directory = environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
+        directory =
+            environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
     }
     Ok((directory, Plan { seeds, wants_vote, joining, is_founding: false }, joiner))
 }

@@ -15,7 +15,9 @@ use super::changes::Changes;
 use super::record::Place;
 use crate::environment::wall_time;
 use crate::error::OperationError;
-use crate::rpc::{Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target};
+use crate::rpc::{
+    Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
+};
 
 /// The node stops when this and all clones of its handle are dropped.
 pub(crate) struct Group<V> {
@@ -79,7 +81,10 @@ impl<V> Group<V> {
     /// Where the other members are.
     pub(super) fn others(&self) -> Vec<Target> {
         let members = self.members();
-        let others = members.iter().filter(|(id, _)| *id != self.place.id).filter_map(|(id, _)| self.changes.locate(id));
+        let others = members
+            .iter()
+            .filter(|(id, _)| *id != self.place.id)
+            .filter_map(|(id, _)| self.changes.locate(id));
         others.map(|(address, name)| Target::new(address, name.as_deref())).collect()
     }
 
@@ -141,7 +146,8 @@ impl<V> Group<V> {
         let names = &self.changes.names;
         names.learn(caller, [(caller, name)].into(), &self.members());
         let has_led = self.status.borrow().commit_index.get() > 0;
-        let (names, stage) = (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
+        let (names, stage) =
+            (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
         Response::Description(Box::new(Description { store: self.store.0, names, time: wall_time(), stage }))
     }
 

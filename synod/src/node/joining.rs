@@ -99,7 +99,9 @@ impl Joiner {
         let (mut retry, mut warned) = (Retry::forever(), Vec::new());
         loop {
             match self.cluster.request(request.clone()).await {
-                Response::Refused(why) | Response::Unsupported(why) | Response::Denied(why) => return Err(StartError::Refused(why)),
+                Response::Refused(why) | Response::Unsupported(why) | Response::Denied(why) => {
+                    return Err(StartError::Refused(why));
+                }
                 // It was removed while it moved, and will get a new id.
                 Response::Removed(_) => {}
                 response if !response.is_temporary() => return Ok(response),
@@ -179,7 +181,13 @@ impl<V: Service + 'static> Contact<V> {
         }
         let is_ghost =
             |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
-        self.group.changes.names.predecessors(members, id).into_iter().find(is_ghost).map(|ghost| Request::Remove { id: ghost.get() })
+        self.group
+            .changes
+            .names
+            .predecessors(members, id)
+            .into_iter()
+            .find(is_ghost)
+            .map(|ghost| Request::Remove { id: ghost.get() })
     }
 
     /// If nobody leads, this tells every node, because they may have lost each other.

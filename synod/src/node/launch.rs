@@ -91,12 +91,15 @@ impl<V> Launch<V> {
 
     /// Lets others reach the node at this `host:port`, wherever that resolves to later.
     pub(super) async fn advertise(&mut self, name: String) -> Result<(), StartError> {
-        let (Ports { network, address: own, .. }, mut retry) = (self.endpoint.ports(), Retry::within(OWN_NAME_TIMEOUT));
+        let (Ports { network, address: own, .. }, mut retry) =
+            (self.endpoint.ports(), Retry::within(OWN_NAME_TIMEOUT));
         let mut is_first = true;
         let found = loop {
             match resolve_all(&**network, &name).await {
                 Ok(found) => break found,
-                Err(error) if std::mem::take(&mut is_first) => tracing::warn!("waiting for this node's own name: {error}"),
+                Err(error) if std::mem::take(&mut is_first) => {
+                    tracing::warn!("waiting for this node's own name: {error}")
+                }
                 Err(_) if retry.pause().await => {}
                 Err(error) => return Err(StartError::InvalidAddress(error)),
             }

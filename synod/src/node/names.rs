@@ -66,7 +66,9 @@ impl Names {
         let Some(own) = members.get(id) else { return Vec::new() };
         let older = members.iter().filter(|(other, _)| *other < id);
         older
-            .filter(|(_, it)| self.of(it.store).map_or(it.address == own.address, |name| Some(name) == self.of(own.store)))
+            .filter(|(_, it)| {
+                self.of(it.store).map_or(it.address == own.address, |name| Some(name) == self.of(own.store))
+            })
             .map(|(other, _)| other)
             .collect()
     }

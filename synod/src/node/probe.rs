@@ -27,12 +27,18 @@ const UP: &str = "synod_peer_up";
 /// Exchanges names with all members. A node that has just joined knows none, and uses its seeds.
 pub(super) async fn round<V>(group: &Group<V>, router: &Router) {
     let targets = Some(group.others()).filter(|others| !others.is_empty()).unwrap_or_else(|| router.all());
-    let request = Request::Describe { store: group.store.0, name: group.changes.names.of(group.store), is_confirming: false };
+    let request = Request::Describe {
+        store: group.store.0,
+        name: group.changes.names.of(group.store),
+        is_confirming: false,
+    };
     join_all(targets.iter().map(async |target| {
         let sent = Instant::now();
         let Response::Description(peer) = router.request_to(target, request.clone()).await else { return };
         let members = group.members();
-        if let Some((id, _)) = members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store) {
+        if let Some((id, _)) =
+            members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)
+        {
             let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
             report(SKEW, group.place.id, id, skew);
         }
@@ -75,7 +81,8 @@ pub(super) async fn watch_peers<V>(group: Arc<Group<V>>) {
         let (members, peers, now) = (group.members(), &group.changes.peers, Instant::now());
         due.retain(|id| members.get(id).is_some());
         for (id, member) in members.iter().filter(|(id, _)| *id != group.place.id) {
-            let (is_up, later) = (peers.reached(id).is_some(), now + group.election_timeout * UNREACHABLE_TIMEOUTS);
+            let (is_up, later) =
+                (peers.reached(id).is_some(), now + group.election_timeout * UNREACHABLE_TIMEOUTS);
             report(UP, group.place.id, id, f64::from(is_up));
             let due = due.peers.entry(id).or_insert(later);
             if is_up {

@@ -140,10 +140,12 @@ impl Record {
         let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
         match self.identity.state.get(key)?.as_deref() {
             None | Some([]) => Ok(None),
-            Some([VERSION, value @ ..]) => {
-                postcard::from_bytes(value).map(Some).map_err(|error| unreadable(format!("is damaged: {error}")))
+            Some([VERSION, value @ ..]) => postcard::from_bytes(value)
+                .map(Some)
+                .map_err(|error| unreadable(format!("is damaged: {error}"))),
+            Some([version, ..]) => {
+                Err(unreadable(format!("has version {version}, and this program reads {VERSION}")))
             }
-            Some([version, ..]) => Err(unreadable(format!("has version {version}, and this program reads {VERSION}"))),
         }
     }
 

@@ -74,7 +74,9 @@ impl<V> Local<V> {
     async fn forward(&self, leader: SocketAddr, request: Request) -> Response {
         match self.router.request_at(leader, request).await {
             // This node will hear of the new leader, too.
-            Response::Redirect(_) | Response::RedirectByName(..) => Response::NotDone("the leader has changed".to_owned()),
+            Response::Redirect(_) | Response::RedirectByName(..) => {
+                Response::NotDone("the leader has changed".to_owned())
+            }
             response => response,
         }
     }

@@ -86,7 +86,8 @@ impl<A: App> SharedLog<A> {
 
     /// Whether the cluster was created for format version 3, and may not have switched to it yet.
     pub(super) fn awaits_migration(&self) -> bool {
-        self.group.charter.as_ref().is_some_and(|it| it.uses_cbor) && !self.is_migrated.load(Ordering::Relaxed)
+        self.group.charter.as_ref().is_some_and(|it| it.uses_cbor)
+            && !self.is_migrated.load(Ordering::Relaxed)
     }
 
     /// Whether the cluster has format version 3. Switches to it if the cluster was created for it.
@@ -101,10 +102,12 @@ impl<A: App> SharedLog<A> {
                     return Ok(self.is_migrated.load(Ordering::Relaxed));
                 }
                 // The caller's own request has had no effect yet.
-                done(self.group.propose(Replica::<A>::migration()).await).map_err(|failure| match failure {
-                    Response::InDoubt(why) => Response::NotDone(why),
-                    failure => failure,
-                })?;
+                done(self.group.propose(Replica::<A>::migration()).await).map_err(
+                    |failure| match failure {
+                        Response::InDoubt(why) => Response::NotDone(why),
+                        failure => failure,
+                    },
+                )?;
             }
             self.is_migrated.store(true, Ordering::Relaxed);
             Ok(true)

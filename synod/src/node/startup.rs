@@ -12,9 +12,9 @@ use super::entry::{Entry, Plan, enter};
 use super::joining::{Contact, follow_advice};
 use super::launch::{Launch, Launched};
 use super::record::Joining;
-use super::{probe, serve};
 use super::services::{Services, compare_states, count_sessions, guard_watches};
 use super::shared_log::SharedLog;
+use super::{probe, serve};
 use crate::error::StartError;
 use crate::locks::server::LockServer;
 use crate::retry::Retry;
@@ -50,7 +50,11 @@ pub(super) struct Startup<A> {
 }
 
 impl<A: App> Startup<A> {
-    pub(super) async fn run(self, name: Option<String>, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
+    pub(super) async fn run(
+        self,
+        name: Option<String>,
+        entry: Entry,
+    ) -> Result<Node<Replica<A>>, StartError> {
         let Self { mut launch, directory, replica, extras } = self;
         let (directory, plan, joiner) = match enter(&mut launch, directory, name, entry).await {
             Ok(entered) => entered,
@@ -126,7 +130,11 @@ async fn complete<A: App>(
 }
 
 /// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
-async fn settle<V: Service + 'static>(node: &Launched<V>, cluster: &dyn Rpc, plan: Plan) -> Result<(), StartError> {
+async fn settle<V: Service + 'static>(
+    node: &Launched<V>,
+    cluster: &dyn Rpc,
+    plan: Plan,
+) -> Result<(), StartError> {
     let Launched { group, lifecycle, options, ports, .. } = node;
     let (id, members) = (group.place.id, group.members());
     let contact = |wants_vote, unfinished| Contact {
@@ -151,7 +159,9 @@ async fn settle<V: Service + 'static>(node: &Launched<V>, cluster: &dyn Rpc, pla
     }
     let is_new = joining.is_some();
     if let Some(joining) = joining {
-        node.record.with(move |record| record.set_joining(Some(&Joining { has_data: true, ..joining }))).await?;
+        node.record
+            .with(move |record| record.set_joining(Some(&Joining { has_data: true, ..joining })))
+            .await?;
     }
     lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
     if is_new && plan.wants_vote {
@@ -169,7 +179,11 @@ async fn settle<V: Service + 'static>(node: &Launched<V>, cluster: &dyn Rpc, pla
 }
 
 /// Begins to answer requests.
-fn expose<V: Service + Send + 'static>(node: &Launched<V>, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> Node<V> {
+fn expose<V: Service + Send + 'static>(
+    node: &Launched<V>,
+    handler: Arc<dyn Rpc>,
+    seeds: Vec<String>,
+) -> Node<V> {
     let Launched { group, lifecycle, ports, .. } = node;
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));

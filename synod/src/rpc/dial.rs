@@ -98,7 +98,9 @@ pub(super) async fn handshake(network: &dyn Network, address: SocketAddr) -> io:
     let open = async |version| greet(within(CONNECT_TIMEOUT, network.connect(address)).await?, version).await;
     let (wire, greeting) = match open(VERSION).await {
         // A node of release 9fda05c doesn't negotiate.
-        Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
+        {
             let (wire, greeting) = open(compat::VERSION).await?;
             return Ok((wire, compat::greeting(&greeting)?));
         }
@@ -109,7 +111,10 @@ pub(super) async fn handshake(network: &dyn Network, address: SocketAddr) -> io:
         Some(Refusal::Denied(why)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, why)),
         Some(Refusal::Busy(why)) => Err(io::Error::new(io::ErrorKind::ResourceBusy, why)),
         None if greeting.version == VERSION => Ok((wire, greeting)),
-        None => Err(io::Error::other(format!("it speaks version {}, and this client {VERSION}", greeting.version))),
+        None => Err(io::Error::other(format!(
+            "it speaks version {}, and this client {VERSION}",
+            greeting.version
+        ))),
     }
 }
 
@@ -135,17 +140,21 @@ async fn diagnose(mut stream: BufReader<Box<dyn Stream>>) -> io::Error {
         stream.flush().await?;
         check_protocol(stream.fill_buf().await?)
     });
-    let silent = || io::Error::new(io::ErrorKind::TimedOut, format!("no greeting within {CONNECT_TIMEOUT:?}"));
+    let silent =
+        || io::Error::new(io::ErrorKind::TimedOut, format!("no greeting within {CONNECT_TIMEOUT:?}"));
     provoked.await.err().filter(|error| is_permanent(error.kind())).unwrap_or_else(silent)
 }
 
 /// A greeting begins with its length, which is below 64 KiB.
 fn check_protocol(first: &[u8]) -> io::Result<()> {
     let what = match first {
-        [b'H', b'T', b'T', b'P', ..] | [b'<', b'!' | b'h' | b'H', 1.., ..] => "an HTTP server",
+        [b'H', b'T', b'T', b'P', ..] | [b'<', b'!' | b'h' | b'H', 1..=255, ..] => "an HTTP server",
         [0x15, 3, 1..=4, ..] => "a TLS server",
-        [_, _, 1.., ..] | [_, _, _, 1.., ..] => "another program",
+        [_, _, 1..=255, ..] | [_, _, _, 1..=255, ..] => "another program",
         _ => return Ok(()),
     };
-    Err(io::Error::new(io::ErrorKind::InvalidData, format!("this is the port of {what}, and not that of a Synod node")))
+    Err(io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("this is the port of {what}, and not that of a Synod node"),
+    ))
 }

@@ -82,13 +82,16 @@ impl Known {
         // A node that has just joined knows only itself.
         if greeting.members.len() > 1 {
             let name = |at: usize| greeting.names.get(at)?.as_deref();
-            self.members = greeting.members.iter().enumerate().map(|(at, it)| Target::new(*it, name(at))).collect();
+            self.members =
+                greeting.members.iter().enumerate().map(|(at, it)| Target::new(*it, name(at))).collect();
         }
         Ok(())
     }
 
     fn note_conflict(&mut self, target: &Target) {
-        if let Some(first) = self.first.as_ref().filter(|_| self.conflict.is_none() && self.seeds.contains(target)) {
+        if let Some(first) =
+            self.first.as_ref().filter(|_| self.conflict.is_none() && self.seeds.contains(target))
+        {
             let conflict = format!("{first} and {target} belong to different clusters");
             tracing::warn!("{conflict}");
             self.conflict = Some(conflict);

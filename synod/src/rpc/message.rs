@@ -179,7 +179,14 @@ impl Response {
 
     /// Whether another attempt can have a better result.
     pub(crate) fn is_temporary(&self) -> bool {
-        matches!(self, Self::NotDone(_) | Self::InDoubt(_) | Self::Busy(_) | Self::Redirect(_) | Self::RedirectByName(..))
+        matches!(
+            self,
+            Self::NotDone(_)
+                | Self::InDoubt(_)
+                | Self::Busy(_)
+                | Self::Redirect(_)
+                | Self::RedirectByName(..)
+        )
     }
 }
 
@@ -193,9 +200,16 @@ impl fmt::Display for Response {
             | Self::Unsupported(why)
             | Self::Denied(why)
             | Self::Busy(why) => f.write_str(why),
-            Self::Redirect(leader) | Self::RedirectByName(leader, _) => write!(f, "the leader is at {leader}"),
+            Self::Redirect(leader) | Self::RedirectByName(leader, _) => {
+                write!(f, "the leader is at {leader}")
+            }
             Self::Missed(through) => write!(f, "changes up to entry {through} are no longer kept"),
-            Self::Done(_) | Self::Joined { .. } | Self::Overview(_) | Self::NamedOverview(..) | Self::Status(_) | Self::Description(_) => f.write_str("done"),
+            Self::Done(_)
+            | Self::Joined { .. }
+            | Self::Overview(_)
+            | Self::NamedOverview(..)
+            | Self::Status(_)
+            | Self::Description(_) => f.write_str("done"),
         }
     }
 }

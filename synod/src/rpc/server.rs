@@ -134,7 +134,12 @@ async fn read_version(stream: &mut dyn Stream) -> io::Result<u16> {
 }
 
 impl Server {
-    async fn converse(self: Arc<Self>, client: Client, budget: Arc<Budget>, activity: Activity) -> io::Result<()> {
+    async fn converse(
+        self: Arc<Self>,
+        client: Client,
+        budget: Arc<Budget>,
+        activity: Activity,
+    ) -> io::Result<()> {
         let (Client { mut stream, from, caller }, _counted) = (client, Counted::connection("client"));
         let Some(version) = self.shutdown.run_until_cancelled(read_version(&mut stream)).await else {
             return Ok(());

@@ -100,7 +100,10 @@ impl Frame {
                 postcard::from_bytes(body).ok().map(|(group, request)| Self::Request { id, group, request })
             }
             RESPONSE => postcard::from_bytes(body).ok().map(|response| Self::Response { id, response }),
-            REPORT => minicbor_serde::from_slice(body).ok().map(Response::fold).map(|response| Self::Response { id, response }),
+            REPORT => minicbor_serde::from_slice(body)
+                .ok()
+                .map(Response::fold)
+                .map(|response| Self::Response { id, response }),
             CANCEL => Some(Self::Cancel { id }),
             ALIVE => Some(Self::Heartbeat),
             _ => Some(Self::Unknown),

@@ -172,7 +172,8 @@ impl Network for MemoryNetwork {
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("{name} has no address"));
         let (host, port) = name.rsplit_once(':').ok_or_else(unknown)?;
         let port = port.parse().map_err(|_| unknown())?;
-        let builtin = name.parse().ok().or((host == "localhost").then_some((Ipv4Addr::LOCALHOST, port).into()));
+        let builtin =
+            name.parse().ok().or((host == "localhost").then_some((Ipv4Addr::LOCALHOST, port).into()));
         let records = self.state().records.get(host).cloned().unwrap_or_default();
         let found: Vec<_> = records.into_iter().map(|ip| SocketAddr::new(ip, port)).chain(builtin).collect();
         if found.is_empty() { Err(unknown()) } else { Ok(found) }

@@ -24,7 +24,9 @@ async fn errors(seeds: &str) -> [String; 3] {
 #[tokio::test(start_paused = true)]
 async fn a_malformed_address_fails_at_once_with_its_cause() {
     let begun = tokio::time::Instant::now();
-    for (seed, expected) in [("http://localhost:7000", "http://"), ("localhost", "port"), ("::1:7000", "bracket")] {
+    for (seed, expected) in
+        [("http://localhost:7000", "http://"), ("localhost", "port"), ("::1:7000", "bracket")]
+    {
         errors(seed).await.into_iter().for_each(|error| assert_says(error, expected));
     }
     assert!(begun.elapsed() < Duration::from_secs(1));
@@ -60,7 +62,8 @@ async fn an_http_client_is_told_what_this_port_is() {
 #[tokio::test(start_paused = true)]
 async fn seeds_of_different_clusters_are_reported_and_nothing_is_written() {
     let network = MemoryNetwork::seeded(0);
-    let found = async || builder(&MemoryStorage::new()).network(network.host()).start(Start::Found).await.unwrap();
+    let found =
+        async || builder(&MemoryStorage::new()).network(network.host()).start(Start::Found).await.unwrap();
     let (first, second) = (found().await, found().await);
     let seeds = [format!("{},{}", first.address(), second.address())];
     let client = Remote::connect_on(network.host(), seeds.clone()).client::<Sum>();

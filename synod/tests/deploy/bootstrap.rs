@@ -26,9 +26,11 @@ type Starting = JoinHandle<Result<SumNode, StartError>>;
 impl Host {
     fn builder(&self) -> NodeBuilder<Sum> {
         self.network.set_records(&self.name, [self.ip]);
-        builder(&self.storage).network(self.network.clone()).listen(SocketAddr::new(self.ip, 7000)).options(|options| {
-            options.plaintext = synod::Plaintext::AcceptTheRisk;
-        })
+        builder(&self.storage).network(self.network.clone()).listen(SocketAddr::new(self.ip, 7000)).options(
+            |options| {
+                options.plaintext = synod::Plaintext::AcceptTheRisk;
+            },
+        )
     }
 
     fn bootstrap(&self) -> Starting {
@@ -49,7 +51,12 @@ impl Host {
 fn hosts(count: u8) -> Vec<Host> {
     let network = MemoryNetwork::seeded(1);
     network.set_latency(Duration::from_millis(2));
-    let host = |at| Host { name: format!("db-{at}"), ip: ip(at), network: network.host(), storage: MemoryStorage::new() };
+    let host = |at| Host {
+        name: format!("db-{at}"),
+        ip: ip(at),
+        network: network.host(),
+        storage: MemoryStorage::new(),
+    };
     (0..count).map(host).collect()
 }
 
@@ -64,7 +71,8 @@ async fn running(starting: impl IntoIterator<Item = Starting>) -> Vec<SumNode> {
 /// The name of each member, in order, and whether it votes.
 async fn members(node: &SumNode) -> Vec<(String, bool)> {
     let overview = node.admin().overview().await.unwrap();
-    let mut members: Vec<_> = overview.members.iter().map(|it| (it.name().unwrap_or("none").to_owned(), it.votes)).collect();
+    let mut members: Vec<_> =
+        overview.members.iter().map(|it| (it.name().unwrap_or("none").to_owned(), it.votes)).collect();
     members.sort();
     members
 }
@@ -75,18 +83,25 @@ fn voters(count: usize) -> Vec<(String, bool)> {
 
 #[tokio::test(start_paused = true)]
 async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {
-    for (turn, order) in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]].into_iter().enumerate() {
+    for (turn, order) in
+        [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]].into_iter().enumerate()
+    {
         let (hosts, mut starting) = (hosts(3), Vec::<Starting>::new());
         let protocol = [Protocol::Raft, Protocol::Paxos][turn % 2];
         for at in order {
             sleep(Duration::from_secs(20)).await;
             assert!(!starting.iter().any(JoinHandle::is_finished));
-            starting.push(tokio::spawn(hosts[at].builder().options(|it| it.protocol = protocol).bootstrap(PEERS)));
+            starting.push(tokio::spawn(
+                hosts[at].builder().options(|it| it.protocol = protocol).bootstrap(PEERS),
+            ));
         }
         let nodes = running(starting).await;
         for (sum, node) in (1..).zip(&nodes) {
             assert_eq!(node.call(&1).await, Ok(sum));
-            assert_eq!(node.handle().read(Consistency::Linearizable, |it| it.format()).await, Ok(Format::Cbor));
+            assert_eq!(
+                node.handle().read(Consistency::Linearizable, |it| it.format()).await,
+                Ok(Format::Cbor)
+            );
         }
         assert_eq!(members(&nodes[0]).await, voters(3));
     }
@@ -173,7 +188,8 @@ async fn a_node_that_listens_everywhere_finds_itself_in_the_list_also_after_a_re
             options.plaintext = synod::Plaintext::AcceptTheRisk;
         })
     };
-    for (sum, (list, ip)) in (1..).zip([("db-0:7000", ip(0)), ("db-0:7000", ip(1)), ("renamed:7000", ip(2))]) {
+    for (sum, (list, ip)) in (1..).zip([("db-0:7000", ip(0)), ("db-0:7000", ip(1)), ("renamed:7000", ip(2))])
+    {
         network.set_records(list.trim_end_matches(":7000"), [ip]);
         let node = soon(everywhere().bootstrap([list])).await.unwrap();
         assert_eq!((node.address(), node.call(&1).await), (SocketAddr::new(ip, 7000), Ok(sum)));

@@ -26,7 +26,8 @@ impl Target {
         let network = MemoryNetwork::seeded(0);
         let node = builder(&MemoryStorage::new()).network(network.host()).options(|it| limit(&mut it.limits));
         let node = node.start(Start::Found).await.unwrap();
-        let healthy = Remote::connect_on(network.host(), [node.address().to_string()]).client().with_timeout(SOON);
+        let healthy =
+            Remote::connect_on(network.host(), [node.address().to_string()]).client().with_timeout(SOON);
         assert_eq!(healthy.call(&0).await, Ok(0));
         Self { node, network, healthy }
     }
@@ -53,7 +54,9 @@ impl Target {
 
 /// How many of them the node hasn't closed.
 async fn count_open(streams: impl IntoIterator<Item = Box<dyn Stream>>) -> usize {
-    let is_open = async |mut it: Box<dyn Stream>| timeout(Duration::from_millis(10), it.read_to_end(&mut Vec::new())).await.is_err();
+    let is_open = async |mut it: Box<dyn Stream>| {
+        timeout(Duration::from_millis(10), it.read_to_end(&mut Vec::new())).await.is_err()
+    };
     join_all(streams.into_iter().map(is_open)).await.into_iter().filter(|is_open| *is_open).count()
 }
 
@@ -65,7 +68,8 @@ async fn silent_connections_give_way_to_clients_and_to_a_new_peer() {
     }
     target.assert_healthy().await;
     let peer = builder(&MemoryStorage::new()).network(target.network.host());
-    let _peer = timeout(SOON, peer.start(Start::join([target.node.address().to_string()]))).await.unwrap().unwrap();
+    let _peer =
+        timeout(SOON, peer.start(Start::join([target.node.address().to_string()]))).await.unwrap().unwrap();
     assert!((1..=LIMIT).contains(&count_open(silent).await));
 }
 
@@ -111,7 +115,10 @@ async fn watchers_beyond_the_limit_are_refused_and_the_others_keep_their_places(
         for at in 0..10 * LIMIT {
             responses.push(raw.receive().await.unwrap()[0]);
             if at == 0 {
-                assert_eq!(target.new_client().watch(99).next().await.err(), Some(WatchError::TooManyWatchers));
+                assert_eq!(
+                    target.new_client().watch(99).next().await.err(),
+                    Some(WatchError::TooManyWatchers)
+                );
             }
         }
         assert_eq!(responses, [vec![BUSY; 9 * LIMIT + 1], vec![DONE; LIMIT - 1]].concat());
@@ -147,8 +154,12 @@ async fn unfinished_requests_cannot_hold_more_than_the_limit_of_queued_bytes() {
 async fn a_client_that_asks_for_more_than_the_limit_of_queued_bytes_is_slowed_down_but_served() {
     let target = Target::start(|it| it.queued_bytes = 1 << 20).await;
     let greedy = target.new_client().with_timeout(Duration::from_secs(60));
-    let (replies, ()) = tokio::join!(join_all((0..40).map(|_| greedy.ask(&Padding(256 << 10)))), target.assert_healthy());
-    assert_eq!(replies.into_iter().map(|it| Ok::<_, CallError>(it?.len())).sum::<Result<usize, _>>(), Ok(10 << 20));
+    let (replies, ()) =
+        tokio::join!(join_all((0..40).map(|_| greedy.ask(&Padding(256 << 10)))), target.assert_healthy());
+    assert_eq!(
+        replies.into_iter().map(|it| Ok::<_, CallError>(it?.len())).sum::<Result<usize, _>>(),
+        Ok(10 << 20)
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -72,10 +72,18 @@ async fn the_clients_of_each_role_do_what_it_allows_and_report_the_rest() {
         let (total, mut watch) = client.ask_and_watch(&Total).await.unwrap();
         assert_eq!((total, node.call(&1).await, watch.next().await.unwrap().command), (sum, Ok(sum + 1), 1));
         sum += 1 + u64::from(may_write);
-        let denied = |result: Result<(), String>| result.inspect_err(|error| assert_says(error, "has the role")).is_err();
+        let denied = |result: Result<(), String>| {
+            result.inspect_err(|error| assert_says(error, "has the role")).is_err()
+        };
         assert_eq!(denied(client.call(&1).await.map(drop).map_err(|it| it.to_string())), !may_write);
-        assert_eq!(denied(remote.locks().lock(&role.to_string()).await.map(drop).map_err(|it| it.to_string())), !may_write);
-        assert_eq!(denied(remote.admin().transfer(Some(1)).await.map_err(|it| it.to_string())), role < Role::Admin);
+        assert_eq!(
+            denied(remote.locks().lock(&role.to_string()).await.map(drop).map_err(|it| it.to_string())),
+            !may_write
+        );
+        assert_eq!(
+            denied(remote.admin().transfer(Some(1)).await.map_err(|it| it.to_string())),
+            role < Role::Admin
+        );
         assert_eq!(remote.registers().set("a", "b").await.err(), (!may_write).then_some(ChangeError::Denied));
         assert_eq!(remote.locks().holders("free").await.unwrap(), []);
         assert_eq!(remote.admin().overview().await.unwrap().leader, 1);
@@ -87,8 +95,9 @@ async fn only_peers_reach_consensus_and_gossip() {
     let pki = Pki::new();
     let node = crate::builder(&synod::MemoryStorage::new()).tls(pki.tls("node", Role::Peer)).gossip("");
     let node = node.start(synod::Start::Found).await.unwrap();
-    // A transport refuses this hello as damaged, with the code 2.
-    let hello = [&b"SYNODTCP\x03\0"[..], &[0; 76]].concat();
+    // A transport refuses this hello as that of another cluster, with the code 3.
+    let mut hello = [&b"SYNODTCP\x03\0"[..], &[0; 72]].concat();
+    hello.extend(synod::transport::store::snapshot::crc32c(0, &hello).to_le_bytes());
     for prefix in [&b""[..], b"M"] {
         let mut codes = Vec::new();
         for role in ROLES.map(Some).into_iter().chain([None]) {
@@ -103,7 +112,7 @@ async fn only_peers_reach_consensus_and_gossip() {
             codes.push(answer[10]);
         }
         let (role, plaintext) = (13, 12);
-        assert_eq!(codes, [role, role, role, 2, plaintext]);
+        assert_eq!(codes, [role, role, role, 3, plaintext]);
     }
 }
 
@@ -128,5 +137,8 @@ async fn only_its_owner_can_use_a_session() {
 
     let reply = open("alice", Role::Client).await.request(&call).await;
     assert_eq!(node.ask(&Total).await, Ok(5));
-    assert_eq!((alice.request(&call).await, open("bob", Role::Client).await.request(&call).await), (reply, unknown));
+    assert_eq!(
+        (alice.request(&call).await, open("bob", Role::Client).await.request(&call).await),
+        (reply, unknown)
+    );
 }

@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use synod::{Authority, ChangeError, MemoryStorage, Registers, Remote, Role, Start, Tls, TlsMode, WatchError};
+use synod::{
+    Authority, ChangeError, MemoryStorage, Registers, Remote, Role, Start, Tls, TlsMode, WatchError,
+};
 use tempfile::TempDir;
 
 use crate::{FOREVER, Sum, SumNode, Total, assert_says, builder, soon};
@@ -27,7 +29,8 @@ impl Pki {
 
     fn issue(&self, name: &str, role: Role, valid: Range<SystemTime>, trusted: &Self) -> Tls {
         let (issued, [own, ca]) = (self.authority.issue(name, role, &[], valid).unwrap(), ["pem", "ca"]);
-        let [own, ca] = [own, ca].map(|extension| self.files.path().join(format!("{name}-{role}.{extension}")));
+        let [own, ca] =
+            [own, ca].map(|extension| self.files.path().join(format!("{name}-{role}.{extension}")));
         std::fs::write(&own, format!("{}{}", issued.certificate_pem(), issued.key_pem())).unwrap();
         std::fs::write(&ca, trusted.authority.certificate_pem()).unwrap();
         Tls::from_pem_files(&own, &own, &ca).unwrap()
@@ -54,7 +57,9 @@ fn free_addresses<const N: usize>() -> [String; N] {
 async fn one_secret_secures_consensus_clients_and_gossip() {
     let (pki, peers) = (Pki::new(), free_addresses::<3>());
     let tls = pki.secret();
-    let start = |address| builder(&MemoryStorage::new()).listen(address).tls(tls.clone()).gossip("").bootstrap(&peers);
+    let start = |address| {
+        builder(&MemoryStorage::new()).listen(address).tls(tls.clone()).gossip("").bootstrap(&peers)
+    };
     let nodes = soon(futures_util::future::try_join_all(peers.iter().map(start))).await.unwrap();
     assert_eq!(Remote::connect_tls(tls, &peers).client::<Sum>().call(&1).await, Ok(1));
     for node in &nodes {
@@ -78,7 +83,8 @@ async fn wrong_credentials_are_refused_at_once_with_the_cause_and_change_nothing
         (Some(other.tls("other-cluster", Role::Peer)), "CA"),
         (Some(other.secret()), "CA"),
     ] {
-        let remote = tls.clone().map_or_else(|| Remote::connect(&seeds), |tls| Remote::connect_tls(tls, &seeds));
+        let remote =
+            tls.clone().map_or_else(|| Remote::connect(&seeds), |tls| Remote::connect_tls(tls, &seeds));
         let client = remote.client::<Sum>().with_timeout(FOREVER);
         let error = soon(client.call(&1)).await.unwrap_err();
         assert!(!error.may_have_happened());
@@ -104,7 +110,10 @@ async fn a_client_with_tls_learns_that_the_node_has_none() {
 #[tokio::test]
 async fn a_node_needs_the_certificate_of_a_peer_and_only_required_tls_opens_other_addresses() {
     let (pki, storage) = (Pki::new(), MemoryStorage::new());
-    assert_says(builder(&storage).tls(pki.tls("a", Role::Admin)).start(Start::Found).await.unwrap_err(), "role peer");
+    assert_says(
+        builder(&storage).tls(pki.tls("a", Role::Admin)).start(Start::Found).await.unwrap_err(),
+        "role peer",
+    );
     let remote = |mode| {
         let builder = builder(&storage).network(synod::testing::MemoryNetwork::new()).listen("10.0.0.1:7000");
         builder.tls(pki.tls("a", Role::Peer).with_mode(mode)).start(Start::Found)
@@ -116,10 +125,13 @@ async fn a_node_needs_the_certificate_of_a_peer_and_only_required_tls_opens_othe
 #[tokio::test]
 async fn a_plaintext_cluster_moves_to_tls_node_by_node() {
     let (pki, network) = (Pki::new(), synod::testing::MemoryNetwork::new());
-    let (peers, storages) = ([1, 2, 3].map(|at| format!("127.0.0.1:700{at}")), [(); 3].map(|()| MemoryStorage::new()));
+    let (peers, storages) =
+        ([1, 2, 3].map(|at| format!("127.0.0.1:700{at}")), [(); 3].map(|()| MemoryStorage::new()));
     let start = |at: usize, mode: Option<TlsMode>| {
         let builder = builder(&storages[at]).network(network.host()).listen(&peers[at]);
-        builder.options(|it| it.tls = mode.map(|mode| pki.tls("node", Role::Peer).with_mode(mode))).bootstrap(&peers)
+        builder
+            .options(|it| it.tls = mode.map(|mode| pki.tls("node", Role::Peer).with_mode(mode)))
+            .bootstrap(&peers)
     };
     let mut nodes = soon(futures_util::future::try_join_all((0..3).map(|at| start(at, None)))).await.unwrap();
     let mut sum = 0;

@@ -201,14 +201,17 @@ impl<A: App> Replica<A> {
 
     fn execute(&mut self, entry: &Entry) -> Result<Reply, StoreError> {
         let index = entry.position.index.get();
-        let (owner, request) = Request::decode_owned(&entry.payload).map_err(|error| unreadable(index, &error))?;
+        let (owner, request) =
+            Request::decode_owned(&entry.payload).map_err(|error| unreadable(index, &error))?;
         match request {
             Request::Open => {
                 self.sessions.open_for(index, &owner);
                 Ok(Reply::Opened(index))
             }
             // To anybody else, the session doesn't exist.
-            Request::Call(Call { client, .. }) if self.sessions.is_foreign(client, &owner) => Ok(Reply::Expired),
+            Request::Call(Call { client, .. }) if self.sessions.is_foreign(client, &owner) => {
+                Ok(Reply::Expired)
+            }
             Request::Call(Call { client, slot, number, fence, format, command }) => {
                 // Also if it is a retry, so that all nodes stop at the same entry.
                 let command = self.read_command(index, format, &command)?;

@@ -163,7 +163,9 @@ impl Sessions {
             } else {
                 let ((used, number, reply), owner): (SessionNote, _) =
                     postcard::take_from_bytes(&note).map_err(|error| damaged(&error))?;
-                sessions.by_client.insert(key, Session { used, slots: vec![Slot::default()], owner: owner.into() });
+                sessions
+                    .by_client
+                    .insert(key, Session { used, slots: vec![Slot::default()], owner: owner.into() });
                 sessions.by_use.insert(used, key);
                 (key, 0, number, Some(reply))
             };
@@ -224,7 +226,8 @@ mod tests {
         sessions.open_for(1, b"billing");
         sessions.open(2);
         let restored = Sessions::from_notes(sessions.notes().unwrap()).unwrap();
-        let is_foreign = |client| [&b"billing"[..], b"shop", b""].map(|owner| restored.is_foreign(client, owner));
+        let is_foreign =
+            |client| [&b"billing"[..], b"shop", b""].map(|owner| restored.is_foreign(client, owner));
         assert_eq!([is_foreign(1), is_foreign(2)], [[false, true, true], [true, true, false]]);
     }
 

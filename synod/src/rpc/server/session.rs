@@ -170,7 +170,9 @@ impl<'a> Session<'a> {
                 Ok(()) => return Ok(()),
                 Err(refusal) => (id, refusal),
             },
-            Frame::Request { id, group, .. } => (id, Response::Unsupported(format!("this node has no group {group}"))),
+            Frame::Request { id, group, .. } => {
+                (id, Response::Unsupported(format!("this node has no group {group}")))
+            }
             Frame::Unreadable { id } => {
                 let why = "this node runs an older version, and doesn't know the request";
                 (id, Response::Unsupported(why.to_owned()))
@@ -186,7 +188,8 @@ impl<'a> Session<'a> {
     }
 
     fn start(&mut self, id: u64, request: Request, bytes: usize) -> Result<(), Response> {
-        let request = authorize(&self.caller, request).map_err(|why| Response::Denied(self.note("role", why)))?;
+        let request =
+            authorize(&self.caller, request).map_err(|why| Response::Denied(self.note("role", why)))?;
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
@@ -250,13 +253,18 @@ impl<'a> Session<'a> {
         let (sent, received) = (self.wire.sent(), self.wire.received());
         self.stalled_ticks = if sent == self.sent { self.stalled_ticks + 1 } else { 0 };
         if self.stalled_ticks > MAX_STALLED_TICKS {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the connection is idle, or its client hangs"));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the connection is idle, or its client hangs",
+            ));
         }
         // It isn't read any more, so only a response or the socket could free its bytes.
         let is_stuck = if self.wire.queued() > 0 { sent == self.sent } else { self.running.is_empty() };
         self.excessive_ticks = if self.is_excessive() && is_stuck { self.excessive_ticks + 1 } else { 0 };
         if self.excessive_ticks > MAX_EXCESSIVE_TICKS {
-            return Err(io::Error::other(self.note("queued_bytes", "it holds more than its share of the queued bytes")));
+            return Err(io::Error::other(
+                self.note("queued_bytes", "it holds more than its share of the queued bytes"),
+            ));
         }
         self.share.keep_watchers(self.watches.1);
         self.watches.1 = self.watches.0;
