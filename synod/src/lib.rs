@@ -22,11 +22,15 @@ pub mod http;
 #[cfg(feature = "raft")]
 mod identity;
 #[cfg(feature = "raft")]
+mod limits;
+#[cfg(feature = "raft")]
 mod locks;
 #[cfg(feature = "membership")]
 mod members;
 #[cfg(feature = "raft")]
 mod node;
+#[cfg(feature = "raft")]
+mod permissions;
 #[cfg(feature = "raft")]
 mod register_client;
 #[cfg(feature = "registers")]
@@ -37,6 +41,8 @@ mod remote;
 mod retry;
 #[cfg(feature = "raft")]
 mod rpc;
+#[cfg(feature = "raft")]
+mod security;
 #[cfg(feature = "sim")]
 pub mod sim;
 #[cfg(feature = "raft")]
@@ -58,6 +64,8 @@ pub use synod_idgen as idgen;
 pub use synod_membership as membership;
 #[cfg(any(feature = "paxos", feature = "registers"))]
 pub use synod_paxos as paxos;
+#[cfg(feature = "tls")]
+pub use synod_tcp::{Authority, Credentials, Issued, Tls, TlsError, TlsMode};
 pub use synod_transport as transport;
 #[cfg(feature = "membership")]
 pub use synod_udp::{Keys, Unauthenticated};
@@ -66,6 +74,7 @@ pub use {
     admin::{Admin, AdminError},
     compat::Opening,
     error::{OperationError, StartError},
+    limits::Limits,
     locks::{Held, Lock, LockError, LockHolder, LockTable, Locks},
     node::{Folder, Node, NodeBuilder, NodeOptions, Place, Protocol, Recovered, Start, UnknownProtocol},
     register_client::{ChangeError, RegisterClient},
@@ -79,7 +88,7 @@ pub use {
         self as service, App, CallError, Change, Client, Diverged, Fence, Queries, Query, Replica, State,
         Watch, WatchError,
     },
-    synod_tcp::{Listener, Network, Plaintext, Stream, Tcp},
+    synod_tcp::{Listener, Network, Plaintext, Role, Stream, Tcp, parse_address},
 };
 
 /// Tests the examples on this page.

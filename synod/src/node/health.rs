@@ -68,7 +68,7 @@ impl<A: App> Health<A> {
     pub(crate) fn is_serving(&self) -> Result<(), String> {
         let group = self.running()?;
         self.gate.enter().map_err(|_| "the node is stopping")?;
-        if group.asks_for_vote && !group.members().votes(group.place.id) {
+        if !*group.is_joined.borrow() {
             return Err("the node is still joining the cluster".to_owned());
         }
         Ok(())
@@ -101,9 +101,9 @@ impl<A: App> Health<A> {
         let members = group.members();
         let members = members.iter().map(|(id, member)| MemberReport {
             id: id.get(),
-            address: member.address.to_string(),
+            address: group.changes.names.of(member.store).unwrap_or_else(|| member.address.to_string()),
             votes: members.votes(id),
-            is_connected: group.changes.peers.last_error(id).is_none(),
+            is_connected: group.changes.peers.reached(id).is_some(),
             lag: lag.as_ref().and_then(|lag| lag.get(&id).copied()),
         });
         Ok(Report { status: group.node_status(), members: members.collect(), locks })

@@ -59,6 +59,7 @@ async fn gauges_follow_the_leadership() {
             assert_eq!(scraper.of(at, "synod_commit_index"), status.committed as f64);
             assert_eq!(scraper.of(at, "synod_applied_index"), status.applied as f64);
         }
+        join_all((0..3).map(|at| cluster.node(at).stop())).await;
     }
 }
 
