@@ -10,6 +10,8 @@ mod checks;
 mod measurements;
 mod server;
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
@@ -29,6 +31,11 @@ impl App for Sum {
         self.0 += number;
         self.0
     }
+}
+
+/// Advances paused time.
+async fn pass(time: Duration) {
+    tokio::time::timeout(time, std::future::pending::<()>()).await.unwrap_err();
 }
 
 /// The status and the body, without a socket.

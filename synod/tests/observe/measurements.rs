@@ -7,9 +7,8 @@ use metrics::set_default_local_recorder;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use synod::testing::Cluster;
 use synod::{Node, Protocol};
-use tokio::time::sleep;
 
-use crate::{Sum, value};
+use crate::{Sum, pass, value};
 
 /// Long enough for an election and a sample.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -41,13 +40,13 @@ async fn gauges_follow_the_leadership() {
         let old = cluster.leader().await;
         let (new, other) = ((old + 1) % 3, (old + 2) % 3);
         let _lock = cluster.node(old).locks().lock("job").await.unwrap();
-        sleep(SETTLE).await;
+        pass(SETTLE).await;
         assert_eq!([old, new, other].map(|at| scraper.of(at, "synod_is_leader")), [1.0, 0.0, 0.0]);
         assert_eq!([new, other].map(|at| scraper.lag(old, at)), [0.0; 2]);
         assert_eq!(scraper.of(old, "synod_lock_claims"), 1.0);
 
         cluster.node(old).transfer(Some(new as u64 + 1)).await.unwrap();
-        sleep(SETTLE).await;
+        pass(SETTLE).await;
         assert_eq!([old, new, other].map(|at| scraper.of(at, "synod_is_leader")), [0.0, 1.0, 0.0]);
         assert!(scraper.lag(old, new).is_nan() && scraper.lag(old, other).is_nan());
         assert_eq!([old, new].map(|at| scraper.of(at, "synod_lock_claims")), [0.0, 1.0]);
@@ -67,16 +66,16 @@ async fn gauges_follow_the_leadership() {
 async fn a_peer_lags_until_it_is_removed_and_a_stopped_node_has_no_values() {
     let (mut cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
     let _recorder = set_default_local_recorder(&scraper.0);
-    sleep(SETTLE).await;
+    pass(SETTLE).await;
     cluster.crash(2);
     let (leader, before) = (cluster.node(0), cluster.node(0).status().committed);
     for number in 0..20 {
         leader.call(&number).await.unwrap();
     }
-    sleep(SETTLE).await;
+    pass(SETTLE).await;
     assert_eq!([1, 2].map(|at| scraper.lag(0, at)), [0.0, (leader.status().committed - before) as f64]);
     leader.admin().remove(3).await.unwrap();
-    sleep(SETTLE).await;
+    pass(SETTLE).await;
     assert!(scraper.lag(0, 2).is_nan());
     leader.stop().await;
     assert_eq!(["synod_is_leader", "synod_has_leader"].map(|name| scraper.of(0, name)), [0.0; 2]);
@@ -89,7 +88,7 @@ async fn nobody_has_a_leader_without_a_quorum() {
         let (mut cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
         let _recorder = set_default_local_recorder(&scraper.0);
         (0..3).filter(|at| *at != survivor).for_each(|at| cluster.crash(at));
-        sleep(SETTLE).await;
+        pass(SETTLE).await;
         assert_eq!(scraper.of(survivor, "synod_has_leader"), 0.0, "node {survivor}");
     }
 }
@@ -100,7 +99,7 @@ async fn a_commit_takes_a_round_trip_and_is_timed_once_per_batch() {
     let leader = cluster.node(cluster.leader().await);
     leader.call(&1).await.unwrap();
     cluster.network(0).set_latency(Duration::from_millis(20));
-    sleep(SETTLE).await;
+    pass(SETTLE).await;
     let _recorder = set_default_local_recorder(&scraper.0);
     assert!(join_all((0..50).map(|_| leader.call(&1))).await.iter().all(Result::is_ok));
     let batches = scraper.of(0, "synod_commit_duration_seconds_count");
@@ -115,7 +114,7 @@ async fn snapshots_are_counted_and_all_metrics_are_described() {
     let _recorder = set_default_local_recorder(&scraper.0);
     cluster.node(0).call(&1).await.unwrap();
     let snapshot = cluster.node(0).handle().snapshot().await.unwrap();
-    sleep(SETTLE).await;
+    pass(SETTLE).await;
     assert_eq!([0, 1].map(|at| scraper.of(at, "synod_snapshots_total")), [1.0, 0.0]);
     assert_eq!(scraper.of(0, "synod_snapshot_bytes_total"), snapshot.len as f64);
     assert_eq!(scraper.of(0, "synod_snapshot_duration_seconds_count"), 1.0);

@@ -9,7 +9,7 @@ use synod::http::serve;
 use synod::{MemoryStorage, Node, Replica, Start, Storage};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, interval, timeout};
 
 use crate::{Sum, value};
 
@@ -36,14 +36,15 @@ async fn a_node_on_a_disk_is_scraped_until_it_stops() {
     let directory = tempfile::tempdir().unwrap();
     let (node, address) = start(directory.path()).await;
     node.call(&1).await.unwrap();
-    let (cluster, begun) = (node.status().cluster, Instant::now());
+    let (cluster, begun, mut scrapes) =
+        (node.status().cluster, Instant::now(), interval(Duration::from_millis(100)));
     let metrics = loop {
         let metrics = request(address, "GET /metrics").await;
         if metrics.contains(&format!("synod_disk_size_bytes{{cluster_id=\"{cluster}\"")) {
             break metrics;
         }
         assert!(begun.elapsed() < Duration::from_secs(60), "{metrics}");
-        sleep(Duration::from_millis(100)).await;
+        scrapes.tick().await;
     };
     let of = |name| value(&metrics, name, &[("cluster_id", &cluster)]);
     assert!(
