@@ -29,6 +29,9 @@ enum Task {
     /// Run three real nodes, kill and pause some of them, and check every answer that clients got.
     #[command(disable_help_flag = true)]
     Demo(Forward),
+    /// Check the files in docs/deploy, monitoring with a real Prometheus, and a cluster in network namespaces.
+    #[command(disable_help_flag = true)]
+    Deploy(Forward),
     /// Simulate Raft with many seeds and check its invariants after every step. `sim lease` and `sim paxos` do the same for locks and registers, and
     /// `sim node` for whole nodes. `sim membership` measures how groups find
     /// failed members, and `sim quorums` what quorums cost. Both write a report.
@@ -83,6 +86,7 @@ struct Forward {
 }
 
 const DEMO: Tool = tool("synod-demo", Some("synod-kv"), "one to two minutes");
+const DEPLOY: Tool = tool("synod-deploy", None, "one to two minutes");
 const VERIFY: Tool = tool("synod-verify", None, "about a minute");
 const PICTURE: Tool = tool("synod-picture", None, "about a minute");
 const BENCH: Tool = tool("synod-benches", None, "half a minute");
@@ -100,6 +104,7 @@ fn main() -> ExitCode {
     let verify = |task: &str, Forward { args }: Forward| VERIFY.run(&[vec![task.into()], args].concat());
     xtask::finish(match Cli::parse().task {
         Task::Demo(it) => DEMO.run(&it.args),
+        Task::Deploy(it) => DEPLOY.run(&it.args),
         Task::Sim(it) => match it.args.first().and_then(|name| name.to_str()) {
             Some(name @ ("membership" | "quorums")) => {
                 tool::run_optimised(&format!("sim-{name}"), name, it.args.get(1..).unwrap_or_default())

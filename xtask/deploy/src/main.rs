@@ -1,2 +1,73 @@
-//! Tests deployments in network namespaces, and the files of the operations manual.
-fn main() {}
+//! `cargo xtask deploy`: checks the files in `docs/deploy`, and real clusters of real processes.
+
+mod app;
+mod browser;
+mod client;
+mod cluster;
+mod credentials;
+mod manifests;
+mod monitoring;
+mod network;
+mod process;
+mod tools;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result};
+use clap::Parser;
+use tools::Unavailable;
+use xtask::{Verdict, workspace_root};
+
+/// Checks deployments. Logs and screenshots go to target/deploy, and downloaded programs to target/tools.
+#[derive(Parser)]
+#[command(name = "cargo xtask deploy", bin_name = "cargo xtask deploy")]
+enum Task {
+    /// Check the systemd unit, the alert rules and the Kubernetes manifest with their own tools.
+    Manifests,
+    /// Let Prometheus scrape three nodes, kill two, and expect an alert. Load the status page in Chromium.
+    Monitoring,
+    /// Bootstrap, wipe and move three nodes in network namespaces and rotate their CA, under load. Needs root.
+    Cluster {
+        /// Use only this version of IP.
+        only: Option<network::Family>,
+    },
+    #[command(hide = true)]
+    Node { config: PathBuf },
+    #[command(hide = true)]
+    Client { config: PathBuf },
+}
+
+fn main() -> ExitCode {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    xtask::finish(match Task::parse() {
+        Task::Manifests => check("manifests", manifests::run),
+        Task::Monitoring => check("monitoring", monitoring::run),
+        Task::Cluster { only } => check("cluster", |out| cluster::run(out, only)),
+        Task::Node { config } => app::node(&config).map(|()| Verdict::Holds),
+        Task::Client { config } => client::serve(&config).map(|()| Verdict::Holds),
+    })
+}
+
+/// Runs a check in an empty directory.
+fn check(name: &str, run: impl FnOnce(&Path) -> Result<()>) -> Result<Verdict> {
+    let (out, begun) = (workspace_root()?.join("target/deploy").join(name), Instant::now());
+    if out.exists() {
+        fs::remove_dir_all(&out).with_context(|| format!("cannot remove {}", out.display()))?;
+    }
+    fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
+    process::catch_interrupts()?;
+    match run(&out) {
+        Ok(()) => {
+            println!("Passed in {:.1?}. Its files are in {}.", begun.elapsed(), out.display());
+            Ok(Verdict::Holds)
+        }
+        Err(error) if error.is::<Unavailable>() => Err(error),
+        Err(error) => {
+            println!("FAILED: {error:#}\nThe logs are in {}.", out.display());
+            Ok(Verdict::Broken)
+        }
+    }
+}

@@ -1,0 +1,162 @@
+# For `promtool test rules`. Each alert fires for one input, and stays silent for a similar one.
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: synod_has_leader{job="synod", cluster_id="a", node="1"}
+        values: 0x40
+      - series: synod_has_leader{job="synod", cluster_id="b", node="1"}
+        values: 0x40
+      - series: synod_has_leader{job="synod", cluster_id="b", node="2"}
+        values: 1x40
+    alert_rule_test:
+      - alertname: SynodNoQuorum
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod, cluster_id: a }
+            exp_annotations:
+              summary: No node knows a leader, so writes fail. Bring back a majority of the voters.
+  - interval: 1m
+    input_series:
+      - series: up{job="synod", instance="a"}
+        values: 0x40
+      - series: up{job="synod-b", instance="b"}
+        values: 0x40
+      - series: up{job="synod-b", instance="c"}
+        values: 1x40
+    alert_rule_test:
+      - alertname: SynodClusterDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod }
+            exp_annotations:
+              summary: No node can be scraped. All are down, or still wait for their peers.
+  - interval: 1m
+    input_series:
+      - series: up{job="synod", instance="a"}
+        values: 0x40
+      - series: up{job="synod", instance="b"}
+        values: 1x40
+    alert_rule_test:
+      - alertname: SynodNodeDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: synod, instance: a }
+            exp_annotations:
+              summary: A node can't be scraped. Restart or replace it.
+  - interval: 1m
+    input_series:
+      - series: synod_peer_up{peer="1"}
+        values: 0x40
+      - series: synod_peer_up{peer="2"}
+        values: 1x40
+    alert_rule_test:
+      - alertname: SynodPeerUnreachable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, peer: "1" }
+            exp_annotations:
+              summary: A node can't reach a member. Its log says why.
+  - interval: 1m
+    input_series:
+      - series: synod_leader_changes_total{cluster_id="a"}
+        values: 0+1x40
+      - series: synod_leader_changes_total{cluster_id="b"}
+        values: 9x20 12x20
+    alert_rule_test:
+      - alertname: SynodFrequentElections
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster_id: a }
+            exp_annotations:
+              summary: The leader changes often. Check the disks, the network and election_timeout.
+  - interval: 1m
+    input_series:
+      - series: synod_fsync_duration_seconds_bucket{node="1", le="0.25"}
+        values: 0+90x40
+      - series: synod_fsync_duration_seconds_bucket{node="1", le="1"}
+        values: 0+100x40
+      - series: synod_fsync_duration_seconds_bucket{node="1", le="+Inf"}
+        values: 0+100x40
+      - series: synod_fsync_duration_seconds_bucket{node="2", le="0.25"}
+        values: 0+100x40
+      - series: synod_fsync_duration_seconds_bucket{node="2", le="1"}
+        values: 0+100x40
+      - series: synod_fsync_duration_seconds_bucket{node="2", le="+Inf"}
+        values: 0+100x40
+    alert_rule_test:
+      - alertname: SynodSlowDisk
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: Syncs are slow. They delay every write, and can cause elections.
+  - interval: 1m
+    input_series:
+      - series: synod_follower_lag_entries{peer="1"}
+        values: 20000x40
+      - series: synod_follower_lag_entries{peer="2"}
+        values: 50x40
+    alert_rule_test:
+      - alertname: SynodFollowerLags
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, peer: "1" }
+            exp_annotations:
+              summary: A follower is far behind the leader.
+  - interval: 1m
+    input_series:
+      - series: synod_disk_available_bytes{node="1"}
+        values: 10x40
+      - series: synod_disk_size_bytes{node="1"}
+        values: 100x40
+      - series: synod_disk_available_bytes{node="2"}
+        values: 20x40
+      - series: synod_disk_size_bytes{node="2"}
+        values: 100x40
+    alert_rule_test:
+      - alertname: SynodDiskAlmostFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: The disk is almost full. A snapshot needs room next to the last one.
+  - interval: 1m
+    input_series:
+      - series: synod_certificate_expiry_timestamp_seconds{instance="a"}
+        values: 1100000x40
+      - series: synod_certificate_expiry_timestamp_seconds{instance="b"}
+        values: 1300000x40
+    alert_rule_test:
+      - alertname: SynodCertificateExpires
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: A certificate expires within 14 days. Replace its files; no restart is needed.
+  - interval: 1m
+    input_series:
+      - series: synod_peer_clock_skew_seconds{peer="1"}
+        values: -2+0x40
+      - series: synod_peer_clock_skew_seconds{peer="2"}
+        values: 0.1x40
+    alert_rule_test:
+      - alertname: SynodClockSkew
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, peer: "1" }
+            exp_annotations:
+              summary: Two wall clocks differ. That affects certificates and timestamps, but not consensus.
+  - interval: 1m
+    input_series:
+      - series: synod_refusals_total{instance="a"}
+        values: 0+60x40
+      - series: synod_refusals_total{instance="b"}
+        values: 0+1x40
+    alert_rule_test:
+      - alertname: SynodRefusals
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: A node keeps refusing connections or requests. The label reason says why.

@@ -1,0 +1,83 @@
+//! Finds other people's programs. Servers are only unpacked into `target/tools`, so no service is ever installed or started.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fmt, fs};
+
+use anyhow::{Context as _, Result};
+use xtask::workspace_root;
+
+use crate::process::output;
+
+/// This machine can't run a check. That is no verdict.
+#[derive(Debug)]
+pub(crate) struct Unavailable(pub(crate) String);
+
+impl fmt::Display for Unavailable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A program that must be installed already, from this Debian package.
+pub(crate) fn installed(program: &str, package: &str) -> Result<PathBuf> {
+    on_path(program).with_context(|| Unavailable(format!("{program} is missing: apt-get install {package}")))
+}
+
+/// `prometheus` or `promtool`.
+pub(crate) fn prometheus(program: &str) -> Result<PathBuf> {
+    let root = workspace_root()?.join("target/tools/prometheus");
+    let unpacked = root.join("usr/bin").join(program);
+    if let Some(path) = on_path(program) {
+        return Ok(path);
+    }
+    // Since Debian 13, promtool has a package of its own.
+    for package in ["prometheus", program] {
+        if !unpacked.exists() {
+            let why =
+                || Unavailable(format!("cannot download {program}: run apt-get update, or put it on PATH"));
+            unpack(package, &root).with_context(why)?;
+        }
+    }
+    Ok(unpacked)
+}
+
+/// `kube-apiserver`, `kubectl` or `etcd`.
+pub(crate) fn kubernetes(program: &str) -> Result<PathBuf> {
+    let root = workspace_root()?.join("target/tools/kubernetes");
+    let unpacked = root.join("bin").join(program);
+    if let Some(path) = on_path(program) {
+        return Ok(path);
+    }
+    if !unpacked.exists() {
+        let why = || {
+            Unavailable(format!(
+                "{program} is missing: put it on PATH, or micromamba to get it from conda-forge"
+            ))
+        };
+        let mut create = Command::new(on_path("micromamba").with_context(why)?);
+        create
+            .args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
+            .arg(&root);
+        println!("Installing Kubernetes and etcd in {}.", root.display());
+        output(create.args(["kubernetes-server", "kubernetes-client", "etcd"])).with_context(why)?;
+    }
+    Ok(unpacked)
+}
+
+fn unpack(package: &str, root: &Path) -> Result<()> {
+    println!("Unpacking Debian's {package} in {}.", root.display());
+    let downloads = root.join("downloads");
+    fs::create_dir_all(&downloads)?;
+    output(Command::new("apt-get").args(["download", package]).current_dir(&downloads))?;
+    for archive in fs::read_dir(&downloads)? {
+        output(Command::new("dpkg-deb").arg("--extract").arg(archive?.path()).arg(root))?;
+    }
+    Ok(fs::remove_dir_all(downloads)?)
+}
+
+fn on_path(program: &str) -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH")?)
+        .map(|directory| directory.join(program))
+        .find(|path| path.is_file())
+}
