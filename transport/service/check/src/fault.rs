@@ -9,7 +9,7 @@ synod_plant::faults! {
     ForgottenIsNew = "forgotten-is-new" breaks "a forgotten client's retry has no effect"
         edit("sessions::once",
             "self.by_client.get_mut(&client)",
-            "Some(self.by_client.entry(client).or_insert(Session { used: 0, slots: vec![Slot::default()] }))");
+            "Some(self.by_client.entry(client).or_insert(Session { used: 0, owner: Box::default(), slots: vec![Slot::default()] }))");
 
     /// Starts a new session and sends a command again that may have taken effect.
     SendAgain = "send-again" breaks "a forgotten client's retry has no effect"
