@@ -86,7 +86,7 @@ impl Name {
             }
             Self::Node => {
                 "Whole nodes: three in one process, with their logs on disk and TCP between them. This many tasks share a \
-                 client\nof the leader, of a follower, or one that connects to the leader."
+                 client\nof the leader, of a follower, or one that connects to the leader. `-tls` is a second cluster with mutual TLS."
             }
             Self::Paxos | Self::Raft => {
                 "Consensus protocols: three nodes in one thread, with their logs in memory and `window` commands in \

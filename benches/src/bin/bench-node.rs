@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
-use synod::{App, Client, Consistency, Node, Replica, Start};
+use synod::{App, Authority, Client, Consistency, Node, Remote, Replica, Start, Tls};
 use synod_benches::figure::{Row, write_all};
 use synod_benches::measure::{Effort, median};
 use tokio::task::JoinSet;
@@ -51,24 +51,32 @@ struct Round {
 async fn main() -> Result<()> {
     let args = Args::parse();
     let data = tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::env::current_dir()?)?;
-    let nodes = start(data.path()).await?;
-    let [leader, follower, _] = &nodes;
+    let secret = data.path().join("secret");
+    std::fs::write(&secret, Authority::new_secret()?)?;
+    let (mut nodes, mut clients) = (Vec::new(), Vec::new());
+    for (suffix, tls) in [("", None), ("-tls", Some(Tls::from_secret_file(&secret)?))] {
+        let [leader, follower, third] = start(&data.path().join(format!("cluster{suffix}")), tls.as_ref()).await?;
+        let seeds = [leader.address().to_string()];
+        let remote = tls.map_or_else(|| Remote::connect(&seeds), |tls| Remote::connect_tls(tls, &seeds));
+        for (name, client) in [("leader", leader.client()), ("follower", follower.client()), ("remote", remote.client())] {
+            clients.push((format!("synod-{name}{suffix}"), leader.clone(), client));
+        }
+        nodes.extend([leader, follower, third]);
+    }
+    clients.sort_by(|a, b| a.0.cmp(&b.0));
     let (count, time) = match (args.effort.quick, args.effort.long) {
         (true, _) => (1, Duration::from_millis(500)),
         (_, true) => (9, Duration::from_secs(3)),
         _ => (5, Duration::from_secs(1)),
     };
-    let remote = synod::connect([leader.address().to_string()]);
-    let clients =
-        [("synod-leader", leader.client()), ("synod-follower", follower.client()), ("synod-remote", remote)];
     let callers =
         if args.callers.is_empty() { vec![1, 100, 1000, 4000, 10_000, 20_000] } else { args.callers };
     let mut rounds = BTreeMap::<_, Vec<Round>>::new();
     // All cases take turns, so that a slow minute of the machine hits all of them.
     for callers in callers.iter().copied().cycle().take(count * callers.len()) {
-        for (name, client) in &clients {
+        for (name, leader, client) in &clients {
             leader.admin().transfer(Some(leader.place().id.get())).await?;
-            rounds.entry((callers, *name)).or_default().push(measure(leader, client, callers, time).await?);
+            rounds.entry((callers, name.as_str())).or_default().push(measure(leader, client, callers, time).await?);
         }
     }
     let mut figures = Vec::new();
@@ -90,15 +98,14 @@ async fn main() -> Result<()> {
     Ok(write_all(&figures, &mut std::io::stdout().lock())?)
 }
 
-async fn start(data: &Path) -> Result<[CounterNode; 3]> {
-    let node =
-        |name, start| Node::builder(data.join(name), Counter::default()).listen("127.0.0.1:0").start(start);
+async fn start(data: &Path, tls: Option<&Tls>) -> Result<[CounterNode; 3]> {
+    let node = |name, start| {
+        let builder = Node::builder(data.join(name), Counter::default()).listen("127.0.0.1:0");
+        builder.options(|options| options.tls = tls.cloned()).start(start)
+    };
     let first = node("1", Start::Found).await?;
     let join = || Start::join([first.address().to_string()]);
     let (second, third) = (node("2", join()).await?, node("3", join()).await?);
-    for id in [2, 3] {
-        first.admin().add(id).await?;
-    }
     Ok([first, second, third])
 }
 

@@ -108,9 +108,7 @@ async fn watchers_beyond_the_limit_are_refused_and_the_others_keep_their_places(
     let watching = tokio::spawn(async move { watch.next().await.map(|change| change.command) });
     let mut raw = target.greet().await.0;
     for _ in 0..5 {
-        for id in 0..10 * LIMIT {
-            raw.send(id as u64, &[14, 99]).await.unwrap();
-        }
+        raw.send_many(10 * LIMIT, &[14, 99]).await.unwrap();
         let mut responses = Vec::new();
         for at in 0..10 * LIMIT {
             responses.push(raw.receive().await.unwrap()[0]);
@@ -167,9 +165,7 @@ async fn a_flood_of_sessions_costs_a_healthy_client_only_its_session() {
     let target = Target::start(|_| ()).await;
     let mut raw = target.greet().await.0;
     for _ in 0..10 * MAX_SESSIONS / 1024 {
-        for id in 0..1024 {
-            raw.send(id, &with_bytes(0, &[0])).await.unwrap();
-        }
+        raw.send_many(1024, &with_bytes(0, &[0])).await.unwrap();
         for _ in 0..1024 {
             assert_eq!(raw.receive().await.unwrap()[0], DONE);
         }

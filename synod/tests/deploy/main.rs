@@ -9,6 +9,8 @@
 mod addresses;
 mod bootstrap;
 mod limits;
+#[cfg(target_os = "linux")]
+mod memory;
 mod roles;
 mod tls;
 mod wire;

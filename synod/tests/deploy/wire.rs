@@ -28,6 +28,13 @@ impl Raw {
         self.0.flush().await
     }
 
+    pub(crate) async fn send_many(&mut self, count: usize, request: &[u8]) -> io::Result<()> {
+        for id in 0..count {
+            self.send(id as u64, request).await?;
+        }
+        Ok(())
+    }
+
     /// The next response. One in CBOR counts as [`DONE`].
     pub(crate) async fn receive(&mut self) -> io::Result<Vec<u8>> {
         loop {

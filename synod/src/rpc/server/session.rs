@@ -29,10 +29,15 @@ const MAX_BYTES: usize = 16 << 20;
 const WRITE_BYTES: usize = 1 << 20;
 /// What a request in progress costs besides its bytes, roughly.
 const REQUEST_BYTES: usize = 512;
+/// A query reserves room for a reply like the connection's last one, and at least this much. The application answers many in one go.
+const MIN_REPLY_BYTES: usize = 64 << 10;
+const FIRST_REPLY_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Call,
+    /// With the bytes that it has reserved.
+    Query(usize),
     Watch,
     Other,
 }
@@ -56,6 +61,7 @@ pub(super) struct Session<'a> {
     finished: VecDeque<Finished>,
     /// Of both.
     held_bytes: usize,
+    reply_bytes: usize,
     /// All requests but calls. Those are many, and cancelling one would save nothing.
     cancellable: BTreeMap<u64, AbortHandle>,
     share: Share<'a>,
@@ -90,6 +96,7 @@ impl<'a> Session<'a> {
             running: FuturesUnordered::new(),
             finished: VecDeque::new(),
             held_bytes: 0,
+            reply_bytes: FIRST_REPLY_BYTES,
             cancellable: BTreeMap::new(),
             share: Share::new(budget),
             watches: (0, 0),
@@ -193,6 +200,10 @@ impl<'a> Session<'a> {
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
+            Request::Query(_) | Request::Stale(_) => {
+                self.held_bytes += self.reply_bytes;
+                Kind::Query(self.reply_bytes)
+            }
             _ => Kind::Other,
         };
         let bytes = bytes + REQUEST_BYTES;
@@ -222,8 +233,14 @@ impl<'a> Session<'a> {
 
     /// Keeps a response until the socket has room, or drops it if the node hasn't.
     fn hold(&mut self, mut finished: Finished) {
+        if let Kind::Query(reserved) = finished.kind {
+            self.held_bytes -= reserved;
+        }
         if let Some(Response::Done(reply)) = &finished.response {
             let len = reply.len();
+            if matches!(finished.kind, Kind::Query(_)) {
+                self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
+            }
             if len > REQUEST_BYTES && !self.finished.is_empty() && self.is_excessive() {
                 let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");
                 finished.response = Some(Response::InDoubt(why));
