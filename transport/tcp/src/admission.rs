@@ -153,7 +153,8 @@ impl<C: Connection, S> Admission<C, S> {
     }
 
     pub(crate) fn reached(&self, id: NodeId) -> Option<SocketAddr> {
-        self.status.reached(id)
+        let is_closed = self.lock().closed;
+        self.status.reached(id).filter(|_| !is_closed)
     }
 
     pub(crate) fn pin_stores(&self) {

@@ -6,7 +6,7 @@ mod common;
 use std::collections::BTreeMap;
 
 use common::options;
-use synod_tcp::TcpTransport;
+use synod_tcp::{TcpOptions, TcpTransport};
 use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 use synod_transport::testing::net::{Harness, conformance};
@@ -20,11 +20,12 @@ struct Sockets {
 }
 
 impl Sockets {
-    fn new(ids: &[NodeId], runtime: Runtime) -> Self {
+    fn new(ids: &[NodeId], runtime: Runtime, change: impl Fn(&mut TcpOptions)) -> Self {
         let bind = |id: &NodeId| {
             let mut options = options(*id);
             options.max_frame_bytes = LIMIT;
             options.queue_frames = 64;
+            change(&mut options);
             (*id, runtime.block_on(TcpTransport::bind(options)).unwrap())
         };
         let mut ends: BTreeMap<_, _> = ids.iter().map(bind).collect();
@@ -79,7 +80,7 @@ impl Harness for Sockets {
 #[test]
 fn sockets_pass_the_conformance_suite_on_one_thread() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let tally = conformance(|ids| Sockets::new(ids, runtime()));
+    let tally = conformance(|ids| Sockets::new(ids, runtime(), |_| ()));
     println!("{tally:?}");
     assert!(
         tally.frames > 3000 && tally.full > 100 && tally.too_large == 3 && tally.closed == 1,
@@ -91,8 +92,23 @@ fn sockets_pass_the_conformance_suite_on_one_thread() {
 fn sockets_pass_the_conformance_suite_on_two_threads() {
     let runtime =
         || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let tally = conformance(|ids| Sockets::new(ids, runtime()));
+    let tally = conformance(|ids| Sockets::new(ids, runtime(), |_| ()));
     println!("{tally:?}");
+    assert!(
+        tally.frames > 3000 && tally.full > 100 && tally.too_large == 3 && tally.closed == 1,
+        "{tally:?}"
+    );
+}
+
+#[cfg(feature = "tls")]
+#[test]
+fn tls_passes_the_conformance_suite() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, synod_tcp::Authority::new_secret().unwrap()).unwrap();
+    let tls =
+        |options: &mut TcpOptions| options.tls = Some(synod_tcp::Tls::from_secret_file(&secret).unwrap());
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let tally = conformance(|ids| Sockets::new(ids, runtime(), tls));
     assert!(
         tally.frames > 3000 && tally.full > 100 && tally.too_large == 3 && tally.closed == 1,
         "{tally:?}"

@@ -75,6 +75,52 @@ async fn the_number_of_simultaneous_handshakes_is_limited() {
 }
 
 #[tokio::test]
+async fn idle_connections_do_not_lock_out_a_peer() {
+    for sent in [&b""[..], b"SYN"] {
+        let mut b = acceptor(|options| {
+            (options.max_handshakes, options.handshake_timeout) = (4, Duration::from_secs(3600));
+        })
+        .await;
+        let mut idle = Vec::new();
+        for _ in 0..40 {
+            idle.push(connect(&b, sent).await);
+        }
+        let _peer = connect(&b, &[Hello::good().bytes(), wire(b"vote")].concat()).await;
+        assert_eq!(&receive(&mut b).await.bytes[..], b"vote");
+        assert!(until_closed(&mut idle[0]).await.is_empty(), "the oldest made room");
+        within("the others to be closed", b.wait_for(|b| b.stats().refused >= 36)).await;
+    }
+}
+
+#[tokio::test]
+async fn refusals_are_all_counted_but_rarely_logged() {
+    let log = common::Log::start();
+    let b = acceptor(|_| ()).await;
+    for expected in 1..=2 {
+        for _ in 0..20 {
+            until_closed(&mut connect(&b, b"0123456789").await).await;
+        }
+        within("the refusals", b.wait_for(|b| b.stats().refused == 20 * expected)).await;
+        assert_eq!(log.warnings().len() as u64, expected, "{:?}", log.warnings());
+        common::skip(Duration::from_secs(10)).await;
+    }
+    assert!(log.warnings()[1].contains("suppressed=19"), "{:?}", log.warnings());
+}
+
+#[tokio::test]
+async fn another_listener_can_refuse_a_hello() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    for (refusal, code) in [(Refusal::Plaintext, 12), (Refusal::Role, 13)] {
+        let (mut near, mut far) = tokio::io::duplex(1024);
+        tokio::spawn(async move { synod_tcp::refuse(&mut far, refusal).await });
+        near.write_all(&Hello::good().bytes()).await.unwrap();
+        let mut answer = Vec::new();
+        within("the answer", near.read_to_end(&mut answer)).await.unwrap();
+        assert_eq!(answer, [&b"SYNODTCP"[..], &[3, 0, code, 0]].concat());
+    }
+}
+
+#[tokio::test]
 async fn transport_5_identity_is_the_connections() {
     let mut b = acceptor(|_| ()).await;
     let claim = NodeId::new(77).get().to_le_bytes().repeat(8);

@@ -17,7 +17,7 @@ pub(super) struct File {
 
 impl File {
     pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
-        let unreadable = |source| TlsError::Read { path: path.to_owned(), source };
+        let unreadable = |source| TlsError::Read { path: redact(path), source };
         // Opening a pipe could block for ever, and it couldn't be read again.
         if !fs::metadata(path).map_err(unreadable)?.is_file() {
             return Err(TlsError::invalid(path, "is not a regular file"));
@@ -46,6 +46,17 @@ impl File {
 /// Makes a path independent of the working directory. Symbolic links stay, because Kubernetes updates files by replacing one.
 pub(super) fn absolute(path: &Path) -> Result<PathBuf, TlsError> {
     std::path::absolute(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+}
+
+/// Hides a key or a secret that was given instead of its file's path.
+fn redact(path: &Path) -> PathBuf {
+    let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+    let is_token =
+        name.len() >= 32 && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"+=".contains(byte));
+    if is_token || path.to_string_lossy().contains("-----BEGIN") {
+        return "(a path that looks like the contents of a file)".into();
+    }
+    path.to_owned()
 }
 
 fn decode(bytes: &[u8]) -> Result<String, &'static str> {

@@ -1,8 +1,11 @@
 #![allow(dead_code)] // each test file uses a part
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use synod_tcp::{TcpOptions, TcpTransport};
@@ -141,4 +144,70 @@ pub(crate) async fn until_closed(stream: &mut TcpStream) -> Vec<u8> {
             Ok(n) => all.extend(&piece[..n]),
         }
     }
+}
+
+/// Moves the clock of a runtime with real sockets forward.
+pub(crate) async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+/// What a test logs, on its own thread and on the blocking threads of [`Log::runtime`].
+#[derive(Clone, Default)]
+pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
+
+thread_local! {
+    static LOG: RefCell<Log> = RefCell::default();
+}
+
+impl Log {
+    pub(crate) fn start() -> Self {
+        static SUBSCRIBER: Once = Once::new();
+        let writer = || LOG.with_borrow(Self::clone);
+        SUBSCRIBER.call_once(|| {
+            tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_writer(writer).init();
+        });
+        LOG.take();
+        writer()
+    }
+
+    pub(crate) fn runtime(&self) -> tokio::runtime::Runtime {
+        let log = self.clone();
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .on_thread_start(move || LOG.set(log.clone()))
+            .build()
+            .unwrap()
+    }
+
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.0.lock().unwrap()).into_owned()
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.text().lines().filter(|line| line.contains("WARN")).map(String::from).collect()
+    }
+}
+
+impl io::Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        io::Write::write(&mut *self.0.lock().unwrap(), bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Inserts, removes or replaces a few pieces of a text.
+pub(crate) fn mutate(text: &[u8], pieces: &[&[u8]], rng: &mut synod_transport::rng::Rng) -> Vec<u8> {
+    let mut up_to = |most: usize| usize::try_from(rng.between(0, most as u64)).unwrap();
+    let mut text = text.to_vec();
+    for _ in 0..=up_to(2) {
+        let start = up_to(text.len());
+        let end = text.len().min(start + up_to(2));
+        text.splice(start..end, pieces[up_to(pieces.len() - 1)].iter().copied());
+    }
+    text
 }

@@ -1,0 +1,12 @@
+//! Mutual TLS. `interop` needs the programs `openssl` and `curl`.
+#![cfg(feature = "tls")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
+
+#[path = "../common/mod.rs"]
+mod common;
+mod files;
+mod fixtures;
+mod interop;
+mod reload;
+mod streams;
+mod transport;

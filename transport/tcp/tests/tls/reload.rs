@@ -1,0 +1,156 @@
+//! Files that change while they are in use.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use synod_tcp::{Authority, Role, Tls};
+
+use crate::common::{Log, skip};
+use crate::fixtures::{Pki, accepted, issue, refused};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[tokio::test(start_paused = true)]
+async fn files_are_checked_at_most_once_a_second() {
+    let pki = Pki::new();
+    let until = |seconds| {
+        let end = UNIX_EPOCH + Duration::from_secs(seconds);
+        (
+            pki.install("node", &pki.authority.issue("node", Role::Peer, &[], UNIX_EPOCH..end).unwrap()),
+            Some(end),
+        )
+    };
+    let (tls, first) = until(3_000_000_000);
+    let (_, second) = until(4_000_000_000);
+    tokio::time::advance(SECOND / 2).await;
+    assert_eq!(tls.expires_at(), first);
+    tokio::time::advance(SECOND / 2).await;
+    assert_eq!(tls.clone().expires_at(), second);
+    until(5_000_000_000);
+    assert_eq!(tls.expires_at(), second);
+}
+
+#[tokio::test]
+async fn a_ca_is_rotated_one_node_at_a_time() {
+    let (old, new) = (Authority::generate().unwrap(), Authority::generate().unwrap());
+    let both = [old.certificate_pem(), new.certificate_pem()].concat();
+    let bundle = |signer, trusted: &str| {
+        let issued = issue(signer, "node", Role::Peer);
+        [issued.certificate_pem(), issued.key_pem(), trusted].concat()
+    };
+    let steps = [
+        bundle(&old, old.certificate_pem()),
+        bundle(&old, &both),
+        bundle(&new, &both),
+        bundle(&new, new.certificate_pem()),
+    ];
+    rotate(steps, |path| Tls::from_pem_files(path, path, path).unwrap()).await;
+}
+
+#[tokio::test]
+async fn a_secret_is_rotated_one_node_at_a_time() {
+    let [old, new] = [(); 2].map(|()| Authority::new_secret().unwrap());
+    let steps = [old.clone(), format!("{old}\n{new}"), format!("{new}\n{old}"), new];
+    rotate(steps, |path| Tls::from_secret_file(path).unwrap().with_host("node.test").unwrap()).await;
+}
+
+/// Takes two nodes through these contents of their file. They always accept each other, and in the end nobody who stayed behind.
+async fn rotate(steps: [String; 4], load: impl Fn(&std::path::Path) -> Tls) {
+    let pki = Pki::new();
+    let [a, b, behind] = ["a", "b", "behind"].map(|name| load(&pki.write(name, &steps[0])));
+    accepted(&behind, &a).await;
+    for step in &steps[1..] {
+        for name in ["a", "b"] {
+            pki.write(name, step);
+            skip(SECOND).await;
+            accepted(&a, &b).await;
+            accepted(&b, &a).await;
+        }
+    }
+    refused(&behind, &a, ["same CA"; 2]).await;
+    refused(&a, &behind, ["same CA"; 2]).await;
+}
+
+#[test]
+fn a_broken_file_keeps_the_credentials_and_warns_once() {
+    let (log, pki) = (Log::start(), Pki::new());
+    log.runtime().block_on(async {
+        let (server, client) = (pki.tls("node", Role::Peer), pki.tls("old", Role::Client));
+        let new = issue(&pki.authority, "new", Role::Admin);
+        let steps = [
+            ("old.pem", Some(&new.certificate_pem()[..300]), "incomplete"),
+            ("old.pem", Some(new.certificate_pem()), "does not match"),
+            ("old.key", None, "cannot read"),
+            ("old.key", Some(""), "no private key"),
+        ];
+        for (number, (name, contents, words)) in steps.into_iter().enumerate() {
+            match contents {
+                Some(contents) => drop(pki.write(name, contents)),
+                None => std::fs::remove_file(pki.path(name)).unwrap(),
+            }
+            for _ in 0..3 {
+                skip(SECOND).await;
+                assert_eq!(accepted(&client, &server).await.name(), "old");
+            }
+            let warnings = log.warnings();
+            assert!(
+                warnings.len() == number + 1
+                    && warnings[number].contains(words)
+                    && warnings[number].contains(name),
+                "{warnings:?}"
+            );
+        }
+        pki.write("old.key", new.key_pem());
+        skip(SECOND).await;
+        assert_eq!(accepted(&client, &server).await.name(), "new");
+        assert_eq!(client.credentials().role(), Role::Admin);
+        assert!(new.key_pem().lines().all(|line| !log.text().contains(line)));
+    });
+}
+
+#[test]
+fn half_a_secret_is_not_a_new_secret() {
+    let (log, pki, secret) = (Log::start(), Pki::new(), Authority::new_secret().unwrap());
+    log.runtime().block_on(async {
+        let [a, b] = ["a", "b"].map(|name| Tls::from_secret_file(pki.write(name, &secret)).unwrap());
+        pki.write("a", &secret[..40]);
+        skip(SECOND).await;
+        accepted(&a, &b).await;
+    });
+    assert!(log.text().contains("cut off") && !log.text().contains(&secret[..16]), "{}", log.text());
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_volume_of_kubernetes_is_followed() {
+    use std::os::unix::fs::symlink;
+    let pki = Pki::new();
+    let publish = |name: &str| {
+        std::fs::create_dir(pki.path(name)).unwrap();
+        let issued = issue(&pki.authority, name, Role::Client);
+        pki.write(&format!("{name}/tls.crt"), issued.certificate_pem());
+        pki.write(&format!("{name}/tls.key"), issued.key_pem());
+        symlink(name, pki.path("..data_tmp")).unwrap();
+        std::fs::rename(pki.path("..data_tmp"), pki.path("..data")).unwrap();
+    };
+    publish("first");
+    for name in ["tls.crt", "tls.key"] {
+        symlink(format!("..data/{name}"), pki.path(name)).unwrap();
+    }
+    let client = Tls::from_pem_files(pki.path("tls.crt"), pki.path("tls.key"), pki.path("ca.pem")).unwrap();
+    publish("second");
+    skip(SECOND).await;
+    assert_eq!(accepted(&client, &pki.tls("node", Role::Peer)).await.name(), "second");
+}
+
+/// The other tests use only absolute paths.
+#[tokio::test]
+async fn a_relative_path_survives_a_change_of_directory() {
+    let (pki, before) = (Pki::new(), std::env::current_dir().unwrap());
+    pki.tls("node", Role::Client);
+    std::env::set_current_dir(pki.root()).unwrap();
+    let tls = Tls::from_pem_files("node.pem", "node.key", "ca.pem");
+    std::env::set_current_dir(before).unwrap();
+    let (tls, server) = (tls.unwrap(), pki.tls("node", Role::Peer));
+    skip(SECOND).await;
+    assert_eq!(accepted(&tls, &server).await.role(), Role::Peer);
+}
