@@ -93,3 +93,7 @@ pub use {
 #[cfg(all(doctest, unix, feature = "paxos"))]
 #[doc = include_str!("../../docs/compose.md")]
 struct Compose;
+
+#[cfg(all(doctest, feature = "tls"))]
+#[doc = include_str!("../../docs/security.md")]
+struct Security;

@@ -55,10 +55,13 @@ async fn main() -> Result<()> {
     std::fs::write(&secret, Authority::new_secret()?)?;
     let (mut nodes, mut clients) = (Vec::new(), Vec::new());
     for (suffix, tls) in [("", None), ("-tls", Some(Tls::from_secret_file(&secret)?))] {
-        let [leader, follower, third] = start(&data.path().join(format!("cluster{suffix}")), tls.as_ref()).await?;
+        let [leader, follower, third] =
+            start(&data.path().join(format!("cluster{suffix}")), tls.as_ref()).await?;
         let seeds = [leader.address().to_string()];
         let remote = tls.map_or_else(|| Remote::connect(&seeds), |tls| Remote::connect_tls(tls, &seeds));
-        for (name, client) in [("leader", leader.client()), ("follower", follower.client()), ("remote", remote.client())] {
+        for (name, client) in
+            [("leader", leader.client()), ("follower", follower.client()), ("remote", remote.client())]
+        {
             clients.push((format!("synod-{name}{suffix}"), leader.clone(), client));
         }
         nodes.extend([leader, follower, third]);
@@ -76,7 +79,10 @@ async fn main() -> Result<()> {
     for callers in callers.iter().copied().cycle().take(count * callers.len()) {
         for (name, leader, client) in &clients {
             leader.admin().transfer(Some(leader.place().id.get())).await?;
-            rounds.entry((callers, name.as_str())).or_default().push(measure(leader, client, callers, time).await?);
+            rounds
+                .entry((callers, name.as_str()))
+                .or_default()
+                .push(measure(leader, client, callers, time).await?);
         }
     }
     let mut figures = Vec::new();

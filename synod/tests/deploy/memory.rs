@@ -27,7 +27,10 @@ async fn a_node_under_a_memory_cap_survives_ten_times_each_limit() {
         return run_node().await;
     }
     let mut node = Command::new(std::env::current_exe().unwrap());
-    node.args(["--exact", NAME, "--nocapture"]).env(IS_NODE, "1").stdout(Stdio::null()).stderr(Stdio::piped());
+    node.args(["--exact", NAME, "--nocapture"])
+        .env(IS_NODE, "1")
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
     let mut node = node.kill_on_drop(true).spawn().unwrap();
     let mut output = BufReader::new(node.stderr.take().unwrap()).lines();
     let address: SocketAddr = soon(output.next_line()).await.unwrap().unwrap().parse().unwrap();
@@ -37,7 +40,9 @@ async fn a_node_under_a_memory_cap_survives_ten_times_each_limit() {
     assert!(raw.request(&with_bytes(9, PADDING)).await.len() > 1 << 20);
 
     let floods = async {
-        for kind in [Flood::Silent, Flood::Idle, Flood::Watchers, Flood::Oversize, Flood::Unfinished, Flood::Replies] {
+        for kind in
+            [Flood::Silent, Flood::Idle, Flood::Watchers, Flood::Oversize, Flood::Unfinished, Flood::Replies]
+        {
             let streams = flood(kind, address).await;
             let fresh = Remote::connect([address.to_string()]).client::<Sum>().with_timeout(crate::FOREVER);
             fresh.call(&1).await.unwrap();
@@ -65,7 +70,8 @@ async fn run_node() {
     setrlimit(Resource::Data, Rlimit { current: Some(CAP), maximum: Some(CAP) }).unwrap();
     let node = builder(&MemoryStorage::new()).options(|options| {
         let limits = &mut options.limits;
-        (limits.connections, limits.handshakes, limits.watchers, limits.queued_bytes) = (LIMIT, LIMIT, LIMIT, 4 << 20);
+        (limits.connections, limits.handshakes, limits.watchers, limits.queued_bytes) =
+            (LIMIT, LIMIT, LIMIT, 4 << 20);
     });
     let node = node.start(Start::Found).await.unwrap();
     eprintln!("{}", node.address());
@@ -94,8 +100,12 @@ async fn flood(kind: Flood, address: SocketAddr) -> Vec<Box<dyn Stream>> {
         match kind {
             Flood::Silent | Flood::Idle => {}
             Flood::Watchers => raw.send_many(10 * LIMIT, &[14, 0xff, 0xff, 0xff, 0x7f]).await?,
-            Flood::Oversize => raw.0.write_all(&[&(10u32 << 20).to_le_bytes()[..], &vec![0; 10 << 20]].concat()).await?,
-            Flood::Unfinished => raw.0.write_all(&[&(1u32 << 20).to_le_bytes()[..], &vec![0; 1_000_000]].concat()).await?,
+            Flood::Oversize => {
+                raw.0.write_all(&[&(10u32 << 20).to_le_bytes()[..], &vec![0; 10 << 20]].concat()).await?
+            }
+            Flood::Unfinished => {
+                raw.0.write_all(&[&(1u32 << 20).to_le_bytes()[..], &vec![0; 1_000_000]].concat()).await?
+            }
             Flood::Replies => raw.send_many(1024, &with_bytes(9, PADDING)).await?,
         }
         std::io::Result::Ok(raw.0)
