@@ -115,7 +115,7 @@ impl Cluster for Application {
                 };
                 match error {
                     WatchError::Denied | WatchError::Unsupported => {
-                        tracing::warn!("a watch has failed: {response}")
+                        tracing::warn!("a watch has failed: {response}");
                     }
                     _ => tracing::debug!("a watch can't continue: {response}"),
                 }

@@ -71,7 +71,7 @@ async fn greet(accepted: Accepted, routes: Arc<Routes>) {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%from, "a connection has ended during its handshake: {error}"),
         Err(_) => {
-            routes.refusals.note("timeout", from, &format_args!("no handshake within {HANDSHAKE_TIMEOUT:?}"))
+            routes.refusals.note("timeout", from, &format_args!("no handshake within {HANDSHAKE_TIMEOUT:?}"));
         }
     }
 }

@@ -247,13 +247,6 @@ impl Probe {
         let open = || Connection::open(Arc::clone(&self.network), self.target.clone(), |_, _| Ok(()), |_| ());
         match self.connection.get_or_insert_with(open).request(request).await.map_err(|unsent| unsent.why)? {
             Response::Description(description) => Ok(*description),
-            // A node of an older version answers only once it is a member.
-            Response::Unsupported(_) => Ok(Description {
-                store: 0,
-                names: [].into(),
-                time: 0,
-                stage: Stage::Member { charter: None, has_led: true },
-            }),
             response => Err(format!("{}: {response}", self.target)),
         }
     }

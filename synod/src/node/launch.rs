@@ -98,7 +98,7 @@ impl<V> Launch<V> {
             match resolve_all(&**network, &name).await {
                 Ok(found) => break found,
                 Err(error) if std::mem::take(&mut is_first) => {
-                    tracing::warn!("waiting for this node's own name: {error}")
+                    tracing::warn!("waiting for this node's own name: {error}");
                 }
                 Err(_) if retry.pause().await => {}
                 Err(error) => return Err(StartError::InvalidAddress(error)),

@@ -96,13 +96,16 @@ pub(super) async fn dial(
 
 pub(super) async fn handshake(network: &dyn Network, address: SocketAddr) -> io::Result<(Wire, Greeting)> {
     let open = async |version| greet(within(CONNECT_TIMEOUT, network.connect(address)).await?, version).await;
+    let is_closed =
+        |it: &io::Error| matches!(it.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
     let (wire, greeting) = match open(VERSION).await {
-        // A node of release 9fda05c doesn't negotiate.
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
-        {
-            let (wire, greeting) = open(compat::VERSION).await?;
-            return Ok((wire, compat::greeting(&greeting)?));
+        // A node of release 9fda05c doesn't negotiate. But a newer one also closes connections for a moment while it starts.
+        Err(error) if is_closed(&error) => {
+            let (old, greeting) = open(compat::VERSION).await?;
+            match open(VERSION).await {
+                Err(error) if is_closed(&error) => return Ok((old, compat::greeting(&greeting)?)),
+                opened => opened?,
+            }
         }
         opened => opened?,
     };

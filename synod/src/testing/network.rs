@@ -44,6 +44,7 @@ struct State {
     listeners: BTreeMap<SocketAddr, (u64, CancellationToken, mpsc::Sender<Accepted>)>,
     hosts: u64,
     records: BTreeMap<String, Vec<IpAddr>>,
+    lookup_time: Duration,
 }
 
 #[derive(Default)]
@@ -85,6 +86,11 @@ impl MemoryNetwork {
     /// Sets what a host name resolves to on the whole network. No other name but `localhost` exists.
     pub fn set_records(&self, host: &str, addresses: impl IntoIterator<Item = IpAddr>) {
         self.state().records.insert(host.to_ascii_lowercase(), addresses.into_iter().collect());
+    }
+
+    /// Delays all lookups of names.
+    pub fn set_lookup_time(&self, time: Duration) {
+        self.state().lookup_time = time;
     }
 
     /// Delays all bytes between hosts.
@@ -169,6 +175,10 @@ impl Network for MemoryNetwork {
     }
 
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        let time = self.state().lookup_time;
+        if !time.is_zero() {
+            sleep(time).await;
+        }
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("{name} has no address"));
         let (host, port) = name.rsplit_once(':').ok_or_else(unknown)?;
         let port = port.parse().map_err(|_| unknown())?;

@@ -1,11 +1,10 @@
 //! Addresses as people give them.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use synod::testing::MemoryNetwork;
-use synod::{Listener, MemoryStorage, Network, Remote, Start, Stream};
+use synod::{MemoryStorage, Remote, Start};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -81,35 +80,17 @@ async fn a_node_cannot_join_itself() {
     assert_says(soon(node.start(Start::join(["localhost:7000"]))).await.unwrap_err(), "is this one");
 }
 
-/// Every lookup takes three seconds.
-struct SlowLookups(MemoryNetwork);
-
-#[async_trait::async_trait]
-impl Network for SlowLookups {
-    async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        self.0.listen(address).await
-    }
-
-    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
-        self.0.connect(address).await
-    }
-
-    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        self.0.resolve(name).await
-    }
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_and_clients_put_up_with_slow_lookups() {
-    let (network, peers) = (MemoryNetwork::new(), ["db:7001,db:7002"]);
+    let (network, peers) = (MemoryNetwork::seeded(0), ["db:7001,db:7002"]);
+    network.set_lookup_time(Duration::from_secs(3));
     network.set_records("db", [Ipv4Addr::new(127, 0, 0, 9).into(), Ipv4Addr::LOCALHOST.into()]);
     let start = |port| {
-        let builder = builder(&MemoryStorage::new()).network(SlowLookups(network.host()));
+        let builder = builder(&MemoryStorage::new()).network(network.host());
         builder.listen(format!("127.0.0.1:{port}")).bootstrap(peers)
     };
     let _nodes = soon(futures_util::future::try_join(start(7001), start(7002))).await.unwrap();
-    assert_eq!(Remote::connect_on(SlowLookups(network.host()), peers).client::<Sum>().call(&1).await, Ok(1));
+    assert_eq!(Remote::connect_on(network.host(), peers).client::<Sum>().call(&1).await, Ok(1));
 }
 
 #[tokio::test(start_paused = true)]

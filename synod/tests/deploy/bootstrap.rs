@@ -8,7 +8,7 @@ use synod::service::Format;
 use synod::testing::MemoryNetwork;
 use synod::{Consistency, MemoryStorage, NodeBuilder, Protocol, Remote, Start, StartError};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::{Sum, SumNode, Total, assert_says, builder, soon};
 
@@ -68,6 +68,13 @@ async fn running(starting: impl IntoIterator<Item = Starting>) -> Vec<SumNode> {
     soon(join_all(starting)).await.into_iter().map(|started| started.unwrap().unwrap()).collect()
 }
 
+/// None of them starts or fails within half a minute.
+async fn assert_waiting(starting: &mut [Starting]) {
+    for start in starting {
+        assert!(timeout(Duration::from_secs(30), start).await.is_err());
+    }
+}
+
 /// The name of each member, in order, and whether it votes.
 async fn members(node: &SumNode) -> Vec<(String, bool)> {
     let overview = node.admin().overview().await.unwrap();
@@ -89,8 +96,7 @@ async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {
         let (hosts, mut starting) = (hosts(3), Vec::<Starting>::new());
         let protocol = [Protocol::Raft, Protocol::Paxos][turn % 2];
         for at in order {
-            sleep(Duration::from_secs(20)).await;
-            assert!(!starting.iter().any(JoinHandle::is_finished));
+            assert_waiting(&mut starting).await;
             starting.push(tokio::spawn(
                 hosts[at].builder().options(|it| it.protocol = protocol).bootstrap(PEERS),
             ));
@@ -129,23 +135,21 @@ async fn wiped_nodes_create_no_second_cluster_while_a_peer_with_data_is_down_or_
     running(hosts.iter().map(Host::bootstrap)).await[0].call(&5).await.unwrap();
     hosts[2].crash();
     hosts[..2].iter_mut().for_each(Host::wipe);
-    let starting: Vec<_> = hosts[..2].iter().map(Host::bootstrap).collect();
-    sleep(Duration::from_secs(60)).await;
+    let mut starting: Vec<_> = hosts[..2].iter().map(Host::bootstrap).collect();
+    assert_waiting(&mut starting).await;
     let _survivor = running([hosts[2].bootstrap()]).await;
-    sleep(Duration::from_secs(60)).await;
-    assert!(!starting.iter().any(JoinHandle::is_finished));
+    assert_waiting(&mut starting).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn nodes_with_different_lists_create_nothing() {
     let hosts = hosts(3);
-    let starting = [
+    let mut starting = [
         tokio::spawn(hosts[0].builder().bootstrap(["db-0:7000", "db-2:7000"])),
         tokio::spawn(hosts[1].builder().bootstrap(["db-1:7000", "db-2:7000"])),
         hosts[2].bootstrap(),
     ];
-    sleep(Duration::from_secs(60)).await;
-    assert!(!starting.iter().any(JoinHandle::is_finished));
+    assert_waiting(&mut starting).await;
 }
 
 #[tokio::test(start_paused = true)]

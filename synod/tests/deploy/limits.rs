@@ -7,12 +7,13 @@ use synod::service::MAX_SESSIONS;
 use synod::testing::MemoryNetwork;
 use synod::{CallError, Client, Limits, MemoryStorage, Network as _, Remote, Start, Stream, WatchError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{sleep, timeout};
+use tokio::time::{advance, timeout};
 
 use crate::wire::{BUSY, DONE, Raw, with_bytes};
 use crate::{Padding, Sum, SumNode, Total, assert_says, builder};
 
 const LIMIT: usize = 16;
+const NOW: Duration = Duration::from_millis(10);
 const SOON: Duration = Duration::from_secs(2);
 
 struct Target {
@@ -37,7 +38,7 @@ impl Target {
     }
 
     async fn connect(&self) -> Box<dyn Stream> {
-        sleep(Duration::from_millis(2)).await;
+        advance(Duration::from_millis(2)).await;
         self.network.connect(self.node.address()).await.unwrap()
     }
 
@@ -52,11 +53,10 @@ impl Target {
     }
 }
 
-/// How many of them the node hasn't closed.
-async fn count_open(streams: impl IntoIterator<Item = Box<dyn Stream>>) -> usize {
-    let is_open = async |mut it: Box<dyn Stream>| {
-        timeout(Duration::from_millis(10), it.read_to_end(&mut Vec::new())).await.is_err()
-    };
+/// How many of them the node doesn't close within this time.
+async fn count_open(streams: impl IntoIterator<Item = Box<dyn Stream>>, time: Duration) -> usize {
+    let is_open =
+        async |mut it: Box<dyn Stream>| timeout(time, it.read_to_end(&mut Vec::new())).await.is_err();
     join_all(streams.into_iter().map(is_open)).await.into_iter().filter(|is_open| *is_open).count()
 }
 
@@ -70,7 +70,7 @@ async fn silent_connections_give_way_to_clients_and_to_a_new_peer() {
     let peer = builder(&MemoryStorage::new()).network(target.network.host());
     let _peer =
         timeout(SOON, peer.start(Start::join([target.node.address().to_string()]))).await.unwrap().unwrap();
-    assert!((1..=LIMIT).contains(&count_open(silent).await));
+    assert!((1..=LIMIT).contains(&count_open(silent, NOW).await));
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,7 +80,7 @@ async fn idle_connections_give_way() {
         idle.push(target.greet().await.0.0);
     }
     target.assert_healthy().await;
-    assert!((1..LIMIT).contains(&count_open(idle).await));
+    assert!((1..LIMIT).contains(&count_open(idle, NOW).await));
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,7 +98,7 @@ async fn working_connections_stay_and_further_ones_are_told_why() {
     }
     let refused = target.new_client().with_timeout(Duration::from_millis(100)).ask(&Total).await;
     assert_says(refused.unwrap_err(), "limit of 16 connections");
-    assert_eq!(count_open(working).await, LIMIT - 1);
+    assert_eq!(count_open(working, NOW).await, LIMIT - 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -130,7 +130,7 @@ async fn a_request_over_the_size_limit_is_refused_before_it_is_read() {
     let target = Target::start(|_| ()).await;
     let mut raw = target.greet().await.0;
     raw.0.write_u32_le(10 << 20).await.unwrap();
-    assert_eq!(count_open([raw.0]).await, 0);
+    assert_eq!(count_open([raw.0], NOW).await, 0);
     target.assert_healthy().await;
 }
 
@@ -143,9 +143,8 @@ async fn unfinished_requests_cannot_hold_more_than_the_limit_of_queued_bytes() {
     }
     let sending = join_all(stalled.iter_mut().map(|it| it.write_all(&start).map(drop)));
     tokio::join!(sending, target.assert_healthy());
-    sleep(SOON).await;
     target.assert_healthy().await;
-    assert!(count_open(stalled).await <= 4);
+    assert!(count_open(stalled, SOON).await <= 4);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! The node's side of one connection: works on its requests concurrently, within the limits.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -10,6 +11,7 @@ use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::unconstrained;
 use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio_util::codec::LengthDelimitedCodecError;
 
 use super::budget::{Activity, Budget, Share};
 use crate::permissions::authorize;
@@ -165,7 +167,7 @@ impl<'a> Session<'a> {
     }
 
     fn unreadable(&self, error: io::Error) -> io::Error {
-        if error.get_ref().is_some_and(|it| it.is::<tokio_util::codec::LengthDelimitedCodecError>()) {
+        if error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<LengthDelimitedCodecError>) {
             self.note("request_bytes", "a request is over the size limit");
         }
         error
