@@ -98,3 +98,7 @@ struct Compose;
 
 #[cfg(feature = "raft")]
 pub use locks::{LockInfo, LockPage};
+
+#[cfg(all(doctest, feature = "tls"))]
+#[doc = include_str!("../../docs/security.md")]
+struct Security;

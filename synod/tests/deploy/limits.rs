@@ -7,12 +7,13 @@ use synod::service::MAX_SESSIONS;
 use synod::testing::MemoryNetwork;
 use synod::{CallError, Client, Limits, MemoryStorage, Network as _, Remote, Start, Stream, WatchError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{sleep, timeout};
+use tokio::time::{advance, timeout};
 
 use crate::wire::{BUSY, DONE, Raw, with_bytes};
 use crate::{Padding, Sum, SumNode, Total, assert_says, builder};
 
 const LIMIT: usize = 16;
+const NOW: Duration = Duration::from_millis(10);
 const SOON: Duration = Duration::from_secs(2);
 
 struct Target {
@@ -37,7 +38,7 @@ impl Target {
     }
 
     async fn connect(&self) -> Box<dyn Stream> {
-        sleep(Duration::from_millis(2)).await;
+        advance(Duration::from_millis(2)).await;
         self.network.connect(self.node.address()).await.unwrap()
     }
 
@@ -52,11 +53,10 @@ impl Target {
     }
 }
 
-/// How many of them the node hasn't closed.
-async fn count_open(streams: impl IntoIterator<Item = Box<dyn Stream>>) -> usize {
-    let is_open = async |mut it: Box<dyn Stream>| {
-        timeout(Duration::from_millis(10), it.read_to_end(&mut Vec::new())).await.is_err()
-    };
+/// How many of them the node doesn't close within this time.
+async fn count_open(streams: impl IntoIterator<Item = Box<dyn Stream>>, time: Duration) -> usize {
+    let is_open =
+        async |mut it: Box<dyn Stream>| timeout(time, it.read_to_end(&mut Vec::new())).await.is_err();
     join_all(streams.into_iter().map(is_open)).await.into_iter().filter(|is_open| *is_open).count()
 }
 
@@ -70,7 +70,7 @@ async fn silent_connections_give_way_to_clients_and_to_a_new_peer() {
     let peer = builder(&MemoryStorage::new()).network(target.network.host());
     let _peer =
         timeout(SOON, peer.start(Start::join([target.node.address().to_string()]))).await.unwrap().unwrap();
-    assert!((1..=LIMIT).contains(&count_open(silent).await));
+    assert!((1..=LIMIT).contains(&count_open(silent, NOW).await));
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,7 +80,7 @@ async fn idle_connections_give_way() {
         idle.push(target.greet().await.0.0);
     }
     target.assert_healthy().await;
-    assert!((1..LIMIT).contains(&count_open(idle).await));
+    assert!((1..LIMIT).contains(&count_open(idle, NOW).await));
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,7 +98,7 @@ async fn working_connections_stay_and_further_ones_are_told_why() {
     }
     let refused = target.new_client().with_timeout(Duration::from_millis(100)).ask(&Total).await;
     assert_says(refused.unwrap_err(), "limit of 16 connections");
-    assert_eq!(count_open(working).await, LIMIT - 1);
+    assert_eq!(count_open(working, NOW).await, LIMIT - 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,9 +108,7 @@ async fn watchers_beyond_the_limit_are_refused_and_the_others_keep_their_places(
     let watching = tokio::spawn(async move { watch.next().await.map(|change| change.command) });
     let mut raw = target.greet().await.0;
     for _ in 0..5 {
-        for id in 0..10 * LIMIT {
-            raw.send(id as u64, &[14, 99]).await.unwrap();
-        }
+        raw.send_many(10 * LIMIT, &[14, 99]).await.unwrap();
         let mut responses = Vec::new();
         for at in 0..10 * LIMIT {
             responses.push(raw.receive().await.unwrap()[0]);
@@ -132,7 +130,7 @@ async fn a_request_over_the_size_limit_is_refused_before_it_is_read() {
     let target = Target::start(|_| ()).await;
     let mut raw = target.greet().await.0;
     raw.0.write_u32_le(10 << 20).await.unwrap();
-    assert_eq!(count_open([raw.0]).await, 0);
+    assert_eq!(count_open([raw.0], NOW).await, 0);
     target.assert_healthy().await;
 }
 
@@ -145,9 +143,8 @@ async fn unfinished_requests_cannot_hold_more_than_the_limit_of_queued_bytes() {
     }
     let sending = join_all(stalled.iter_mut().map(|it| it.write_all(&start).map(drop)));
     tokio::join!(sending, target.assert_healthy());
-    sleep(SOON).await;
     target.assert_healthy().await;
-    assert!(count_open(stalled).await <= 4);
+    assert!(count_open(stalled, SOON).await <= 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,9 +164,7 @@ async fn a_flood_of_sessions_costs_a_healthy_client_only_its_session() {
     let target = Target::start(|_| ()).await;
     let mut raw = target.greet().await.0;
     for _ in 0..10 * MAX_SESSIONS / 1024 {
-        for id in 0..1024 {
-            raw.send(id, &with_bytes(0, &[0])).await.unwrap();
-        }
+        raw.send_many(1024, &with_bytes(0, &[0])).await.unwrap();
         for _ in 0..1024 {
             assert_eq!(raw.receive().await.unwrap()[0], DONE);
         }

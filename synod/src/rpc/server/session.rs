@@ -1,6 +1,7 @@
 //! The node's side of one connection: works on its requests concurrently, within the limits.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -10,6 +11,7 @@ use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::unconstrained;
 use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio_util::codec::LengthDelimitedCodecError;
 
 use super::budget::{Activity, Budget, Share};
 use crate::permissions::authorize;
@@ -29,10 +31,15 @@ const MAX_BYTES: usize = 16 << 20;
 const WRITE_BYTES: usize = 1 << 20;
 /// What a request in progress costs besides its bytes, roughly.
 const REQUEST_BYTES: usize = 512;
+/// A query reserves room for a reply like the connection's last one, and at least this much. The application answers many in one go.
+const MIN_REPLY_BYTES: usize = 64 << 10;
+const FIRST_REPLY_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Call,
+    /// With the bytes that it has reserved.
+    Query(usize),
     Watch,
     Other,
 }
@@ -56,6 +63,7 @@ pub(super) struct Session<'a> {
     finished: VecDeque<Finished>,
     /// Of both.
     held_bytes: usize,
+    reply_bytes: usize,
     /// All requests but calls. Those are many, and cancelling one would save nothing.
     cancellable: BTreeMap<u64, AbortHandle>,
     share: Share<'a>,
@@ -90,6 +98,7 @@ impl<'a> Session<'a> {
             running: FuturesUnordered::new(),
             finished: VecDeque::new(),
             held_bytes: 0,
+            reply_bytes: FIRST_REPLY_BYTES,
             cancellable: BTreeMap::new(),
             share: Share::new(budget),
             watches: (0, 0),
@@ -158,7 +167,7 @@ impl<'a> Session<'a> {
     }
 
     fn unreadable(&self, error: io::Error) -> io::Error {
-        if error.get_ref().is_some_and(|it| it.is::<tokio_util::codec::LengthDelimitedCodecError>()) {
+        if error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<LengthDelimitedCodecError>) {
             self.note("request_bytes", "a request is over the size limit");
         }
         error
@@ -193,6 +202,10 @@ impl<'a> Session<'a> {
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
+            Request::Query(_) | Request::Stale(_) => {
+                self.held_bytes += self.reply_bytes;
+                Kind::Query(self.reply_bytes)
+            }
             _ => Kind::Other,
         };
         let bytes = bytes + REQUEST_BYTES;
@@ -222,8 +235,14 @@ impl<'a> Session<'a> {
 
     /// Keeps a response until the socket has room, or drops it if the node hasn't.
     fn hold(&mut self, mut finished: Finished) {
+        if let Kind::Query(reserved) = finished.kind {
+            self.held_bytes -= reserved;
+        }
         if let Some(Response::Done(reply)) = &finished.response {
             let len = reply.len();
+            if matches!(finished.kind, Kind::Query(_)) {
+                self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
+            }
             if len > REQUEST_BYTES && !self.finished.is_empty() && self.is_excessive() {
                 let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");
                 finished.response = Some(Response::InDoubt(why));
