@@ -8,13 +8,18 @@
 //! | `GET /watch?after=17&prefix=a` | 200, and a line `{"key":…,"value":…,"version":…}` for each later change; without `after`, from now on. 410 `compacted` with an `index` if those changes are no longer kept |
 //! | `GET /status` | 200, what this node knows about itself |
 //!
-//! `PUT` and `DELETE` accept conditions, for compare-and-set: `If-Match: "17"`, `If-Match: *` and `If-None-Match: *`.
+//! Requests for a key accept `If-Match` and `If-None-Match` as in RFC 9110. A write and its condition are atomic.
 //!
-//! Errors have the form `{"error":"CODE","message":"…"}`; [`Problem`] lists the codes. Only after 504 `unknown` is it unclear whether a
-//! write took effect.
+//! Errors have the form `{"error":"CODE","message":"…"}`; [`Problem`] lists the codes, except for 403 `forbidden`. Only after 504
+//! `unknown` is it unclear whether a write took effect.
 
+mod access;
+mod conditions;
+mod idle;
 mod limits;
+mod listener;
 pub(crate) mod problem;
+mod socket;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,20 +38,24 @@ use serde::Deserialize;
 use serde_json::json;
 use synod::{Change, Client, Consistency, Node, ReadError, Replica, WatchError};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use self::conditions::{Conditions, Verdict};
 use crate::compat;
 use crate::migration::command;
-use crate::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
+use crate::service::{Command, KeyValue, Reply, Version, Versioned};
 
 pub(crate) use limits::Requests;
-pub use limits::serve;
+pub(crate) use listener::Site;
+pub use listener::serve;
 pub use problem::Problem;
 
 /// The longest key, in bytes.
 const MAX_KEY: usize = 512;
 /// The longest time to wait for the outcome of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a conditional write is tried while other writes get between its read and its compare-and-set.
+const MAX_ATTEMPTS: usize = 8;
 /// The header with the log index that a response reflects.
 const INDEX: HeaderName = HeaderName::from_static("synod-index");
 
@@ -101,8 +110,9 @@ async fn read(
     State(app): State<Arc<App>>,
     key: Result<Path<String>, PathRejection>,
     query: Result<Query<ReadQuery>, QueryRejection>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let key = checked(key)?;
+    let (key, conditions) = (checked(key)?, Conditions::parse(&headers)?);
     let Query(query) = query.map_err(|error| Problem::BadRequest(error.body_text()))?;
     let consistency = match query.consistency {
         Freshness::Linearizable => Consistency::Linearizable,
@@ -111,9 +121,17 @@ async fn read(
     };
     let (found, watch) =
         in_time(app.node.read_and_watch(consistency, move |map| map.get(&key).cloned())).await?;
+    // 404 takes precedence over conditions (RFC 9110, section 13.2.1).
     let found = found.ok_or(Problem::Absent).map(|Versioned { value, version }| {
-        let kind = (header::CONTENT_TYPE, "application/octet-stream".to_owned());
-        ([(header::ETAG, format!("\"{version}\"")), kind], Body::from(value))
+        let tag = [(header::ETAG, format!("\"{version}\""))];
+        match conditions.evaluate(Some(version)) {
+            Verdict::Proceed => (tag, value).into_response(),
+            // The length of a 304 must be that of the 200, or absent (section 8.6). For `HEAD`, axum would add a length of 0.
+            Verdict::NotModified => {
+                (StatusCode::NOT_MODIFIED, tag, [(header::CONTENT_LENGTH, value.len())]).into_response()
+            }
+            Verdict::Mismatch => (tag, Problem::Mismatch(Some(version))).into_response(),
+        }
     });
     Ok(([(INDEX, watch.after())], found).into_response())
 }
@@ -147,15 +165,22 @@ impl App {
         value: Option<Bytes>,
         headers: &HeaderMap,
     ) -> Result<Response, Problem> {
-        let (expect, request) = (expect(headers)?, compat::request_id(headers)?);
-        let reply = if request.is_none() {
-            self.client.call(&Command::Write { key, value, expect }).await?
-        } else {
-            match compat::write_in_session(&self.node, command::Change { request, expect, key, value })
-                .await?
-            {
-                Ok(reply) => reply,
-                Err(refusal) => return Ok(refusal),
+        let (conditions, request) = (Conditions::parse(headers)?, compat::request_id(headers)?);
+        let reply = match (conditions.as_expect(), request) {
+            (Some(expect), None) => self.client.call(&Command::Write { key, value, expect }).await?,
+            (None, None) => self.read_and_write(key, value, &conditions).await?,
+            (Some(expect), Some(_)) => {
+                let change = command::Change { request, expect, key, value };
+                match compat::write_in_session(&self.node, change).await? {
+                    Ok(reply) => reply,
+                    Err(refusal) => return Ok(refusal),
+                }
+            }
+            // A request id stands for a single command, so it can't cover a second attempt.
+            (None, Some(_)) => {
+                return Err(Problem::BadRequest(
+                    "with x-request-id, a condition is * or one tag in If-Match".into(),
+                ));
             }
         };
         match reply {
@@ -167,6 +192,32 @@ impl App {
             Reply::Mismatch(version) => Err(Problem::Mismatch(version)),
             Reply::Found(_) => Err(Problem::Unknown("unexpected reply".to_owned())),
         }
+    }
+
+    /// For conditions that the log can't hold: evaluates them on a linearizable read, and writes only if that result still stands.
+    async fn read_and_write(
+        &self,
+        key: Bytes,
+        value: Option<Bytes>,
+        conditions: &Conditions,
+    ) -> Result<Reply, Problem> {
+        let start = Instant::now();
+        for _ in (0..MAX_ATTEMPTS).take_while(|_| start.elapsed() < TIMEOUT) {
+            let wanted = key.clone();
+            let version = move |map: &KeyValue| map.get(&wanted).map(|found| found.version);
+            let (current, watch) =
+                in_time(self.node.read_and_watch(Consistency::Linearizable, version)).await?;
+            if conditions.evaluate(current) != Verdict::Proceed {
+                return Ok(Reply::Mismatch(current));
+            }
+            let expect = conditions.expect_after(current, watch.after());
+            match self.client.call(&Command::Write { key: key.clone(), value: value.clone(), expect }).await?
+            {
+                Reply::Mismatch(now) if conditions.evaluate(now) == Verdict::Proceed => {}
+                reply => return Ok(reply),
+            }
+        }
+        Err(Problem::Unavailable("the key changes too often to evaluate the condition".to_owned()))
     }
 }
 
@@ -226,68 +277,5 @@ fn checked(key: Result<Path<String>, PathRejection>) -> Result<Bytes, Problem> {
         0 => Err(Problem::BadRequest("the key is empty".into())),
         len if len > MAX_KEY => Err(Problem::TooLarge { what: "the key", limit: MAX_KEY }),
         _ => Ok(key.into()),
-    }
-}
-
-/// Reads the condition from `If-Match` and `If-None-Match`. Unsupported forms are rejected, not ignored.
-fn expect(headers: &HeaderMap) -> Result<Expect, Problem> {
-    let text = |name: HeaderName| -> Result<Option<&str>, Problem> {
-        let mut values = headers.get_all(&name).iter();
-        match (values.next(), values.next()) {
-            (None, _) => Ok(None),
-            (Some(value), None) => {
-                value.to_str().map(Some).map_err(|error| Problem::BadRequest(error.to_string()))
-            }
-            _ => Err(Problem::BadRequest(format!("{name} occurs twice"))),
-        }
-    };
-    match (text(header::IF_MATCH)?, text(header::IF_NONE_MATCH)?) {
-        (None, None) => Ok(Expect::Anything),
-        (None, Some("*")) => Ok(Expect::Absent),
-        (Some("*"), None) => Ok(Expect::Present),
-        (Some(tag), None) => {
-            let version =
-                tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).and_then(|tag| tag.parse().ok());
-            let why = || {
-                Problem::BadRequest(format!("If-Match: {tag} is neither * nor one version such as \"17\""))
-            };
-            version.map(Expect::Version).ok_or_else(why)
-        }
-        (None, Some(tag)) => Err(Problem::BadRequest(format!("If-None-Match: {tag} is not *"))),
-        (Some(_), Some(_)) => {
-            Err(Problem::BadRequest("If-Match and If-None-Match exclude each other".into()))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use axum::http::HeaderValue;
-
-    #[test]
-    fn conditions_are_parsed_and_never_ignored() {
-        let expect = |pairs: &[(HeaderName, &'static str)]| {
-            let mut map = HeaderMap::new();
-            for (name, value) in pairs {
-                map.append(name, HeaderValue::from_static(value));
-            }
-            super::expect(&map)
-        };
-        let (is, is_not) = (header::IF_MATCH, header::IF_NONE_MATCH);
-        assert_eq!(expect(&[]), Ok(Expect::Anything));
-        assert_eq!(expect(&[(is.clone(), "\"17\"")]), Ok(Expect::Version(17)));
-        assert_eq!(expect(&[(is.clone(), "*")]), Ok(Expect::Present));
-        assert_eq!(expect(&[(is_not.clone(), "*")]), Ok(Expect::Absent));
-        let refused: [&[_]; 5] = [
-            &[(is.clone(), "17")],
-            &[(is.clone(), "\"a\", \"b\"")],
-            &[(is_not.clone(), "\"17\"")],
-            &[(is.clone(), "*"), (is_not, "*")],
-            &[(is.clone(), "\"1\""), (is, "\"2\"")],
-        ];
-        for pairs in refused {
-            assert!(matches!(expect(pairs), Err(Problem::BadRequest(_))), "{pairs:?}");
-        }
     }
 }

@@ -4,13 +4,14 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::{Context, Error, ensure};
+use axum::http::uri::Authority;
 use synod::transport::ids::{ClusterId, NodeId};
 use synod::{Folder, Node, Place, Plaintext, Protocol, Start};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 use crate::config::{Config, Task};
-use crate::http;
+use crate::http::{self, Site};
 use crate::migration::{self, StaticNode};
 use crate::service::KeyValue;
 
@@ -19,112 +20,151 @@ use crate::service::KeyValue;
 /// # Errors
 /// If the node cannot start, the disk fails, or the node was removed from the cluster. Acknowledged writes are on disk in any case.
 pub async fn run(task: Task, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    match task {
-        Task::Found(config) => run_node(config, Start::Found, stop).await,
-        Task::Join { nodes, config } => run_node(config, Start::Join(nodes), stop).await,
-        Task::Run(config) => run_node(config, Start::Existing, stop).await,
-        Task::Recover(config) => {
-            if migration::is_pending(&config.data)? {
-                // The recovery replaces the cluster and its members anyway.
-                let place = Place { cluster: ClusterId(0), id: NodeId::new(1) };
-                StaticNode::new(&config.data, place, [(place.id, config.address)])?.prepare()?;
-            }
-            ensure!(config.data.exists(), "{} is missing", config.data.display());
-            let recovered =
-                Node::builder(config.data, KeyValue::default()).listen(config.address).recover().await?;
-            println!("entries up to {} were found", recovered.last.index);
-            println!(
-                "after entry {}, writes may be missing although clients got an answer",
-                recovered.certain
-            );
-            println!(
-                "start the node with `synod-kv run`, and let new, empty nodes join; never start the other old nodes again"
-            );
-            Ok(())
-        }
-        Task::Inspect(config) => {
-            let last = match migration::is_pending(&config.data)? {
-                true => migration::last(&config.data)?,
-                false => existing(&config)?.last()?,
-            };
-            println!("term {}, index {}", last.term, last.index);
-            Ok(())
-        }
-    }
+    Server::default().run(task, stop).await
 }
 
-/// Runs a node whose options list all members. Migrates a data directory of format version 1 first.
+/// Runs a node whose options list all members.
 #[doc(hidden)]
 #[deprecated(note = "use `run`")]
 #[allow(deprecated, reason = "so is its argument")]
 pub async fn serve(old: crate::compat::Config, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let this = *old.this().context("this node is not among the peers")?;
-    let members = old.peers.iter().map(|peer| (peer.id, peer.address));
-    StaticNode::new(&old.data, Place { cluster: old.cluster, id: old.id }, members)?.prepare()?;
-    let config = Config {
-        data: old.data,
-        address: this.address,
-        http: this.http,
-        protocol: Protocol::Raft,
-        election_timeout_ms: old.election_timeout.as_millis().try_into()?,
-        heartbeat_interval_ms: old.heartbeat_interval.as_millis().try_into()?,
-        lease_drift_ppm: None,
-        allow_plaintext: old.allow_plaintext,
-        trace: old.trace,
-        exit_with_parent: false,
-    };
-    // The node is a member already. The addresses help it to find peers that have moved.
-    run_node(config, Start::join(old.peers.iter().map(|peer| peer.address.to_string())), stop).await
+    Server::default().run_static(old, stop).await
 }
 
-/// Opens the folder of a node that has run before.
+/// The options that apply however a node is started.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Server {
+    /// Another host name under which HTTP clients reach this node. Repeat it, or separate names with commas.
+    #[arg(long = "http-host", value_name = "NAME", value_delimiter = ',', value_parser = host_of, global = true)]
+    hosts: Vec<String>,
+}
+
+impl Server {
+    /// Like [`run`], with these options.
+    pub async fn run(self, task: Task, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+        match task {
+            Task::Found(config) => self.run_node(config, Start::Found, stop).await,
+            Task::Join { nodes, config } => self.run_node(config, Start::Join(nodes), stop).await,
+            Task::Run(config) => self.run_node(config, Start::Existing, stop).await,
+            Task::Recover(config) => {
+                if migration::is_pending(&config.data)? {
+                    // The recovery replaces the cluster and its members anyway.
+                    let place = Place { cluster: ClusterId(0), id: NodeId::new(1) };
+                    StaticNode::new(&config.data, place, [(place.id, config.address)])?.prepare()?;
+                }
+                ensure!(config.data.exists(), "{} is missing", config.data.display());
+                let recovered =
+                    Node::builder(config.data, KeyValue::default()).listen(config.address).recover().await?;
+                println!("entries up to {} were found", recovered.last.index);
+                println!(
+                    "after entry {}, writes may be missing although clients got an answer",
+                    recovered.certain
+                );
+                println!(
+                    "start the node with `synod-kv run`, and let new, empty nodes join; never start the other old nodes again"
+                );
+                Ok(())
+            }
+            Task::Inspect(config) => {
+                let last = match migration::is_pending(&config.data)? {
+                    true => migration::last(&config.data)?,
+                    false => existing(&config)?.last()?,
+                };
+                println!("term {}, index {}", last.term, last.index);
+                Ok(())
+            }
+        }
+    }
+
+    /// Runs a node whose options list all members. Migrates a data directory of format version 1 first.
+    #[doc(hidden)]
+    #[deprecated(note = "use `run`")]
+    #[allow(deprecated, reason = "so is its argument")]
+    pub async fn run_static(
+        self,
+        old: crate::compat::Config,
+        stop: impl Future<Output = ()>,
+    ) -> anyhow::Result<()> {
+        let this = *old.this().context("this node is not among the peers")?;
+        let members = old.peers.iter().map(|peer| (peer.id, peer.address));
+        StaticNode::new(&old.data, Place { cluster: old.cluster, id: old.id }, members)?.prepare()?;
+        let config = Config {
+            data: old.data,
+            address: this.address,
+            http: this.http,
+            protocol: Protocol::Raft,
+            election_timeout_ms: old.election_timeout.as_millis().try_into()?,
+            heartbeat_interval_ms: old.heartbeat_interval.as_millis().try_into()?,
+            lease_drift_ppm: None,
+            allow_plaintext: old.allow_plaintext,
+            trace: old.trace,
+            exit_with_parent: false,
+        };
+        // The node is a member already. The addresses help it to find peers that have moved.
+        self.run_node(config, Start::join(old.peers.iter().map(|peer| peer.address.to_string())), stop).await
+    }
+
+    async fn run_node(
+        self,
+        config: Config,
+        start: Start,
+        stop: impl Future<Output = ()>,
+    ) -> anyhow::Result<()> {
+        migration::check_current(&config.data)?;
+        let address = config.http;
+        ensure!(
+            address.ip().is_loopback() || config.allow_plaintext,
+            "{address} is not a loopback address; there is no encryption yet, so it needs --allow-plaintext"
+        );
+        let listener = TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?;
+        let node =
+            Node::builder(config.data, KeyValue::default()).listen(config.address).options(|options| {
+                options.protocol = config.protocol;
+                options.consensus.election_timeout = Duration::from_millis(config.election_timeout_ms);
+                options.consensus.heartbeat_interval = Duration::from_millis(config.heartbeat_interval_ms);
+                options.consensus.lease_drift_ppm = config.lease_drift_ppm;
+                // The service only changes maps in memory.
+                options.driver.fast_service = true;
+                options.trace = config.trace;
+                if config.allow_plaintext {
+                    options.plaintext = Plaintext::AcceptTheRisk;
+                }
+            });
+        let mut stop = Box::pin(stop);
+        let node = tokio::select! {
+            node = node.start(start) => node?,
+            () = &mut stop => return Ok(()),
+        };
+        tracing::info!(node = %node.place().id, http = %address, "serving");
+        let (requests, (close, closed)) = (http::Requests::default(), oneshot::channel());
+        let site = Site { app: http::counting_router(node.clone(), requests.clone()), hosts: self.hosts };
+        let serve =
+            async { site.serve(listener, async { closed.await.unwrap_or_default() }).await.context("http") };
+        // The node answers the open requests first. Its stop then ends the watches.
+        let stop = async {
+            tokio::select! {
+                () = stop => {}
+                _ = node.stopped() => {}
+            }
+            close.send(()).unwrap_or_default();
+            requests.answered().await;
+            node.stop().await;
+            Ok(())
+        };
+        tokio::try_join!(serve, stop)?;
+        node.stopped().await.map_or(Ok(()), |reason| Err(Error::msg(reason)))
+    }
+}
+
+/// Opens the data directory of a node that has run before.
 fn existing(config: &Config) -> anyhow::Result<Folder> {
     ensure!(config.data.exists(), "{} is missing", config.data.display());
     Ok(Folder::open(&config.data)?)
 }
 
-async fn run_node(config: Config, start: Start, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    migration::check_current(&config.data)?;
-    let address = config.http;
-    ensure!(
-        address.ip().is_loopback() || config.allow_plaintext,
-        "{address} is not a loopback address; there is no encryption yet, so it needs --allow-plaintext"
-    );
-    let listener = TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?;
-    let node = Node::builder(config.data, KeyValue::default()).listen(config.address).options(|options| {
-        options.protocol = config.protocol;
-        options.consensus.election_timeout = Duration::from_millis(config.election_timeout_ms);
-        options.consensus.heartbeat_interval = Duration::from_millis(config.heartbeat_interval_ms);
-        options.consensus.lease_drift_ppm = config.lease_drift_ppm;
-        // The service only changes maps in memory.
-        options.driver.fast_service = true;
-        options.trace = config.trace;
-        if config.allow_plaintext {
-            options.plaintext = Plaintext::AcceptTheRisk;
-        }
-    });
-    let mut stop = Box::pin(stop);
-    let node = tokio::select! {
-        node = node.start(start) => node?,
-        () = &mut stop => return Ok(()),
-    };
-    tracing::info!(node = %node.place().id, http = %address, "serving");
-    let (requests, (close, closed)) = (http::Requests::default(), oneshot::channel());
-    let router = http::counting_router(node.clone(), requests.clone());
-    let serve = async {
-        http::serve(listener, router, async { closed.await.unwrap_or_default() }).await.context("http")
-    };
-    // The node answers the open requests first. Its stop then ends the watches.
-    let stop = async {
-        tokio::select! {
-            () = stop => {}
-            _ = node.stopped() => {}
-        }
-        close.send(()).unwrap_or_default();
-        requests.answered().await;
-        node.stop().await;
-        Ok(())
-    };
-    tokio::try_join!(serve, stop)?;
-    node.stopped().await.map_or(Ok(()), |reason| Err(Error::msg(reason)))
+/// The host in `host` or `host:port`.
+fn host_of(address: &str) -> anyhow::Result<String> {
+    let authority: Authority =
+        address.trim().parse().context("expected a host name such as kv.example.com")?;
+    Ok(authority.host().to_owned())
 }

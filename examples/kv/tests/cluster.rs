@@ -1,6 +1,10 @@
 //! Three complete nodes in one process, and their clients.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests may panic")]
 
+#[path = "cluster/conditions.rs"]
+mod conditions;
+#[path = "cluster/connections.rs"]
+mod connections;
 mod nodes;
 
 use std::time::Duration;

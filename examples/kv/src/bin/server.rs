@@ -1,15 +1,35 @@
 //! Runs one node: `synod-kv found --data data/1`.
+#![allow(deprecated, reason = "scripts still use the old flags")]
 
 use std::pin::Pin;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
-use synod_kv::config::{Flags, Task};
-use synod_kv::{compat, server};
+use synod_kv::compat;
+use synod_kv::config::Task;
+use synod_kv::server::Server;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
+
+#[derive(Parser)]
+#[command(name = "synod-kv", version, about = "One node of a replicated key-value service", long_about = None)]
+struct Flags {
+    #[command(subcommand)]
+    task: Task,
+    #[command(flatten)]
+    server: Server,
+}
+
+#[derive(Parser)]
+#[command(name = "synod-kv", version, about = "These flags are deprecated: see `synod-kv help`", long_about = None)]
+struct OldFlags {
+    #[command(flatten)]
+    flags: compat::Flags,
+    #[command(flatten)]
+    server: Server,
+}
 
 fn main() -> ExitCode {
     // Such as `RUST_LOG=debug` or `RUST_LOG=info,synod_node=trace`.
@@ -35,17 +55,16 @@ fn run(flags: Flags) -> anyhow::Result<()> {
     | Task::Run(config)
     | Task::Recover(config)
     | Task::Inspect(config)) = &flags.task;
-    until_signal(config.exit_with_parent, |stop| server::run(flags.task, stop))
+    until_signal(config.exit_with_parent, |stop| flags.server.run(flags.task, stop))
 }
 
-#[allow(deprecated, reason = "scripts still use these flags")]
 fn run_with_old_flags() -> anyhow::Result<()> {
-    let flags = compat::Flags::parse();
+    let OldFlags { flags, server } = OldFlags::parse();
     let (with_parent, config) = (flags.exit_with_parent, compat::Config::load(flags)?);
     tracing::warn!(
         "these flags are deprecated, and a changed list of peers has no effect; from now on, use `synod-kv run`"
     );
-    until_signal(with_parent, |stop| server::serve(config, stop))
+    until_signal(with_parent, |stop| server.run_static(config, stop))
 }
 
 /// Runs a node, and gives it a future that is ready after SIGTERM or Ctrl-C.

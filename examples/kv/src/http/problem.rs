@@ -79,3 +79,8 @@ impl IntoResponse for Problem {
         response
     }
 }
+
+/// 403 `forbidden`: the caller may not send this request. [`Problem`] is released and exhaustive, so it has no variant for this.
+pub(super) fn forbidden(why: &str) -> Response {
+    (StatusCode::FORBIDDEN, Json(json!({ "error": "forbidden", "message": why }))).into_response()
+}

@@ -1,0 +1,169 @@
+//! Accepts connections and serves each in a task of its own, so that no client can stop the node.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody as _};
+use axum::http::Request;
+use axum::response::Response;
+use futures_util::{Stream, StreamExt as _, stream};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use hyper_util::service::TowerToHyperService;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+
+use super::idle::{Connections, IdleOnDrop, Slot};
+use super::limits::{GRACE, MAX_CONNECTIONS, SLOW};
+use super::socket::Socket;
+use super::{access, problem};
+
+/// Answers requests until `stop` is ready. Requests from foreign web pages are refused.
+///
+/// # Errors
+/// If no connection can be accepted any more.
+pub async fn serve(listener: TcpListener, app: Router, stop: impl Future<Output = ()>) -> io::Result<()> {
+    Site { app, hosts: Vec::new() }.serve(listener, stop).await
+}
+
+/// What a listener serves, and to whom.
+pub(crate) struct Site {
+    pub(crate) app: Router,
+    /// The names of this node, besides `localhost`.
+    pub(crate) hosts: Vec<String>,
+}
+
+impl Site {
+    pub(crate) async fn serve(self, listener: TcpListener, stop: impl Future<Output = ()>) -> io::Result<()> {
+        let incoming = stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(it, _)| it).map(Some));
+        self.serve_all(incoming, stop).await
+    }
+
+    async fn serve_all(
+        self,
+        mut incoming: impl Stream<Item = io::Result<TcpStream>> + Unpin,
+        stop: impl Future<Output = ()>,
+    ) -> io::Result<()> {
+        let (site, open) = (Arc::new(self), GracefulShutdown::new());
+        let accept = async {
+            let mut connections = Connections::new(MAX_CONNECTIONS);
+            while let Some(stream) = incoming.next().await {
+                match stream {
+                    Ok(stream) => {
+                        let slot = connections.admit().await.map_err(io::Error::other)?;
+                        tokio::spawn(Arc::clone(&site).connection(stream, slot, open.watcher()));
+                    }
+                    Err(error) => {
+                        // Probably too many files are open.
+                        tracing::warn!(%error, "cannot accept a connection");
+                        sleep(Duration::from_millis(50)).await;
+                    }
+                }
+            }
+            io::Result::Ok(())
+        };
+        tokio::select! {
+            () = stop => {}
+            result = accept => result?,
+        }
+        // New clients are refused at once, so that they try another node.
+        drop(incoming);
+        if timeout(GRACE, open.shutdown()).await.is_err() {
+            tracing::warn!("closed connections with unfinished requests");
+        }
+        Ok(())
+    }
+
+    async fn connection(self: Arc<Self>, stream: TcpStream, slot: Arc<Slot>, shutdown: Watcher) {
+        let socket = match Socket::new(stream, SLOW) {
+            Ok(socket) => socket,
+            Err(error) => return tracing::warn!(%error, "cannot configure a connection"),
+        };
+        let result = tokio::select! {
+            biased;
+            () = slot.evicted() => Err(io::Error::other("it was idle, and another client needs its place")),
+            result = self.requests(socket.clone(), &slot, shutdown) => result,
+            result = socket.closed() => result,
+        };
+        if let Err(error) = result {
+            tracing::debug!(%error, "a connection has failed");
+        }
+    }
+
+    async fn requests(&self, socket: Socket, slot: &Arc<Slot>, shutdown: Watcher) -> io::Result<()> {
+        let service = service_fn(|request| {
+            let allowed = access::check_origin(&request, &self.hosts);
+            let (app, slot) = (self.app.clone(), Arc::clone(slot));
+            async move {
+                match allowed {
+                    Ok(()) => respond(app, request, slot).await,
+                    Err(why) => Ok(problem::forbidden(&why)),
+                }
+            }
+        });
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new()).header_read_timeout(SLOW);
+        shutdown.watch(http.serve_connection(TokioIo::new(socket), service)).await.map_err(io::Error::other)
+    }
+}
+
+/// The connection is busy from the end of the request until the response is complete.
+async fn respond(app: Router, request: Request<Incoming>, slot: Arc<Slot>) -> Result<Response, Infallible> {
+    let busy = IdleOnDrop(Arc::clone(&slot));
+    let request = request.map(|body| {
+        if body.is_end_stream() {
+            slot.set_busy();
+            return Body::new(body);
+        }
+        at_end(Body::new(body), move || slot.set_busy())
+    });
+    let response = TowerToHyperService::new(app).call(request).await?;
+    Ok(response
+        .map(|body| if body.size_hint().exact().is_some() { body } else { at_end(body, || drop(busy)) }))
+}
+
+fn at_end(body: Body, action: impl FnOnce() + Send + 'static) -> Body {
+    let mut action = Some(action);
+    Body::from_stream(body.into_data_stream().chain(stream::poll_fn(move |_| {
+        if let Some(action) = action.take() {
+            action();
+        }
+        Poll::Ready(None)
+    })))
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_error_on_one_socket_does_not_end_the_server() {
+        let (unix, _other_end) = UnixStream::pair().unwrap();
+        unix.set_nonblocking(true).unwrap();
+        let broken = TcpStream::from_std(OwnedFd::from(unix).into()).unwrap();
+        assert!(broken.set_nodelay(true).is_err());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let sockets = [Ok(broken), Err(io::Error::other("aborted")), Ok(listener.accept().await.unwrap().0)];
+        let mut response = String::new();
+        let ask = async {
+            client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+            client.read_to_string(&mut response).await.unwrap();
+        };
+        let site = Site { app: Router::new(), hosts: Vec::new() };
+        site.serve_all(stream::iter(sockets).chain(stream::pending()), ask).await.unwrap();
+        assert!(response.starts_with("HTTP/1.0 404"), "{response}");
+    }
+}
