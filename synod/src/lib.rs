@@ -11,6 +11,8 @@ mod admin;
 mod builtin;
 #[cfg(feature = "raft")]
 mod compat;
+#[cfg(feature = "config")]
+mod config;
 #[cfg(feature = "raft")]
 mod endpoint;
 #[cfg(feature = "raft")]
@@ -48,6 +50,8 @@ mod storage;
 #[cfg(feature = "raft")]
 pub mod testing;
 
+#[cfg(feature = "config")]
+pub use config::{Config, ConfigError};
 #[cfg(all(feature = "idgen", feature = "raft"))]
 pub use locks::{MachineIds, Snowflakes};
 #[cfg(feature = "membership")]

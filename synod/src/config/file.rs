@@ -1,0 +1,67 @@
+//! Reads a configuration file, as editors and shells save it.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use super::error::ConfigError;
+use super::settings::Config;
+
+const MAX_BYTES: u64 = 1 << 20;
+
+pub(super) fn read(path: &Path) -> Result<Config, ConfigError> {
+    let unreadable = |error| ConfigError::Read { path: path.to_owned(), error };
+    let invalid = |before: &[u8], problem: &str| {
+        let line = before.split(|byte| *byte == b'\n').count();
+        ConfigError::File { path: path.to_owned(), line, problem: problem.to_owned() }
+    };
+    let bytes = read_limited(path).map_err(unreadable)?;
+    let text = decode(&bytes)
+        .map_err(|valid| invalid(valid.as_bytes(), "the encoding is invalid; save the file as UTF-8"))?;
+    // TOML has no use for a lone CR, so it can only end a line.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // Only the message, because the error itself would print the offending line.
+    let mut config: Config = toml::from_str(&text).map_err(|error| {
+        let before = error.span().and_then(|span| text.as_bytes().get(..span.start));
+        invalid(before.unwrap_or_default(), error.message())
+    })?;
+    // TLS files are read again later, when the working directory may have changed.
+    if let Some(directory) = std::path::absolute(path).map_err(unreadable)?.parent() {
+        config.paths().for_each(|path| *path = directory.join(&path));
+    }
+    Ok(config)
+}
+
+fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "a configuration file has at most 1 MiB"));
+    }
+    Ok(bytes)
+}
+
+/// The error is the text before the first invalid byte.
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let (text, is_whole) = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            let valid = rest.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+            (valid.to_owned(), valid.len() == rest.len())
+        }
+    };
+    // NUL means UTF-16 without a byte order mark, UTF-32, or no text at all.
+    match text.split_once('\0') {
+        Some((valid, _)) => Err(valid.to_owned()),
+        None if is_whole => Ok(text),
+        None => Err(text),
+    }
+}
+
+/// The valid beginning, and whether that is everything.
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> (String, bool) {
+    let units = bytes.chunks(2).filter_map(|pair| pair.try_into().ok()).map(unit);
+    let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
+    let is_whole = text.encode_utf16().count() * 2 == bytes.len();
+    (text, is_whole)
+}

@@ -1,0 +1,155 @@
+//! `Deserialize` is written out, because derived errors quote values and suggest nothing. The format adds the position to each error.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
+use serde::ser::SerializeMap as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::keys::{self, SECTIONS};
+use super::settings::Config;
+use super::value::Value;
+
+impl<'de> Deserialize<'de> for Config {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut config = Self::default();
+        Entry { config: &mut config, key: "" }.deserialize(deserializer)?;
+        Ok(config)
+    }
+}
+
+impl Serialize for Config {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let duration = |duration| humantime::format_duration(duration).to_string();
+        let limits = std::collections::BTreeMap::from([
+            ("connections", self.limits.connections),
+            ("handshakes", self.limits.handshakes),
+            ("watchers", self.limits.watchers),
+            ("queued_bytes", self.limits.queued_bytes),
+            ("request_bytes", self.request_bytes),
+        ]);
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("data", &self.data)?;
+        map.serialize_entry("listen", &self.listen)?;
+        map.serialize_entry("advertise", &self.advertise)?;
+        map.serialize_entry("bootstrap", &self.bootstrap)?;
+        map.serialize_entry("http", &self.http)?;
+        map.serialize_entry("protocol", &self.protocol.to_string())?;
+        map.serialize_entry("election_timeout", &duration(self.election_timeout))?;
+        map.serialize_entry("heartbeat_interval", &duration(self.heartbeat_interval))?;
+        map.serialize_entry("votes", &self.votes)?;
+        map.serialize_entry("allow_plaintext", &self.allow_plaintext)?;
+        map.serialize_entry("tls", &self.tls)?;
+        map.serialize_entry("limits", &limits)?;
+        map.end()
+    }
+}
+
+/// The name of an entry in this section.
+struct Name(&'static str);
+
+impl<'de> DeserializeSeed<'de> for Name {
+    type Value = &'static str;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<&'static str, D::Error> {
+        keys::find(self.0, &String::deserialize(deserializer)?).map_err(Error::custom)
+    }
+}
+
+/// The value of a key or a section. The key of the whole configuration is empty.
+struct Entry<'a> {
+    config: &'a mut Config,
+    key: &'static str,
+}
+
+impl Entry<'_> {
+    fn set<E: Error>(self, value: Value) -> Result<(), E> {
+        self.config.set(self.key, value).map_err(|problem| match self.key {
+            "" => E::custom(problem),
+            key => E::custom(format_args!("`{key}`: {problem}")),
+        })
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Entry<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Entry<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("settings of Synod")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        if !self.key.is_empty() && !SECTIONS.contains(&self.key) {
+            return self.set(Value::Other);
+        }
+        if self.key == "tls" {
+            self.config.enable_tls().map_err(Error::custom)?;
+        }
+        let mut seen = Vec::new();
+        while let Some(key) = map.next_key_seed(Name(self.key))? {
+            if seen.contains(&key) {
+                return Err(Error::duplicate_field(key));
+            }
+            seen.push(key);
+            map.next_value_seed(Entry { config: self.config, key })?;
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
+        match std::iter::from_fn(|| seq.next_element().transpose()).collect() {
+            Ok(items) => self.set(Value::List(items)),
+            // That error would quote the item. No key accepts `Other`, so this one says what it expects.
+            Err(_) => self.set(Value::Other),
+        }
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        self.set(Value::Text(text.to_owned()))
+    }
+
+    fn visit_bool<E: Error>(self, flag: bool) -> Result<(), E> {
+        self.set(Value::Bool(flag))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<(), E> {
+        self.set(Value::Number(number))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<(), E> {
+        self.visit_i128(number.into())
+    }
+
+    fn visit_i128<E: Error>(self, number: i128) -> Result<(), E> {
+        self.set(number.try_into().map_or(Value::Other, Value::Number))
+    }
+
+    fn visit_u128<E: Error>(self, number: u128) -> Result<(), E> {
+        self.set(number.try_into().map_or(Value::Other, Value::Number))
+    }
+
+    fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
+        self.set(Value::Other)
+    }
+
+    /// `null` leaves the default.
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_none<E: Error>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        self.deserialize(deserializer)
+    }
+}

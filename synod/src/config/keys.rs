@@ -1,0 +1,105 @@
+//! The names of the settings, and suggestions for names that are almost right.
+
+pub(super) const SECTIONS: [&str; 2] = ["tls", "limits"];
+
+pub(super) const KEYS: [&str; 20] = [
+    "data",
+    "listen",
+    "advertise",
+    "bootstrap",
+    "http",
+    "protocol",
+    "election_timeout",
+    "heartbeat_interval",
+    "votes",
+    "allow_plaintext",
+    "tls.secret_file",
+    "tls.cert",
+    "tls.key",
+    "tls.ca",
+    "tls.mode",
+    "limits.connections",
+    "limits.handshakes",
+    "limits.watchers",
+    "limits.queued_bytes",
+    "limits.request_bytes",
+];
+
+/// A longer name is no misspelling, and may be a secret.
+const MAX_NAME: usize = 24;
+
+/// What an environment variable means to us.
+pub(super) enum Variable {
+    Known(&'static str),
+    /// With the message.
+    Misspelt(String),
+    Foreign,
+}
+
+impl Variable {
+    pub(super) fn named(name: &str) -> Self {
+        let Some(rest) = name.strip_prefix("SYNOD_") else { return Self::Foreign };
+        if let Some(key) = KEYS.into_iter().find(|key| variable(key) == name) {
+            return Self::Known(key);
+        }
+        // Kubernetes describes each Service, such as `synod` or `synod-http`, in variables with these words.
+        if rest.split('_').any(|word| word == "PORT" || word == "SERVICE") {
+            return Self::Foreign;
+        }
+        match closest(rest, KEYS.into_iter()) {
+            Some(key) => Self::Misspelt(format!("unknown variable; did you mean {}?", variable(key))),
+            // Ignoring it could leave the node without TLS.
+            None if rest.split('_').next() == Some("TLS") => Self::Misspelt(
+                "unknown variable; set SYNOD_TLS_SECRET_FILE, or SYNOD_TLS_CERT, SYNOD_TLS_KEY and SYNOD_TLS_CA".to_owned(),
+            ),
+            None => Self::Foreign,
+        }
+    }
+}
+
+/// The key or section with this name. `section` is empty at the top level.
+pub(super) fn find(section: &str, name: &str) -> Result<&'static str, String> {
+    let all = || KEYS.into_iter().chain(SECTIONS);
+    let full = if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") };
+    if let Some(key) = all().find(|key| *key == full) {
+        return Ok(key);
+    }
+    let siblings = || all().filter(|key| split(key).0 == section);
+    let hint = match closest(name, siblings()).or_else(|| closest(name, all())).map(split) {
+        Some((own, key)) if own == section => format!("did you mean `{key}`?"),
+        Some(("", key)) => format!("did you mean `{key}`, above the first section?"),
+        Some((other, key)) => format!("did you mean `{key}` in [{other}]?"),
+        None => {
+            format!("expected one of {}", siblings().map(|key| split(key).1).collect::<Vec<_>>().join(", "))
+        }
+    };
+    let is_word =
+        name.len() <= MAX_NAME && name.bytes().all(|it| it.is_ascii_alphabetic() || b"_-".contains(&it));
+    Err(if is_word { format!("unknown key `{full}`; {hint}") } else { format!("unknown key; {hint}") })
+}
+
+/// The section and the name in it.
+pub(super) fn split(key: &str) -> (&str, &str) {
+    key.split_once('.').unwrap_or(("", key))
+}
+
+fn variable(key: &str) -> String {
+    format!("SYNOD_{}", key.replace('.', "_").to_ascii_uppercase())
+}
+
+/// Finds typos, a missing section, and a word too many or too few, as in `data_dir` and `secret`.
+fn closest(name: &str, keys: impl Iterator<Item = &'static str>) -> Option<&'static str> {
+    if name.len() > 2 * MAX_NAME {
+        return None;
+    }
+    let name = name.to_ascii_lowercase().replace(['-', '.'], "_");
+    let extends =
+        |long: &str, short: &str| long.strip_prefix(short).is_some_and(|rest| rest.starts_with('_'));
+    let distance = |known: &str| {
+        let distance = strsim::osa_distance(&name, known);
+        let is_typo = distance <= (known.len() / 3).min(2);
+        (is_typo || extends(&name, known) || extends(known, &name)).then_some(distance)
+    };
+    let score = |key: &str| distance(&key.replace('.', "_")).into_iter().chain(distance(split(key).1)).min();
+    keys.filter_map(|key| Some((score(key)?, key))).min_by_key(|(score, _)| *score).map(|(_, key)| key)
+}

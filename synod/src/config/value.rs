@@ -1,0 +1,125 @@
+//! Turns values into settings. The environment has only text, so every type can be written as text. No error quotes the value.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use synod_tcp::{parse_address, split_addresses};
+
+/// Longer times are mistakes, such as `1M`, which is a month.
+const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) enum Value {
+    Text(String),
+    /// Not negative.
+    Number(u64),
+    Bool(bool),
+    List(Vec<String>),
+    /// Of a type that no setting has.
+    Other,
+}
+
+impl Value {
+    pub(super) fn path(self) -> Result<PathBuf, String> {
+        match self {
+            Self::Text(text) if text.starts_with("~/") => {
+                Err("`~` is not expanded; write the whole path".to_owned())
+            }
+            Self::Text(text) if !text.is_empty() => Ok(text.into()),
+            _ => Err(expected("a path")),
+        }
+    }
+
+    pub(super) fn address(self) -> Result<String, String> {
+        let Self::Text(text) = self else { return Err(expected("host:port, such as \"127.0.0.1:7000\"")) };
+        parse_address(&text).map_err(|error| without_quotations(&error.to_string()))
+    }
+
+    pub(super) fn addresses(self) -> Result<Vec<String>, String> {
+        let items = match self {
+            Self::Text(text) => vec![text],
+            Self::List(items) => items,
+            _ => return Err(expected("a list of host:port, such as [\"a:7000\", \"b:7000\"]")),
+        };
+        let check = |(at, item)| Self::Text(item).address().map_err(|why| format!("item {at}: {why}"));
+        (1usize..).zip(split_addresses(items)).map(check).collect()
+    }
+
+    pub(super) fn choice<T: FromStr>(self, choices: &str) -> Result<T, String> {
+        match self {
+            Self::Text(text) => text.to_ascii_lowercase().parse().map_err(|_| expected(choices)),
+            _ => Err(expected(choices)),
+        }
+    }
+
+    pub(super) fn flag(self) -> Result<bool, String> {
+        match self {
+            Self::Bool(flag) => Ok(flag),
+            Self::Text(text) if text == "1" || text == "0" => Ok(text == "1"),
+            other => other.choice("true or false"),
+        }
+    }
+
+    pub(super) fn duration(self) -> Result<Duration, String> {
+        let duration = match self {
+            Self::Text(text) if text.parse::<f64>().is_err() => humantime::parse_duration(&text).ok(),
+            _ => return Err(expected("a duration with a unit, such as \"500ms\" or \"2s\"")),
+        };
+        duration
+            .filter(|duration| !duration.is_zero() && *duration <= MAX_DURATION)
+            .ok_or_else(|| expected("a positive duration of at most a day, such as \"500ms\" or \"2s\""))
+    }
+
+    pub(super) fn count(self, min: usize) -> Result<usize, String> {
+        let count = match self {
+            Self::Number(number) => Some(number),
+            Self::Text(text) => text.parse().ok(),
+            _ => None,
+        };
+        let max = i32::MAX.unsigned_abs();
+        let count = count.filter(|count| *count <= max.into()).and_then(|count| usize::try_from(count).ok());
+        count
+            .filter(|count| *count >= min)
+            .ok_or_else(|| format!("expected a whole number from {min} to {max}"))
+    }
+
+    pub(super) fn size(self, range: RangeInclusive<u64>) -> Result<usize, String> {
+        let size = match self {
+            Self::Number(number) => Some(number),
+            Self::Text(text) => bytes(&text),
+            _ => None,
+        };
+        let size = size.ok_or_else(|| {
+            expected("a whole number of bytes, or of KiB, MiB, GiB, kB, MB or GB, such as \"64MiB\"")
+        })?;
+        let size = Some(size).filter(|size| range.contains(size)).and_then(|size| usize::try_from(size).ok());
+        size.ok_or_else(|| format!("expected {} KiB to {} GiB", range.start() >> 10, range.end() >> 30))
+    }
+}
+
+fn expected(what: &str) -> String {
+    format!("expected {what}")
+}
+
+/// Removes each string that `Debug` has quoted, with the space before it.
+fn without_quotations(message: &str) -> String {
+    let message = message.replace("\\\\", "").replace("\\\"", "");
+    message.split('"').step_by(2).map(str::trim_end).collect()
+}
+
+/// A bare `M` is refused, because programs disagree on what it means.
+fn bytes(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at_checked(text.bytes().take_while(u8::is_ascii_digit).count())?;
+    let unit = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "ki" | "kib" => 1 << 10,
+        "mi" | "mib" => 1 << 20,
+        "gi" | "gib" => 1 << 30,
+        _ => return None,
+    };
+    Some(number.parse::<u64>().ok()?.saturating_mul(unit))
+}
