@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod::CallError;
+use synod::{CallError, Remote};
 
 use crate::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
 
@@ -30,6 +30,11 @@ impl Client {
     /// Creates a client for the cluster of these nodes, such as `127.0.0.1:7001`.
     pub fn new<S: Into<String>>(nodes: impl IntoIterator<Item = S>, patience: Duration) -> Self {
         Self(synod::connect(nodes).with_timeout(patience))
+    }
+
+    /// Creates a client on a connection that you have set up, for example with TLS.
+    pub fn on(cluster: &Remote, timeout: Duration) -> Self {
+        Self(cluster.client().with_timeout(timeout))
     }
 
     /// Reads a key. The answer contains every acknowledged write.

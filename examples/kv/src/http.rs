@@ -7,6 +7,7 @@
 //! | `DELETE /kv/{key}` | 200 `{"version":17}`, the deleted version, or `null` |
 //! | `GET /watch?after=17&prefix=a` | 200, and a line `{"key":…,"value":…,"version":…}` for each later change; without `after`, from now on. 410 `compacted` with an `index` if those changes are no longer kept |
 //! | `GET /status` | 200, what this node knows about itself |
+//! | `GET /metrics`, `/livez`, `/readyz`, `/` | see `synod::http` |
 //!
 //! Requests for a key accept `If-Match` and `If-None-Match` as in RFC 9110. A write and its condition are atomic.
 //!
@@ -69,6 +70,13 @@ struct App {
 /// All routes.
 pub fn router(node: Node<Replica<KeyValue>>) -> Router {
     counting_router(node, Requests::default())
+}
+
+/// For a node that still waits for its peers: it is alive, but can't serve.
+pub(crate) fn starting_router() -> Router {
+    Router::new()
+        .route("/livez", get(async || "ok\n"))
+        .fallback(async || Problem::Unavailable("this node has not joined its cluster yet".to_owned()))
 }
 
 /// Like [`router`], and counts the open requests other than watches.
@@ -235,7 +243,7 @@ async fn watch(
 ) -> Result<Response, Problem> {
     let Query(WatchQuery { after, prefix }) =
         query.map_err(|error| Problem::BadRequest(error.body_text()))?;
-    let place = Arc::clone(&app.watchers).try_acquire_owned().map_err(|_| Problem::Busy)?;
+    let place = Arc::clone(&app.watchers).try_acquire_owned().map_err(|_| limits::busy("http_watchers"))?;
     let mut watch = match after {
         Some(after) => in_time(app.node.watch(after)).await?,
         None => in_time(app.node.read_and_watch(Consistency::Linearizable, |_| ())).await?.1,

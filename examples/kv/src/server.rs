@@ -1,12 +1,15 @@
 //! Starts a node and serves clients over HTTP.
 
 use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Error, ensure};
 use axum::http::uri::Authority;
 use synod::transport::ids::{ClusterId, NodeId};
-use synod::{Folder, Node, Place, Plaintext, Protocol, Start};
+use synod::{Folder, Node, Place, Plaintext, Protocol, Replica, Start, Tls, TlsMode};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -14,6 +17,9 @@ use crate::config::{Config, Task};
 use crate::http::{self, Site};
 use crate::migration::{self, StaticNode};
 use crate::service::KeyValue;
+
+/// Where a node answers HTTP unless its configuration says otherwise.
+const DEFAULT_HTTP: &str = "127.0.0.1:8001";
 
 /// Does what the options say. A node runs until `stop` is ready or an error occurs.
 ///
@@ -40,6 +46,52 @@ pub struct Server {
 }
 
 impl Server {
+    /// Runs the node that a configuration describes, until `stop` is ready or an error occurs.
+    ///
+    /// # Errors
+    /// Those of [`run`].
+    pub async fn serve(
+        mut self,
+        config: synod::Config,
+        stop: impl Future<Output = ()>,
+    ) -> anyhow::Result<()> {
+        let builder =
+            config.builder(KeyValue::default())?.options(|options| options.driver.fast_service = true);
+        config.data.as_deref().map_or(Ok(()), migration::check_current)?;
+        let address = config.http.as_deref().unwrap_or(DEFAULT_HTTP);
+        let own =
+            config.bootstrap.iter().chain(&config.advertise).chain([&config.listen]).chain(&config.http);
+        self.hosts.extend(own.map(|address| host_of(address)).collect::<Result<Vec<_>, _>>()?);
+        self.hosts.retain(|host| !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()));
+        let tls = config.tls()?.map(|tls| self.hosts.iter().try_fold(tls, Tls::with_host)).transpose()?;
+        let listener =
+            Arc::new(TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?);
+        ensure!(
+            listener.local_addr()?.ip().to_canonical().is_loopback()
+                || config.allow_plaintext
+                || tls.as_ref().is_some_and(|tls| tls.mode() == TlsMode::Require),
+            "http: {address} is not a loopback address, so it needs [tls] in the mode \"require\", or allow_plaintext = true"
+        );
+        let start = async {
+            match config.bootstrap.as_slice() {
+                [] => builder.start(Start::Existing).await,
+                peers => builder.bootstrap(peers).await,
+            }
+        };
+        // A bootstrap waits for all peers. A liveness probe must not kill the node meanwhile.
+        let (mut stop, mut started) = (pin!(stop), None);
+        let starting = Site { app: http::starting_router(), hosts: self.hosts.clone(), tls: tls.clone() };
+        let until_started = async {
+            tokio::select! {
+                node = start => started = Some(node),
+                () = &mut stop => {}
+            }
+        };
+        starting.serve(Arc::clone(&listener), until_started).await.context("http")?;
+        let Some(node) = started.transpose()? else { return Ok(()) };
+        self.serve_http(node, listener, tls, stop).await
+    }
+
     /// Like [`run`], with these options.
     pub async fn run(self, task: Task, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         match task {
@@ -114,7 +166,7 @@ impl Server {
         let address = config.http;
         ensure!(
             address.ip().is_loopback() || config.allow_plaintext,
-            "{address} is not a loopback address; there is no encryption yet, so it needs --allow-plaintext"
+            "{address} is not a loopback address; use `synod-kv serve` with TLS, or --allow-plaintext"
         );
         let listener = TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?;
         let node =
@@ -135,9 +187,20 @@ impl Server {
             node = node.start(start) => node?,
             () = &mut stop => return Ok(()),
         };
-        tracing::info!(node = %node.place().id, http = %address, "serving");
+        self.serve_http(node, Arc::new(listener), None, stop).await
+    }
+
+    async fn serve_http(
+        self,
+        node: Node<Replica<KeyValue>>,
+        listener: Arc<TcpListener>,
+        tls: Option<Tls>,
+        stop: impl Future<Output = ()>,
+    ) -> anyhow::Result<()> {
+        tracing::info!(node = %node.place().id, http = %listener.local_addr()?, "serving");
         let (requests, (close, closed)) = (http::Requests::default(), oneshot::channel());
-        let site = Site { app: http::counting_router(node.clone(), requests.clone()), hosts: self.hosts };
+        let site =
+            Site { app: http::counting_router(node.clone(), requests.clone()), hosts: self.hosts, tls };
         let serve =
             async { site.serve(listener, async { closed.await.unwrap_or_default() }).await.context("http") };
         // The node answers the open requests first. Its stop then ends the watches.
@@ -164,7 +227,10 @@ fn existing(config: &Config) -> anyhow::Result<Folder> {
 
 /// The host in `host` or `host:port`.
 fn host_of(address: &str) -> anyhow::Result<String> {
+    if let Ok(address) = address.parse::<SocketAddr>() {
+        return Ok(address.ip().to_string());
+    }
     let authority: Authority =
         address.trim().parse().context("expected a host name such as kv.example.com")?;
-    Ok(authority.host().to_owned())
+    Ok(authority.host().trim_matches(['[', ']']).trim_end_matches('.').to_owned())
 }

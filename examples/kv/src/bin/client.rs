@@ -4,25 +4,77 @@
 //! another reason, and 3 if the outcome is unknown.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
-use synod::Admin;
+use synod::{Config, Remote, Tls};
 use synod_kv::client::{Client, ClientError};
 use synod_kv::service::Expect;
 
 #[derive(Parser)]
 #[command(name = "synod-kv-client", version, about = "Talks to a replicated key-value service")]
 struct Flags {
-    /// The address of a node. Repeat it for each known node; the client finds the leader through any of them.
-    #[arg(long = "node", value_name = "ADDRESS", default_value = "127.0.0.1:7001", global = true)]
-    nodes: Vec<String>,
+    #[command(flatten)]
+    cluster: Cluster,
     /// Give up after this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 10, global = true)]
     patience: u64,
     #[command(subcommand)]
     action: Action,
+}
+
+#[derive(clap::Args)]
+struct Cluster {
+    /// The address of a node. Repeat it, or separate addresses with commas; the client finds the leader through any of them. Default:
+    /// the nodes of the configuration, or 127.0.0.1:7001.
+    #[arg(long = "node", value_name = "ADDRESS", global = true)]
+    nodes: Vec<String>,
+    /// A TOML file with the nodes and [tls]; see docs/configuration.md. Variables such as SYNOD_BOOTSTRAP override it, or replace it.
+    #[arg(long, value_name = "FILE", global = true)]
+    config: Option<PathBuf>,
+    /// The file with the cluster's shared secret.
+    #[arg(long, value_name = "FILE", global = true)]
+    tls_secret_file: Option<PathBuf>,
+    /// The PEM file with this client's certificate.
+    #[arg(long, value_name = "FILE", global = true)]
+    tls_cert: Option<PathBuf>,
+    /// The PEM file with its private key.
+    #[arg(long, value_name = "FILE", global = true)]
+    tls_key: Option<PathBuf>,
+    /// The PEM file with the CAs to trust.
+    #[arg(long, value_name = "FILE", global = true)]
+    tls_ca: Option<PathBuf>,
+}
+
+impl Cluster {
+    /// Flags override the configuration.
+    async fn connect(self, timeout: Duration) -> anyhow::Result<Remote> {
+        let config = self.config.as_ref().map_or_else(Config::from_env, Config::load)?;
+        let tls = match (self.tls_secret_file, self.tls_cert, self.tls_key, self.tls_ca) {
+            (None, None, None, None) => config.tls()?,
+            (Some(secret), None, None, None) => {
+                // The usual error would print the path, which may be the secret itself.
+                secret.metadata().context("--tls-secret-file must be the path of a file")?;
+                Some(Tls::from_secret_file(secret)?)
+            }
+            (None, Some(cert), Some(key), Some(ca)) => Some(Tls::from_pem_files(cert, key, ca)?),
+            _ => bail!("use either --tls-secret-file, or --tls-cert, --tls-key and --tls-ca"),
+        };
+        let given = self.nodes.iter().flat_map(|list| list.split(',')).flat_map(str::split_whitespace);
+        let nodes = match given.map(str::to_owned).collect::<Vec<_>>() {
+            given if !given.is_empty() => synod_kv::compat::resolve(&given, timeout).await?,
+            _ if !self.nodes.is_empty() => bail!("--node is empty"),
+            _ if self.config.is_none() && config == Config::default() => vec!["127.0.0.1:7001".to_owned()],
+            _ => config.nodes(),
+        };
+        Ok(match tls {
+            Some(tls) => Remote::connect_tls(tls, nodes),
+            None => Remote::connect(nodes),
+        })
+    }
 }
 
 #[derive(Subcommand)]
@@ -130,9 +182,8 @@ async fn main() -> ExitCode {
 
 async fn run(flags: Flags) -> anyhow::Result<u8> {
     let patience = Duration::from_secs(flags.patience);
-    let nodes = synod_kv::compat::resolve(&flags.nodes, patience).await?;
-    let mut client = Client::new(nodes.clone(), patience);
-    let admin = Admin::connect(nodes).with_patience(patience);
+    let cluster = flags.cluster.connect(patience).await?;
+    let (mut client, admin) = (Client::on(&cluster, patience), cluster.admin().with_patience(patience));
     match flags.action {
         Action::Get { key, stale } => {
             let found = if stale { client.get_stale(&key).await? } else { client.get(&key).await? };

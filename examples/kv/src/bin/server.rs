@@ -1,11 +1,12 @@
-//! Runs one node: `synod-kv found --data data/1`.
+//! Runs one node: `synod-kv serve --config synod.toml`.
 #![allow(deprecated, reason = "scripts still use the old flags")]
 
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use synod_kv::compat;
 use synod_kv::config::Task;
 use synod_kv::server::Server;
@@ -17,9 +18,24 @@ use tracing_subscriber::prelude::*;
 #[command(name = "synod-kv", version, about = "One node of a replicated key-value service", long_about = None)]
 struct Flags {
     #[command(subcommand)]
-    task: Task,
+    command: Command,
     #[command(flatten)]
     server: Server,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Start a node from a configuration that is the same on all nodes, at every start.
+    Serve {
+        /// A TOML file; see docs/configuration.md. Variables such as SYNOD_LISTEN override it, or replace it.
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+        /// Stop when the process that started this one ends.
+        #[arg(long, hide = true)]
+        exit_with_parent: bool,
+    },
+    #[command(flatten)]
+    Task(Task),
 }
 
 #[derive(Parser)]
@@ -49,13 +65,20 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(flags: Flags) -> anyhow::Result<()> {
+fn run(Flags { command, server }: Flags) -> anyhow::Result<()> {
+    let task = match command {
+        Command::Task(task) => task,
+        Command::Serve { config, exit_with_parent } => {
+            let config = config.map_or_else(synod::Config::from_env, synod::Config::load)?;
+            return until_signal(exit_with_parent, |stop| server.serve(config, stop));
+        }
+    };
     let (Task::Found(config)
     | Task::Join { config, .. }
     | Task::Run(config)
     | Task::Recover(config)
-    | Task::Inspect(config)) = &flags.task;
-    until_signal(config.exit_with_parent, |stop| flags.server.run(flags.task, stop))
+    | Task::Inspect(config)) = &task;
+    until_signal(config.exit_with_parent, |stop| server.run(task, stop))
 }
 
 fn run_with_old_flags() -> anyhow::Result<()> {

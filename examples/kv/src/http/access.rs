@@ -6,12 +6,51 @@
 use std::net::IpAddr;
 
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, Request, header};
+use axum::http::{HeaderMap, Method, Request, header};
+use synod::{Credentials, Role};
 
-/// Refuses requests from foreign web pages. `hosts` are the names of this node.
-pub(super) fn check_origin<B>(request: &Request<B>, hosts: &[String]) -> Result<(), String> {
-    let headers = request.headers();
-    let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+/// Who is at the other end of a connection.
+pub(super) enum Caller {
+    /// Where plaintext is accepted, it may do everything.
+    Plaintext,
+    /// Plaintext on a port that requires TLS.
+    Unauthenticated,
+    Authenticated(Credentials),
+}
+
+impl Caller {
+    /// The error says why this caller may not send the request. `hosts` are the names of this node.
+    pub(super) fn authorize<B>(&self, request: &Request<B>, hosts: &[String]) -> Result<(), String> {
+        check_origin(request.headers())?;
+        match self {
+            Self::Plaintext => check_host(request.headers(), hosts),
+            Self::Unauthenticated => Err("this port requires HTTPS with a client certificate".to_owned()),
+            // The client has verified our name in the handshake, which rules out DNS rebinding.
+            Self::Authenticated(credentials) => match required_role(request) {
+                required if credentials.role() >= required => Ok(()),
+                required => Err(format!(
+                    "{:?} has the role {}, and this request needs {required}",
+                    credentials.name(),
+                    credentials.role()
+                )),
+            },
+        }
+    }
+}
+
+fn required_role<B>(request: &Request<B>) -> Role {
+    // The sessions of format version 1 have no owner, so their ids would reach those of other identities.
+    if request.uri().path() == "/session" || request.headers().contains_key("x-client-id") {
+        Role::Peer
+    } else if matches!(*request.method(), Method::GET | Method::HEAD) {
+        Role::ReadOnly
+    } else {
+        Role::Client
+    }
+}
+
+fn check_origin(headers: &HeaderMap) -> Result<(), String> {
+    let host = host(headers);
     let is_own_origin = match headers.get("sec-fetch-site") {
         // This also holds behind a proxy that rewrites `Host`.
         Some(site) if site == "same-origin" => true,
@@ -23,9 +62,13 @@ pub(super) fn check_origin<B>(request: &Request<B>, hosts: &[String]) -> Result<
     if !is_own_origin {
         return Err("requests from other web pages are not allowed".to_owned());
     }
+    Ok(())
+}
+
+fn check_host(headers: &HeaderMap, hosts: &[String]) -> Result<(), String> {
     if headers.contains_key(header::HOST)
         && may_be_browser(headers)
-        && !host.is_some_and(|host| is_own_name(host.host(), hosts))
+        && !host(headers).is_some_and(|host| is_own_name(host.host(), hosts))
     {
         return Err(
             "the Host header is not a name of this node; to allow it, start the node with --http-host NAME"
@@ -33,6 +76,10 @@ pub(super) fn check_origin<B>(request: &Request<B>, hosts: &[String]) -> Result<
         );
     }
     Ok(())
+}
+
+fn host(headers: &HeaderMap) -> Option<Authority> {
+    Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok()
 }
 
 fn is_origin_of(origin: &str, host: &Authority) -> bool {

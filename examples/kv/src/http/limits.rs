@@ -52,6 +52,16 @@ pub(super) fn watchers() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(MAX_WATCHERS))
 }
 
+/// Counts a refusal in the same metric as those on the node's own port.
+pub(super) fn count_refusal(reason: &'static str) {
+    metrics::counter!("synod_refusals_total", "reason" => reason).increment(1);
+}
+
+pub(super) fn busy(reason: &'static str) -> Problem {
+    count_refusal(reason);
+    Problem::Busy
+}
+
 /// Receives the whole request first, because a slow client must not take a place from others.
 pub(super) async fn receive(State(requests): State<Requests>, request: Request, next: Next) -> Response {
     let _open = requests.open.subscribe();
@@ -63,6 +73,6 @@ pub(super) async fn receive(State(requests): State<Requests>, request: Request, 
     };
     match requests.room.try_acquire() {
         Ok(_place) => next.run(Request::from_parts(head, Body::from(body))).await,
-        Err(_) => Problem::Busy.into_response(),
+        Err(_) => busy("http_requests").into_response(),
     }
 }

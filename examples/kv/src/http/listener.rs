@@ -17,20 +17,23 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
+use synod::{Tls, TlsMode};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::access::Caller;
 use super::idle::{Connections, IdleOnDrop, Slot};
-use super::limits::{GRACE, MAX_CONNECTIONS, SLOW};
+use super::limits::{GRACE, MAX_CONNECTIONS, SLOW, count_refusal};
+use super::problem;
 use super::socket::Socket;
-use super::{access, problem};
 
 /// Answers requests until `stop` is ready. Requests from foreign web pages are refused.
 ///
 /// # Errors
 /// If no connection can be accepted any more.
 pub async fn serve(listener: TcpListener, app: Router, stop: impl Future<Output = ()>) -> io::Result<()> {
-    Site { app, hosts: Vec::new() }.serve(listener, stop).await
+    Site { app, hosts: Vec::new(), tls: None }.serve(Arc::new(listener), stop).await
 }
 
 /// What a listener serves, and to whom.
@@ -38,10 +41,23 @@ pub(crate) struct Site {
     pub(crate) app: Router,
     /// The names of this node, besides `localhost`.
     pub(crate) hosts: Vec<String>,
+    pub(crate) tls: Option<Tls>,
+}
+
+/// How a connection learns that the server stops.
+struct Shutdown {
+    /// Closes then.
+    handshake: watch::Receiver<()>,
+    requests: Watcher,
 }
 
 impl Site {
-    pub(crate) async fn serve(self, listener: TcpListener, stop: impl Future<Output = ()>) -> io::Result<()> {
+    /// The port closes at `stop`, unless the caller keeps a reference to the listener.
+    pub(crate) async fn serve(
+        self,
+        listener: Arc<TcpListener>,
+        stop: impl Future<Output = ()>,
+    ) -> io::Result<()> {
         let incoming = stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(it, _)| it).map(Some));
         self.serve_all(incoming, stop).await
     }
@@ -52,13 +68,15 @@ impl Site {
         stop: impl Future<Output = ()>,
     ) -> io::Result<()> {
         let (site, open) = (Arc::new(self), GracefulShutdown::new());
+        let (running, stopped) = watch::channel(());
         let accept = async {
             let mut connections = Connections::new(MAX_CONNECTIONS);
             while let Some(stream) = incoming.next().await {
                 match stream {
                     Ok(stream) => {
                         let slot = connections.admit().await.map_err(io::Error::other)?;
-                        tokio::spawn(Arc::clone(&site).connection(stream, slot, open.watcher()));
+                        let shutdown = Shutdown { handshake: stopped.clone(), requests: open.watcher() };
+                        tokio::spawn(Arc::clone(&site).connection(stream, slot, shutdown));
                     }
                     Err(error) => {
                         // Probably too many files are open.
@@ -74,32 +92,41 @@ impl Site {
             result = accept => result?,
         }
         // New clients are refused at once, so that they try another node.
-        drop(incoming);
+        drop((incoming, running));
         if timeout(GRACE, open.shutdown()).await.is_err() {
             tracing::warn!("closed connections with unfinished requests");
         }
         Ok(())
     }
 
-    async fn connection(self: Arc<Self>, stream: TcpStream, slot: Arc<Slot>, shutdown: Watcher) {
+    async fn connection(self: Arc<Self>, stream: TcpStream, slot: Arc<Slot>, shutdown: Shutdown) {
         let socket = match Socket::new(stream, SLOW) {
             Ok(socket) => socket,
             Err(error) => return tracing::warn!(%error, "cannot configure a connection"),
         };
         let result = tokio::select! {
-            biased;
-            () = slot.evicted() => Err(io::Error::other("it was idle, and another client needs its place")),
-            result = self.requests(socket.clone(), &slot, shutdown) => result,
-            result = socket.closed() => result,
-        };
+                    biased;
+                    () = slot.evicted() => {
+        count_refusal("http_idle");
+        Err(io::Error::other("it was idle, and another client needs its place"))
+        }
+                    result = self.requests(socket.clone(), &slot, shutdown) => result,
+                    result = socket.closed() => result,
+                };
         if let Err(error) = result {
             tracing::debug!(%error, "a connection has failed");
         }
     }
 
-    async fn requests(&self, socket: Socket, slot: &Arc<Slot>, shutdown: Watcher) -> io::Result<()> {
+    async fn requests(&self, socket: Socket, slot: &Arc<Slot>, mut shutdown: Shutdown) -> io::Result<()> {
+        let (stream, caller) = tokio::select! {
+            biased;
+            result = timeout(SLOW, self.handshake(socket)) => result??,
+            _ = shutdown.handshake.changed() => return Ok(()),
+        };
         let service = service_fn(|request| {
-            let allowed = access::check_origin(&request, &self.hosts);
+            let allowed =
+                caller.authorize(&request, &self.hosts).inspect_err(|_| count_refusal("http_forbidden"));
             let (app, slot) = (self.app.clone(), Arc::clone(slot));
             async move {
                 match allowed {
@@ -110,7 +137,24 @@ impl Site {
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(SLOW);
-        shutdown.watch(http.serve_connection(TokioIo::new(socket), service)).await.map_err(io::Error::other)
+        shutdown
+            .requests
+            .watch(http.serve_connection(TokioIo::new(stream), service))
+            .await
+            .map_err(io::Error::other)
+    }
+
+    async fn handshake(&self, socket: Socket) -> io::Result<(Box<dyn synod::Stream>, Caller)> {
+        let caller = match &self.tls {
+            Some(tls) if socket.speaks_tls().await? => {
+                let (stream, credentials) =
+                    tls.accept(Box::new(socket)).await.inspect_err(|_| count_refusal("http_tls"))?;
+                return Ok((stream, Caller::Authenticated(credentials)));
+            }
+            Some(tls) if !matches!(tls.mode(), TlsMode::Allow | TlsMode::Prefer) => Caller::Unauthenticated,
+            _ => Caller::Plaintext,
+        };
+        Ok((Box::new(socket), caller))
     }
 }
 
@@ -162,7 +206,7 @@ mod tests {
             client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
             client.read_to_string(&mut response).await.unwrap();
         };
-        let site = Site { app: Router::new(), hosts: Vec::new() };
+        let site = Site { app: Router::new(), hosts: Vec::new(), tls: None };
         site.serve_all(stream::iter(sockets).chain(stream::pending()), ask).await.unwrap();
         assert!(response.starts_with("HTTP/1.0 404"), "{response}");
     }

@@ -30,6 +30,13 @@ impl Socket {
         Ok(Self(Arc::new(stream)))
     }
 
+    /// Whether the client's first byte is that of a TLS handshake.
+    pub(super) async fn speaks_tls(&self) -> io::Result<bool> {
+        let mut first = [0];
+        self.0.peek(&mut first).await?;
+        Ok(first == [0x16])
+    }
+
     /// Waits until the client has closed the connection, or it has failed. Reads nothing.
     pub(super) async fn closed(&self) -> io::Result<()> {
         loop {

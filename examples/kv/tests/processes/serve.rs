@@ -1,0 +1,252 @@
+//! `synod-kv serve`, with `synod-kv-client`, `curl` and `openssl` as its clients.
+
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant, SystemTime};
+
+use synod::{Authority, Role};
+use tempfile::TempDir;
+
+/// A directory with credentials, and the nodes that run in it.
+struct Site {
+    directory: TempDir,
+    children: Vec<Child>,
+}
+
+impl Site {
+    /// Writes `secret`, `ca.pem`, and a certificate with its key for each role and for some callers that must be refused.
+    fn new() -> Self {
+        let site = Self { directory: tempfile::tempdir().unwrap(), children: Vec::new() };
+        site.write("secret", &Authority::new_secret().unwrap());
+        let own = Authority::from_secret_file(site.directory.path().join("secret")).unwrap();
+        site.write("ca.pem", own.certificate_pem());
+        let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
+        let issue = |authority: &Authority, name: &str, role, end| {
+            let issued = authority.issue(name, role, &["localhost".to_owned()], now - 9 * hour..end).unwrap();
+            site.write(&format!("{name}.pem"), &format!("{}{}", issued.certificate_pem(), issued.key_pem()));
+        };
+        for role in [Role::ReadOnly, Role::Client, Role::Admin, Role::Peer] {
+            issue(&own, &role.to_string(), role, now + hour);
+        }
+        issue(&own, "expired", Role::Peer, now - hour);
+        issue(&Authority::generate().unwrap(), "foreign", Role::Peer, now + hour);
+        site
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.directory.path().join(name), text).unwrap();
+    }
+
+    fn command(&self, program: &str, arguments: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(arguments.split_whitespace()).current_dir(&self.directory);
+        command
+    }
+
+    fn server(&self, arguments: &str) -> Command {
+        self.command(env!("CARGO_BIN_EXE_synod-kv"), &format!("{arguments} --exit-with-parent"))
+    }
+
+    fn spawn(&mut self, arguments: &str, variables: &[(&str, &str)]) {
+        let child = self.server(arguments).envs(variables.iter().copied()).stderr(Stdio::null()).spawn();
+        self.children.push(child.unwrap());
+    }
+
+    /// Starts a cluster of one node with these further settings, and returns its two ports.
+    fn single(&mut self, settings: &str) -> (u16, u16) {
+        let [port, http] = free_ports();
+        let addresses =
+            format!("listen = '127.0.0.1:{port}'\nbootstrap = 'localhost:{port}'\nhttp = '127.0.0.1:{http}'");
+        self.write("synod.toml", &format!("data = '{port}'\n{addresses}\n{settings}"));
+        self.spawn("serve --config synod.toml --http-host kv.test", &[]);
+        self.wait_for(200, &format!("--cert peer.pem https://localhost:{http}/status"));
+        (port, http)
+    }
+
+    fn client(&self, arguments: &str) -> Output {
+        self.command(env!("CARGO_BIN_EXE_synod-kv-client"), arguments).output().unwrap()
+    }
+
+    /// The status, which is 0 without a response, and the body.
+    fn curl(&self, arguments: &str) -> (u16, String) {
+        let common =
+            "-q --silent --globoff --noproxy * --max-time 20 --cacert ca.pem --write-out %{http_code}";
+        let output = self.command("curl", &format!("{common} {arguments}")).output().unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        let (body, status) = output.split_at(output.len() - 3);
+        (status.parse().unwrap(), body.to_owned())
+    }
+
+    fn wait_for(&self, status: u16, arguments: &str) {
+        let start = Instant::now();
+        while self.curl(arguments).0 != status {
+            assert!(start.elapsed() < Duration::from_secs(30), "{arguments}: {:?}", self.curl(arguments));
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for child in &mut self.children {
+            // It may have ended already.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+fn free_ports<const N: usize>() -> [u16; N] {
+    [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap().port())
+}
+
+#[test]
+fn three_nodes_with_one_file_become_one_cluster() {
+    let (mut site, [a, b, c, http @ ..]) = (Site::new(), free_ports::<6>());
+    let peers = format!("localhost:{a},localhost:{b},localhost:{c}");
+    site.write("synod.toml", &format!("bootstrap = '{peers}'\n[tls]\nsecret_file = 'secret'"));
+    for (port, http) in [c, a, b].into_iter().zip(http) {
+        let (data, listen, any) = (port.to_string(), format!("0.0.0.0:{port}"), format!("0.0.0.0:{http}"));
+        site.spawn(
+            "serve --config synod.toml",
+            &[("SYNOD_DATA", &data), ("SYNOD_LISTEN", &listen), ("SYNOD_HTTP", &any)],
+        );
+        if port == c {
+            site.wait_for(200, &format!("--cert read-only.pem https://localhost:{http}/livez"));
+            assert_eq!(site.curl(&format!("--cert read-only.pem https://localhost:{http}/readyz")).0, 503);
+        }
+    }
+    let stored = site.client("--config synod.toml --patience 30 put k v");
+    assert!(stored.status.success(), "{stored:?}");
+    for http in http {
+        site.wait_for(200, &format!("--cert client.pem https://127.0.0.1:{http}/kv/k"));
+    }
+    assert_eq!(site.client(&format!("get k --node {peers} --tls-secret-file secret")).stdout, b"v\n");
+    let reader = format!("--node {peers} --tls-cert read-only.pem --tls-key read-only.pem --tls-ca ca.pem");
+    assert_eq!(site.client(&format!("{reader} put k other")).status.code(), Some(2));
+    assert_eq!(site.client(&format!("--node {peers} --patience 1 put k other")).status.code(), Some(2));
+    assert_eq!(site.client(&format!("{reader} get k")).stdout, b"v\n");
+}
+
+#[test]
+fn each_role_may_send_only_its_requests() {
+    let mut site = Site::new();
+    let url = format!("https://localhost:{}", site.single("tls.secret_file = 'secret'").1);
+    let session = site.curl(&format!("--cert peer.pem -X POST {url}/session")).1;
+    let session: String = session.chars().filter(char::is_ascii_digit).collect();
+    let in_session = format!("-X PUT -d new -H X-Client-Id:{session} -H X-Request-Id:1");
+    let requests = [
+        ("", "kv/k", Role::ReadOnly),
+        ("--head", "kv/k", Role::ReadOnly),
+        ("", "status", Role::ReadOnly),
+        ("-X PUT -d new", "kv/k", Role::Client),
+        ("-X DELETE", "kv/k", Role::Client),
+        ("-X POST", "session", Role::Peer),
+        (&in_session, "kv/k", Role::Peer),
+    ];
+    for (flags, path, required) in requests {
+        assert_eq!(site.curl(&format!("--cert peer.pem -X PUT -d old {url}/kv/k")).0, 200);
+        for stranger in ["", "--cert expired.pem", "--cert foreign.pem"] {
+            assert_eq!(site.curl(&format!("{stranger} {flags} {url}/{path}")).0, 0, "{stranger}");
+        }
+        assert_eq!(site.curl(&format!("{flags} {}/{path}", url.replace("https", "http"))).0, 403);
+        let from_page = format!("--cert peer.pem -H Sec-Fetch-Site:cross-site {flags} {url}/{path}");
+        assert_eq!(site.curl(&from_page).0, 403);
+        for role in [Role::ReadOnly, Role::Client, Role::Admin, Role::Peer] {
+            if role == required {
+                assert_eq!(site.curl(&format!("--cert peer.pem {url}/kv/k")).1, "old", "{flags}");
+            }
+            let (status, body) = site.curl(&format!("--cert {role}.pem {flags} {url}/{path}"));
+            assert_eq!(status, if role < required { 403 } else { 200 }, "{role} {flags}: {body}");
+        }
+    }
+}
+
+#[test]
+fn openssl_and_curl_verify_the_names_of_a_node() {
+    let mut site = Site::new();
+    let (_, http) = site.single("tls.secret_file = 'secret'");
+    let flags = "-quiet -verify_return_error -verify_hostname kv.test -CAfile ca.pem -cert read-only.pem";
+    let mut openssl = site.command("openssl", &format!("s_client -connect 127.0.0.1:{http} {flags}"));
+    let mut openssl =
+        openssl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    openssl.stdin.take().unwrap().write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
+    let output = openssl.wait_with_output().unwrap();
+    assert!(output.status.success() && output.stdout.starts_with(b"HTTP/1.0 200"), "{output:?}");
+    for (name, status) in [("kv.test", 200), ("other.test", 0)] {
+        let target = format!("--resolve {name}:{http}:127.0.0.1 https://{name}:{http}/status");
+        assert_eq!(site.curl(&format!("--cert client.pem {target}")).0, status, "{name}");
+    }
+}
+
+#[test]
+fn the_largest_value_and_a_watch_pass_through_tls() {
+    let mut site = Site::new();
+    let url = format!("https://localhost:{}", site.single("tls.secret_file = 'secret'").1);
+    let value = "v".repeat(256 << 10);
+    site.write("value", &value);
+    assert_eq!(site.curl(&format!("--cert client.pem --upload-file value {url}/kv/k")).0, 200);
+    assert!(site.curl(&format!("--cert read-only.pem {url}/kv/k")).1 == value);
+    assert!(site.curl(&format!("--cert read-only.pem --max-time 3 {url}/watch?after=0")).1.contains(&value));
+}
+
+#[test]
+fn during_a_migration_the_port_takes_both_plaintext_and_tls() {
+    let mut site = Site::new();
+    for mode in ["allow", "prefer"] {
+        let (_, http) = site
+            .single(&format!("[tls]\ncert = 'peer.pem'\nkey = 'peer.pem'\nca = 'ca.pem'\nmode = '{mode}'"));
+        assert_eq!(site.curl(&format!("-X PUT -d v http://localhost:{http}/kv/k")).0, 200);
+        assert_eq!(
+            site.curl(&format!("--cert read-only.pem -X DELETE https://localhost:{http}/kv/k")).0,
+            403
+        );
+    }
+}
+
+#[test]
+fn the_environment_alone_configures_a_node_on_ipv6() {
+    let (mut site, [port, http]) = (Site::new(), free_ports());
+    // Containers often have no IPv6. Its notation for an IPv4 address takes the same path.
+    let host = if TcpListener::bind("[::1]:0").is_ok() { "[::1]" } else { "[::ffff:127.0.0.1]" };
+    let (own, http) = (format!("{host}:{port}"), format!("{host}:{http}"));
+    let variables =
+        [("SYNOD_DATA", "data"), ("SYNOD_LISTEN", &own), ("SYNOD_BOOTSTRAP", &own), ("SYNOD_HTTP", &http)];
+    site.spawn("serve", &variables);
+    site.wait_for(200, &format!("-X PUT -d v http://{http}/kv/k"));
+    let mut client = site.command(env!("CARGO_BIN_EXE_synod-kv-client"), "get k");
+    assert_eq!(client.envs(variables).output().unwrap().stdout, b"v\n");
+}
+
+#[test]
+fn the_released_commands_take_further_host_names() {
+    let (mut site, [port, http]) = (Site::new(), free_ports());
+    let addresses = format!("--address 127.0.0.1:{port} --http 127.0.0.1:{http}");
+    site.spawn(&format!("found --data data {addresses} --http-host a.test,b.test:80"), &[]);
+    for (name, status) in [("a.test", 200), ("B.test.:8080", 200), ("c.test", 403)] {
+        site.wait_for(
+            status,
+            &format!("-H Accept-Encoding:gzip -H Host:{name} http://127.0.0.1:{http}/status"),
+        );
+    }
+}
+
+#[test]
+fn a_node_that_cannot_serve_says_why() {
+    let (site, [port]) = (Site::new(), free_ports());
+    let cases = [
+        ("http = '0.0.0.0:0'", "allow_plaintext = true"),
+        ("http = '0.0.0.0:0'\ntls = { secret_file = 'secret', mode = 'prefer' }", "allow_plaintext = true"),
+        ("http = '127.0.0.1:0'", "contains no node"),
+        ("htp = '127.0.0.1:0'", "synod.toml:3: unknown key `htp`; did you mean `http`?"),
+    ];
+    for (settings, expected) in cases {
+        site.write("synod.toml", &format!("data = 'data'\nlisten = '127.0.0.1:{port}'\n{settings}"));
+        let output = site.server("serve --config synod.toml").output().unwrap();
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
+            "{output:?}"
+        );
+    }
+}
