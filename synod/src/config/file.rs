@@ -11,25 +11,37 @@ const MAX_BYTES: u64 = 1 << 20;
 
 pub(super) fn read(path: &Path) -> Result<Config, ConfigError> {
     let unreadable = |error| ConfigError::Read { path: path.to_owned(), error };
-    let invalid = |before: &[u8], problem: &str| {
-        let line = before.split(|byte| *byte == b'\n').count();
-        ConfigError::File { path: path.to_owned(), line, problem: problem.to_owned() }
-    };
+    let invalid = |line, problem| ConfigError::File { path: path.to_owned(), line, problem };
     let bytes = read_limited(path).map_err(unreadable)?;
-    let text = decode(&bytes)
-        .map_err(|valid| invalid(valid.as_bytes(), "the encoding is invalid; save the file as UTF-8"))?;
+    let text = decode(&bytes).map_err(|valid| {
+        invalid(valid.split('\n').count(), "the encoding is invalid; save the file as UTF-8".to_owned())
+    })?;
     // TOML has no use for a lone CR, so it can only end a line.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Only the message, because the error itself would print the offending line.
     let mut config: Config = toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.as_bytes().get(..span.start));
-        invalid(before.unwrap_or_default(), error.message())
+        let line = before.unwrap_or_default().split(|byte| *byte == b'\n').count();
+        invalid(line, format!("{}{}", error.message(), text.lines().nth(line - 1).map_or("", hint)))
     })?;
     // TLS files are read again later, when the working directory may have changed.
     if let Some(directory) = std::path::absolute(path).map_err(unreadable)?.parent() {
         config.paths().for_each(|path| *path = directory.join(&path));
     }
     Ok(config)
+}
+
+/// Names characters that look right, and that TOML's own messages don't mention.
+fn hint(line: &str) -> &'static str {
+    if line.contains(['\u{a0}', '\u{200b}', '\u{202f}', '\u{feff}']) {
+        "; the line has a no-break or zero-width space"
+    } else if line.contains(['“', '”', '„', '‘', '’']) {
+        "; the line has typographic quotes"
+    } else if line.contains('\\') && line.contains('"') {
+        "; put a path with backslashes in single quotes"
+    } else {
+        ""
+    }
 }
 
 fn read_limited(path: &Path) -> io::Result<Vec<u8>> {

@@ -148,6 +148,9 @@ fn mistakes_in_a_file_name_the_line_and_the_fix() {
         ("limits.queued_bytes = '64M'", "such as \"64MiB\""),
         ("limits.queued_bytes = 64", "expected 64 KiB to"),
         ("limits.request_bytes = '99999999999999GiB'", "to 1 GiB"),
+        ("votes\u{a0}= true", "no-break"),
+        ("data = “a”", "typographic quotes"),
+        (r#"data = "C:\Users""#, "in single quotes"),
         ("votes = true\nvotes = false", ":2: duplicate key"),
     ];
     for (file, expected) in cases {
