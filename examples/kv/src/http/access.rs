@@ -1,0 +1,111 @@
+//! Who may send which request.
+//!
+//! A browser lends its network position and its client certificate to every page that it shows. It marks requests to another origin. With
+//! DNS rebinding, a page instead points its own name at this node, and only the `Host` header gives it away.
+
+use std::net::IpAddr;
+
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, Method, Request, header};
+use synod::{Credentials, Role};
+
+/// Who is at the other end of a connection.
+pub(super) enum Caller {
+    /// Where plaintext is accepted, it may do everything.
+    Plaintext,
+    /// Plaintext on a port that requires TLS.
+    Unauthenticated,
+    Authenticated(Credentials),
+}
+
+impl Caller {
+    /// The error says why this caller may not send the request. `hosts` are the names of this node.
+    pub(super) fn authorize<B>(&self, request: &Request<B>, hosts: &[String]) -> Result<(), String> {
+        check_origin(request.headers())?;
+        match self {
+            Self::Plaintext => check_host(request.headers(), hosts),
+            Self::Unauthenticated => Err("this port requires HTTPS with a client certificate".to_owned()),
+            // The client has verified our name in the handshake, which rules out DNS rebinding.
+            Self::Authenticated(credentials) => match required_role(request) {
+                required if credentials.role() >= required => Ok(()),
+                required => Err(format!(
+                    "{:?} has the role {}, and this request needs {required}",
+                    credentials.name(),
+                    credentials.role()
+                )),
+            },
+        }
+    }
+}
+
+fn required_role<B>(request: &Request<B>) -> Role {
+    // The sessions of format version 1 have no owner, so their ids would reach those of other identities.
+    if request.uri().path() == "/session" || request.headers().contains_key("x-client-id") {
+        Role::Peer
+    } else if matches!(*request.method(), Method::GET | Method::HEAD) {
+        Role::ReadOnly
+    } else {
+        Role::Client
+    }
+}
+
+fn check_origin(headers: &HeaderMap) -> Result<(), String> {
+    let host = host(headers);
+    let is_own_origin = match headers.get("sec-fetch-site") {
+        // This also holds behind a proxy that rewrites `Host`.
+        Some(site) if site == "same-origin" => true,
+        Some(site) if site != "none" => false,
+        _ => headers.get_all(header::ORIGIN).iter().all(|origin| {
+            origin.to_str().ok().zip(host.as_ref()).is_some_and(|(origin, host)| is_origin_of(origin, host))
+        }),
+    };
+    if !is_own_origin {
+        return Err("requests from other web pages are not allowed".to_owned());
+    }
+    Ok(())
+}
+
+fn check_host(headers: &HeaderMap, hosts: &[String]) -> Result<(), String> {
+    if headers.contains_key(header::HOST)
+        && may_be_browser(headers)
+        && !host(headers).is_some_and(|host| is_own_name(host.host(), hosts))
+    {
+        return Err(
+            "the Host header is not a name of this node; to allow it, start the node with --http-host NAME"
+                .to_owned(),
+        );
+    }
+    Ok(())
+}
+
+fn host(headers: &HeaderMap) -> Option<Authority> {
+    Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok()
+}
+
+fn is_origin_of(origin: &str, host: &Authority) -> bool {
+    let (default_port, rest) = match origin.split_once("://") {
+        Some(("http", rest)) => (80, rest),
+        Some(("https", rest)) => (443, rest),
+        _ => return false,
+    };
+    rest.parse::<Authority>().is_ok_and(|origin| {
+        origin.host().eq_ignore_ascii_case(host.host())
+            && origin.port_u16().unwrap_or(default_port) == host.port_u16().unwrap_or(default_port)
+    })
+}
+
+/// Browsers always send `Accept-Encoding`, and a page can't remove it: it is a forbidden request header in the Fetch standard. curl sends
+/// none of these, so scripts can use any name.
+fn may_be_browser(headers: &HeaderMap) -> bool {
+    ["accept-encoding", "origin", "referer", "sec-fetch-site"]
+        .into_iter()
+        .any(|name| headers.contains_key(name))
+        || headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+}
+
+fn is_own_name(name: &str, hosts: &[String]) -> bool {
+    let is = |own: &str| own.trim_end_matches('.').eq_ignore_ascii_case(name.trim_end_matches('.'));
+    name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || is("localhost")
+        || hosts.iter().any(|own| is(own))
+}
