@@ -120,6 +120,10 @@ impl Cluster {
         self.wipe(node)?;
         progress(client)?;
         self.start(node)?;
+        // The manual tells operators that they can go on then.
+        eventually("readiness", || self.get(node, "/readyz"))?;
+        let members: Vec<Member> = client.ask(&Request::Members)?;
+        ensure!(members.len() == 3 && members.iter().all(|it| it.votes), "ready too early: {members:?}");
         let now = self.settle(client)?;
         let id = *now.ids.get(node).context("no id")?;
         ensure!(formation.ids.values().all(|old| *old < id), "{node} has reused the id {id}");

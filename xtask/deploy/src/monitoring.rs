@@ -9,11 +9,12 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod::Authority;
+use synod::Role;
 use xtask::workspace_root;
 
 use crate::browser::Browser;
 use crate::client::{Client, Request};
+use crate::credentials::{Credentials, Phase};
 use crate::process::{Process, eventually, fetch, free_addresses, step};
 use crate::tools;
 
@@ -60,11 +61,9 @@ pub(crate) fn run(out: &Path) -> Result<()> {
 }
 
 fn start_nodes(out: &Path, peers: [SocketAddr; 3], http: [SocketAddr; 3]) -> Result<Vec<Process>> {
-    fs::write(out.join("cluster.secret"), Authority::new_secret()?)?;
-    fs::write(
-        out.join("synod.toml"),
-        format!("bootstrap = {}\ntls.secret_file = 'cluster.secret'\n", json!(peers)),
-    )?;
+    let credentials = Credentials::pem()?;
+    credentials.write(out, "test", Role::Peer, Phase::OnlyOld)?;
+    fs::write(out.join("synod.toml"), format!("bootstrap = {}\n{}", json!(peers), credentials.settings()))?;
     let mut nodes = Vec::new();
     for (at, (listen, http)) in peers.iter().zip(http).enumerate() {
         let mut node = Command::new(std::env::current_exe()?);
@@ -127,6 +126,8 @@ impl Prometheus {
         for name in words.filter(|word| word.starts_with("synod_")).collect::<BTreeSet<_>>() {
             self.expect(name)?;
         }
+        // The certificate is valid for an hour.
+        self.expect(r#"count(ALERTS{alertname="SynodCertificateExpires"}) == 3"#)?;
         self.expect(r#"absent(ALERTS{severity="critical"})"#)
     }
 
