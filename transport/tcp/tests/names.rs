@@ -19,14 +19,18 @@ use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Frame, SendError, Transport};
 use synod_transport::rng::Rng;
 use tokio::io::DuplexStream;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{RwLock, mpsc};
+use tokio::time::{Instant, timeout};
 
 const NAME: &str = "b.test:7001";
 
 /// A network in memory, on which only [`NAME`] resolves.
 #[derive(Default)]
-struct Memory(Mutex<State>);
+struct Memory {
+    state: Mutex<State>,
+    /// Lookups hang while a test holds this for writing.
+    dns: RwLock<()>,
+}
 
 #[derive(Default)]
 struct State {
@@ -34,7 +38,6 @@ struct State {
     /// Connecting to these hangs.
     black_holes: Vec<SocketAddr>,
     records: Vec<SocketAddr>,
-    lookup_time: Duration,
     lookups: usize,
     dialled: Vec<SocketAddr>,
 }
@@ -62,8 +65,7 @@ impl Network for Memory {
 
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         self.state().lookups += 1;
-        let time = self.state().lookup_time;
-        sleep(time).await;
+        drop(self.dns.read().await);
         Some(self.state().records.clone())
             .filter(|it| name == NAME && !it.is_empty())
             .ok_or(ErrorKind::NotFound.into())
@@ -83,7 +85,7 @@ impl Listener for Port {
 
 impl Memory {
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.0.lock().unwrap()
+        self.state.lock().unwrap()
     }
 
     /// Node A, which knows B only by a name with these records. Other nodes don't connect to it.
@@ -233,17 +235,25 @@ async fn all_records_are_tried_and_the_one_that_worked_comes_first() {
 #[tokio::test(start_paused = true)]
 async fn a_lookup_may_take_ten_seconds() {
     let (network, a) = Memory::start(&[host(2)]).await;
-    network.state().lookup_time = Duration::from_millis(10_100);
-    let _b = network.passive(B, host(2)).await;
+    let (slow, _b) = (network.dns.write().await, network.passive(B, host(2)).await);
+    let early = timeout(Duration::from_millis(9_900), a.wait_for(|a| a.stats().failed > 0)).await;
+    assert!(early.is_err(), "gave up too early");
+    drop(slow);
+    reaches(&a, host(2)).await;
+    assert_eq!(a.last_error(B), None);
+
+    let hanging = network.dns.write().await;
+    a.peers().remove(B);
+    a.peers().set_name(B, NAME).unwrap();
     fails(&a, ConnectionError::Resolve(ErrorKind::TimedOut)).await;
-    network.state().lookup_time = Duration::from_millis(9_900);
+    drop(hanging);
     reaches(&a, host(2)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_known_address_works_while_lookups_hang() {
     let (network, a) = Memory::start(&[]).await;
-    network.state().lookup_time = Duration::from_secs(3600);
+    let _hanging = network.dns.write().await;
     a.peers().set(B, host(2)).unwrap();
     let (_b, start) = (network.passive(B, host(2)).await, Instant::now());
     reaches(&a, host(2)).await;
@@ -291,8 +301,8 @@ async fn a_name_stays_until_the_peer_is_removed() {
     let _b = network.passive(B, host(2)).await;
     reaches(&a, host(2)).await;
     a.peers().set_name(B, "B.Test:7001").unwrap();
-    sleep(Duration::from_secs(5)).await;
-    assert_eq!(a.stats().dialled, 3);
+    let again = timeout(Duration::from_secs(5), a.wait_for(|a| a.stats().dialled > 3)).await;
+    assert!(again.is_err(), "connected again");
 
     a.peers().set(B, host(3)).unwrap();
     reaches(&a, host(2)).await;
@@ -300,7 +310,7 @@ async fn a_name_stays_until_the_peer_is_removed() {
     a.peers().remove(B);
     assert_eq!(a.try_send(B, Class::Data, Frame::default()), Err(SendError::UnknownPeer(B)));
     a.peers().set(B, host(3)).unwrap();
-    sleep(Duration::from_secs(5)).await;
+    fails(&a, ConnectionError::Dial(ErrorKind::ConnectionRefused)).await;
     assert_eq!(a.peers().reached(B), None);
 }
 
