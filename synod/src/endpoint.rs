@@ -91,7 +91,7 @@ impl Ports {
 }
 
 async fn report_expiry(security: Security) {
-    while let Some(expiry) = security.expires_at() {
+    while let Some(expiry) = security.expires_at().await {
         let since_1970 = expiry.duration_since(UNIX_EPOCH).unwrap_or_default();
         metrics::gauge!("synod_certificate_expiry_timestamp_seconds").set(since_1970);
         tokio::time::sleep(EXPIRY_INTERVAL).await;

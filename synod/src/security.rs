@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use synod_tcp::{Network, Plaintext, Role, Stream};
+use synod_tcp::{Network, Plaintext, Refusal, Role, Stream};
 #[cfg(feature = "tls")]
 use synod_tcp::{Tls, TlsMode};
 
@@ -66,8 +66,10 @@ impl Security {
         self.tls.as_ref().is_none_or(|tls| tls.credentials().role() == Role::Peer)
     }
 
-    pub(crate) fn expires_at(&self) -> Option<SystemTime> {
-        self.tls.as_ref()?.expires_at()
+    pub(crate) async fn expires_at(&self) -> Option<SystemTime> {
+        let tls = self.tls.clone()?;
+        // It may reload the files.
+        crate::environment::Environment::default().blocking(move || tls.expires_at()).await
     }
 
     /// The network for outgoing connections.
@@ -96,7 +98,7 @@ impl Security {
         true
     }
 
-    pub(crate) fn expires_at(&self) -> Option<SystemTime> {
+    pub(crate) async fn expires_at(&self) -> Option<SystemTime> {
         None
     }
 
@@ -109,21 +111,10 @@ impl Security {
     }
 }
 
-/// Any text shows the caller that there is no TLS here.
-async fn decline(stream: Box<dyn Stream>) -> io::Error {
-    let no_tls = || io::Error::new(io::ErrorKind::PermissionDenied, "it speaks TLS, and this node has none");
-    last_words(stream, b"this Synod node has no TLS\n").await.err().unwrap_or_else(no_tls)
-}
-
-/// Sends these bytes, and waits for the other side to close. Closing with unread input would reset the connection, and could discard them.
-pub(crate) async fn last_words(mut stream: Box<dyn Stream>, bytes: &[u8]) -> io::Result<()> {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink};
-
-    stream.write_all(bytes).await?;
-    stream.shutdown().await?;
-    // However it ends, the other side is gone.
-    drop(copy(&mut stream.take(64 << 10), &mut sink()).await);
-    Ok(())
+/// Shows the caller that there is no TLS here.
+async fn decline(mut stream: Box<dyn Stream>) -> io::Error {
+    synod_tcp::refuse(&mut stream, Refusal::Tls).await;
+    io::Error::new(io::ErrorKind::PermissionDenied, "it speaks TLS, and this node has none")
 }
 
 /// Dials with TLS. It listens like the network below, because the endpoint answers handshakes itself.

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use synod_tcp::{Refusal, Role, Stream};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy, sink};
 use tokio::sync::mpsc;
 
 use crate::limits::Refusals;
 use crate::rpc;
-use crate::security::{Caller, Client, Security, TLS_HANDSHAKE, last_words};
+use crate::security::{Caller, Client, Security, TLS_HANDSHAKE};
 
 const NEEDS_TLS: &str = "the node requires TLS, and this connection is plaintext";
 const NOT_HTTP: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
@@ -82,7 +82,7 @@ impl Routes {
             }
             _ => {
                 self.refusals.note("protocol", from, &"it speaks another protocol, such as HTTP");
-                return last_words(Box::new(stream), NOT_HTTP).await;
+                return answer_http(stream).await;
             }
         };
         stream.consume(channel.prefix().len());
@@ -107,6 +107,13 @@ async fn peek(stream: Box<dyn Stream>) -> io::Result<(u8, BufReader<Box<dyn Stre
     let mut stream = BufReader::with_capacity(1, stream);
     let first = *stream.fill_buf().await?.first().ok_or(io::ErrorKind::UnexpectedEof)?;
     Ok((first, stream))
+}
+
+/// Closing with unread input would reset the connection, which could discard the response.
+async fn answer_http(mut stream: impl Stream) -> io::Result<()> {
+    stream.write_all(NOT_HTTP).await?;
+    stream.shutdown().await?;
+    copy(&mut stream.take(64 << 10), &mut sink()).await.map(drop)
 }
 
 async fn pass<T>(listener: Option<mpsc::Sender<T>>, connection: T) -> io::Result<()> {
