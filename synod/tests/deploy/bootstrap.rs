@@ -105,7 +105,7 @@ async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {
         for (sum, node) in (1..).zip(&nodes) {
             assert_eq!(node.call(&1).await, Ok(sum));
             assert_eq!(
-                node.handle().read(Consistency::Linearizable, |it| it.format()).await,
+                node.handle().read(Consistency::Linearizable, synod::Replica::format).await,
                 Ok(Format::Cbor)
             );
         }

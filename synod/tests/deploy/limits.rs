@@ -169,7 +169,7 @@ async fn a_flood_of_sessions_costs_a_healthy_client_only_its_session() {
             assert_eq!(raw.receive().await.unwrap()[0], DONE);
         }
     }
-    let sessions = target.node.handle().read(synod::Consistency::Stale, |it| it.session_count()).await;
+    let sessions = target.node.handle().read(synod::Consistency::Stale, synod::Replica::session_count).await;
     assert_eq!(sessions, Ok(MAX_SESSIONS));
     target.assert_healthy().await;
 }

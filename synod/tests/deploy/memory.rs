@@ -101,10 +101,10 @@ async fn flood(kind: Flood, address: SocketAddr) -> Vec<Box<dyn Stream>> {
             Flood::Silent | Flood::Idle => {}
             Flood::Watchers => raw.send_many(10 * LIMIT, &[14, 0xff, 0xff, 0xff, 0x7f]).await?,
             Flood::Oversize => {
-                raw.0.write_all(&[&(10u32 << 20).to_le_bytes()[..], &vec![0; 10 << 20]].concat()).await?
+                raw.0.write_all(&[&(10u32 << 20).to_le_bytes()[..], &vec![0; 10 << 20]].concat()).await?;
             }
             Flood::Unfinished => {
-                raw.0.write_all(&[&(1u32 << 20).to_le_bytes()[..], &vec![0; 1_000_000]].concat()).await?
+                raw.0.write_all(&[&(1u32 << 20).to_le_bytes()[..], &vec![0; 1_000_000]].concat()).await?;
             }
             Flood::Replies => raw.send_many(1024, &with_bytes(9, PADDING)).await?,
         }

@@ -124,7 +124,7 @@ async fn only_its_owner_can_use_a_session() {
     let mut alice = open("alice", Role::Client).await;
     assert_eq!(alice.request(&with_bytes(0, &[0])).await[0], DONE);
     // Adds 5, as the first command of the session that the last entry has opened.
-    let session = node.handle().read(synod::Consistency::Linearizable, |it| it.last()).await.unwrap();
+    let session = node.handle().read(synod::Consistency::Linearizable, synod::Replica::last).await.unwrap();
     let call = with_bytes(0, &[&[4][..], &session.to_le_bytes(), &1u64.to_le_bytes(), &[5]].concat());
     let unknown = alice.request(&with_bytes(0, &[&[4][..], &[0xee; 16], &[5]].concat())).await;
 
