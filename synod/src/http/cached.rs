@@ -36,7 +36,7 @@ mod tests {
     use std::cell::Cell;
 
     use futures_util::future::join_all;
-    use tokio::time::sleep;
+    use tokio::time::advance;
 
     use super::*;
 
@@ -44,12 +44,12 @@ mod tests {
     async fn concurrent_callers_share_one_computation() {
         let (cached, runs) = (Cached::default(), Cell::new(0));
         let compute = async || {
-            sleep(LIFETIME * 4).await;
+            advance(LIFETIME * 4).await;
             runs.replace(runs.get() + 1)
         };
         assert_eq!(join_all((0..1000).map(|_| cached.get(compute()))).await, [0; 1000]);
         assert_eq!(cached.get(compute()).await, 0);
-        sleep(LIFETIME).await;
+        advance(LIFETIME).await;
         assert_eq!(cached.get(compute()).await, 1);
     }
 }

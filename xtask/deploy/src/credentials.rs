@@ -44,7 +44,7 @@ impl Credentials {
     pub(crate) fn write(&self, directory: &Path, name: &str, role: Role, phase: Phase) -> Result<()> {
         match self {
             Self::Secret { old, new } => {
-                fs::write(directory.join("cluster.secret"), phase.trusted(old, new))?
+                fs::write(directory.join("cluster.secret"), phase.trusted(old, new))?;
             }
             Self::Pem { old, new } => {
                 let (signer, now) = (if phase < Phase::UseNew { old } else { new }, SystemTime::now());
