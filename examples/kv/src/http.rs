@@ -7,7 +7,8 @@
 //! | `DELETE /kv/{key}` | 200 `{"version":17}`, the deleted version, or `null` |
 //! | `GET /watch?after=17&prefix=a` | 200, and a line `{"key":…,"value":…,"version":…}` for each later change; without `after`, from now on. 410 `compacted` with an `index` if those changes are no longer kept |
 //! | `GET /status` | 200, what this node knows about itself |
-//! | `GET /metrics`, `/livez`, `/readyz`, `/` | see `synod::http` |
+//!
+//! The server also has the routes of [`synod::http`]: metrics, health checks and a status page.
 //!
 //! Requests for a key accept `If-Match` and `If-None-Match` as in RFC 9110. A write and its condition are atomic.
 //!

@@ -199,8 +199,11 @@ impl Server {
     ) -> anyhow::Result<()> {
         tracing::info!(node = %node.place().id, http = %listener.local_addr()?, "serving");
         let (requests, (close, closed)) = (http::Requests::default(), oneshot::channel());
-        let site =
-            Site { app: http::counting_router(node.clone(), requests.clone()), hosts: self.hosts, tls };
+        let site = Site {
+            app: http::counting_router(node.clone(), requests.clone()).merge(synod::http::router(&node)),
+            hosts: self.hosts,
+            tls,
+        };
         let serve =
             async { site.serve(listener, async { closed.await.unwrap_or_default() }).await.context("http") };
         // The node answers the open requests first. Its stop then ends the watches.

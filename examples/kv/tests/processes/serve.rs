@@ -120,6 +120,7 @@ fn three_nodes_with_one_file_become_one_cluster() {
     let stored = site.client("--config synod.toml --patience 30 put k v");
     assert!(stored.status.success(), "{stored:?}");
     for http in http {
+        site.wait_for(200, &format!("--cert read-only.pem https://localhost:{http}/readyz"));
         site.wait_for(200, &format!("--cert client.pem https://127.0.0.1:{http}/kv/k"));
     }
     assert_eq!(site.client(&format!("get k --node {peers} --tls-secret-file secret")).stdout, b"v\n");
@@ -140,6 +141,10 @@ fn each_role_may_send_only_its_requests() {
         ("", "kv/k", Role::ReadOnly),
         ("--head", "kv/k", Role::ReadOnly),
         ("", "status", Role::ReadOnly),
+        ("", "metrics", Role::ReadOnly),
+        ("", "livez", Role::ReadOnly),
+        ("", "readyz", Role::ReadOnly),
+        ("", "", Role::ReadOnly),
         ("-X PUT -d new", "kv/k", Role::Client),
         ("-X DELETE", "kv/k", Role::Client),
         ("-X POST", "session", Role::Peer),
@@ -160,6 +165,10 @@ fn each_role_may_send_only_its_requests() {
             let (status, body) = site.curl(&format!("--cert {role}.pem {flags} {url}/{path}"));
             assert_eq!(status, if role < required { 403 } else { 200 }, "{role} {flags}: {body}");
         }
+    }
+    let metrics = site.curl(&format!("--cert read-only.pem {url}/metrics")).1;
+    for reason in ["http_forbidden", "http_tls"] {
+        assert!(metrics.contains(&format!("synod_refusals_total{{reason=\"{reason}\"}}")), "{metrics}");
     }
 }
 
