@@ -16,7 +16,7 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// progress.
 #[derive(Clone)]
 pub struct Admin {
-    cluster: Arc<dyn Rpc>,
+    pub(crate) cluster: Arc<dyn Rpc>,
     network: Arc<dyn Network>,
     timeout: Duration,
 }
@@ -130,7 +130,7 @@ impl Admin {
     }
 
     /// Each operation describes a goal, so it can be repeated.
-    async fn until_done(&self, request: &Request) -> Result<Response, AdminError> {
+    pub(crate) async fn until_done(&self, request: &Request) -> Result<Response, AdminError> {
         match until_final(&*self.cluster, request, self.timeout).await {
             Response::Refused(why) | Response::Removed(why) | Response::Unsupported(why) => {
                 Err(AdminError::Refused(why))

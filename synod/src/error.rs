@@ -52,6 +52,9 @@ pub enum StartError {
         "the log is missing, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
     )]
     LogLost,
+    /// A restore into this data directory was interrupted. Nothing was changed.
+    #[error("a restore into the data directory was interrupted; repeat it, or empty the directory")]
+    RestoreUnfinished,
     /// The log contains something that this version can't continue from.
     #[error("cannot continue from the log: {0}")]
     Restore(#[from] RestoreError),

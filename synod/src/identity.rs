@@ -15,7 +15,7 @@ use crate::environment::Environment;
 
 const RECORD: &str = "node";
 /// The version of the directory's layout and of the identity. Directories without a version have this one.
-const VERSION: u32 = 2;
+pub(crate) const VERSION: u32 = 2;
 
 /// The identity of a node, and the store that keeps it.
 pub(crate) struct Identity {

@@ -87,3 +87,5 @@ struct Compose;
 
 #[cfg(feature = "raft")]
 pub use locks::{LockInfo, LockPage};
+#[cfg(feature = "raft")]
+pub mod backup;

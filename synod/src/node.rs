@@ -13,7 +13,7 @@ mod autopilot;
 mod builder;
 mod changes;
 mod connected;
-mod directory;
+pub(crate) mod directory;
 mod folder;
 #[cfg(feature = "membership")]
 mod gossip;

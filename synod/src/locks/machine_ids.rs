@@ -6,11 +6,15 @@ use std::time::{Duration, Instant};
 use synod_idgen::layout::{Layout, Position};
 use synod_idgen::machine::{Grant, NodeGrants};
 use synod_idgen::node::NodeId;
+use synod_idgen::wall::{System, TimeSource as _};
 use synod_lease::table::Refused;
 use tokio::runtime::Handle;
 
 use super::lease::End;
 use super::{Lock, LockError, Locks};
+
+/// For how long after its end a cluster's generators may still make ids: ten seconds below their ceilings, and five for clock skew.
+const LOST_CEILINGS: Duration = Duration::from_secs(15);
 
 /// Gives each process a node number of its own, so that their Snowflake ids differ. In async code, use [`Locks::snowflakes`]. Otherwise a
 /// [`Granted`](synod_idgen::machine::Granted) uses it:
@@ -30,7 +34,8 @@ use super::{Lock, LockError, Locks};
 /// # Ok(()) }
 /// ```
 ///
-/// The lock service remembers up to which time each number was used. So ids stay unique even if a clock is wrong.
+/// The lock service remembers up to which time each number was used. So ids stay unique even if a clock is wrong. After a
+/// [restore](crate::backup::restore), that needs a window of at most ten seconds, and clocks within five seconds of each other.
 ///
 /// Only [`release`](NodeGrants::release) frees a number at once. If this value is dropped, the number is free when its term is over,
 /// because other threads may still use the generator until then.
@@ -141,10 +146,28 @@ async fn start<L: Layout>(
         lock.release().await;
         return Err(LockError::Unreadable(what));
     };
+    let floor = floor.max(outwait_lost_cluster(lock.token()).await);
     let ceiling = wanted.plus_time(asked.elapsed()).max(floor.plus(1 << L::SEQUENCE_BITS));
     lock.save(&ceiling.as_u64().to_le_bytes()).await?;
     // In this order, a pause between the two readings shortens the term.
     let term = asked.elapsed() + lock.left();
     let grant = Grant { node, turn: lock.token(), floor, ceiling, term };
     Ok((lock, grant))
+}
+
+/// A restored or recovered cluster doesn't know the last ceilings of the lost one. But its log began at the time of the restore in
+/// microseconds, so every token is at least that. Returns a floor above those ceilings, once the clock has reached it.
+///
+/// An index grows more slowly than the time, so this waits only just after a restore. The tokens of other clusters are times in 1970.
+async fn outwait_lost_cluster<L: Layout>(token: u64) -> Position<L> {
+    let end = Duration::from_micros(token) + LOST_CEILINGS;
+    // If the clock is further behind, the generator treats that as a step back.
+    let wait = end.saturating_sub(System.wall()).min(LOST_CEILINGS);
+    if !wait.is_zero() {
+        tracing::info!(
+            "ids wait for {wait:.1?}, so that they don't repeat those from before the cluster was restored"
+        );
+        tokio::time::sleep(wait).await;
+    }
+    Position::at(end)
 }

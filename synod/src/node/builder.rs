@@ -13,12 +13,14 @@ use synod_transport::replication::ReplicatedLog;
 use synod_transport::store::{LogStore, SnapshotStore};
 
 use super::Node;
+use super::directory::restore::restore_with;
 use super::directory::{Directory, Recovered};
 use super::launch::{Engine, Launch};
 use super::options::NodeOptions;
 use super::protocol::Protocol;
 use super::startup::{Extras, Start, Startup};
 use crate::address::resolve;
+use crate::backup::error::BackupError;
 use crate::builtin::Builtins;
 use crate::environment::Environment;
 use crate::error::StartError;
@@ -158,6 +160,18 @@ impl<A: App> NodeBuilder<A> {
         let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
         environment
             .blocking(move || open(storage, true, inner)?.recover(replica(app, skipped)?, address))
+            .await
+    }
+
+    /// Like [`backup::restore`](crate::backup::restore), into the stores of this builder. Then start the node as usual.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn restore(self, backup: impl Into<std::path::PathBuf>) -> Result<Recovered, BackupError> {
+        let (Self { storage, environment, .. }, backup) = (self, backup.into());
+        environment
+            .clone()
+            .blocking(move || restore_with(&backup, storage, environment, &mut |_, _| ()))
             .await
     }
 

@@ -32,6 +32,10 @@ pub(super) struct View {
 
 /// Tells the network where a member is.
 pub(super) fn point_to(peers: &Peers, id: NodeId, address: SocketAddr) {
+    // The snapshot from a restore has no address for its node. The one that its connection has named stays.
+    if address.port() == 0 {
+        return;
+    }
     if let Err(error) = peers.set(id, address) {
         tracing::warn!("member {id} can't be reached: {error}");
     }

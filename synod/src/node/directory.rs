@@ -9,6 +9,9 @@
 //! The members are stored nowhere else. A new cluster begins with a snapshot of nothing, whose only member is its first node. To
 //! recover a cluster, a survivor makes a snapshot in which it is the only member, far above all indexes used before.
 
+pub(crate) mod inspect;
+pub(crate) mod restore;
+
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -30,6 +33,8 @@ use crate::storage::{Log, Snapshots, Storage, Stores};
 
 /// The id of the node that bootstraps a cluster.
 const FIRST: NodeId = NodeId::new(1);
+/// The name of a record next to the identity. It isn't empty while a restore is unfinished.
+const RESTORING: &str = "restoring";
 /// How many entries are applied at a time when a cluster is recovered.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -68,6 +73,9 @@ pub(super) struct Parts {
 impl Directory {
     pub(super) fn open(storage: Storage, environment: Environment) -> Result<Self, StartError> {
         let (state, stores) = storage.open()?;
+        if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
+            return Err(StartError::RestoreUnfinished);
+        }
         let record = Record::load(state, stores.sentinel(), &environment)?;
         let mut directory = Self { stores, record, environment };
         if directory.record.place.is_none() && directory.last()? > Position::ZERO {

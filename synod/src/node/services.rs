@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::group::Group;
 use super::shared_log::SharedLog;
+use crate::backup::server::BackupServer;
 use crate::environment::Environment;
 use crate::locks::server::LockServer;
 use crate::rpc::{Request, Response, Rpc};
@@ -26,6 +27,7 @@ pub(super) struct Services<A> {
     pub(super) group: Arc<Group<Replica<A>>>,
     pub(super) log: Arc<SharedLog<A>>,
     pub(super) locks: LockServer<A>,
+    pub(super) backups: BackupServer<A>,
     pub(super) feed: Feed,
     pub(super) environment: Environment,
 }
@@ -39,6 +41,7 @@ impl<A: App> Rpc for Services<A> {
             // Boxed, so that this future stays small.
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
             Request::Register(request) => Box::pin(self.log.register(&request)).await,
+            Request::Backup(request) => Box::pin(self.backups.request(request)).await,
             Request::CanMigrate => {
                 self.rehearse().await.map_err(|error| Response::Refused(error.to_string()))
             }

@@ -8,12 +8,14 @@ use synod_service::{App, Format, Replica};
 
 use super::Node;
 use super::directory::Directory;
+use super::directory::restore::take_address;
 use super::joining::{Contact, Joiner, follow_advice};
 use super::launch::{Launch, Launched};
 use super::record::Joining;
 use super::serve;
 use super::services::{Services, compare_states, guard_watches};
 use super::shared_log::SharedLog;
+use crate::backup::server::BackupServer;
 use crate::error::StartError;
 use crate::locks::server::LockServer;
 use crate::retry::Retry;
@@ -157,10 +159,18 @@ async fn complete<A: App>(
     }
     let log = Arc::new(SharedLog::new(Arc::clone(group)));
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
+    let (backups, released) = BackupServer::new(
+        Arc::clone(group),
+        group.place.cluster,
+        environment.clone(),
+        lifecycle.shutdown.clone(),
+    );
+    lifecycle.spawn_graceful(released);
     let services = Services {
         group: Arc::clone(group),
         log,
         locks,
+        backups,
         feed: feed.clone(),
         environment: environment.clone(),
     };
@@ -192,6 +202,7 @@ async fn complete<A: App>(
     {
         // The only voter needs nobody else, so it can be as ready as after its first start.
         until(node, is_current).await.map_err(StartError::Failed)?;
+        until(node, || take_address(group)).await.map_err(StartError::Failed)?;
     }
     lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
     #[cfg(feature = "membership")]

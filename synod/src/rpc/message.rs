@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::message::BackupRequest;
+
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
@@ -54,6 +56,8 @@ pub(crate) enum Request {
     Watch { after: u64 },
     /// Read or change a register.
     Register(Bytes),
+    /// For the backup server.
+    Backup(BackupRequest),
 }
 
 impl Request {

@@ -1,6 +1,7 @@
 //! Access to the disk, behind a few operations that tests can make fail one by one.
 
 pub(crate) mod owned;
+pub(crate) mod read_only;
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -4,7 +4,7 @@ use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::{HardState, LogSummary};
 
 use crate::error::WalError;
-use crate::files::RealFiles;
+use crate::files::read_only::ReadOnlyFiles;
 use crate::format::{Checkpoint, Kind};
 use crate::log::{Part, visit_parts};
 use crate::recover::{Recovery, scan};
@@ -69,7 +69,7 @@ pub fn inspect(
     dir: impl AsRef<Path>,
     mut visit: impl FnMut(Record),
 ) -> Result<(LogSummary, Recovery), WalError> {
-    let scan = scan(&RealFiles, dir.as_ref(), &mut |record| {
+    let scan = scan(&ReadOnlyFiles, dir.as_ref(), &mut |record| {
         let content = match record.head.kind {
             Kind::Checkpoint => {
                 let checkpoint = Checkpoint::decode(record.body).unwrap_or_default();

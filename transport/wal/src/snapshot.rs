@@ -23,6 +23,7 @@ use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{SnapshotMeta, SnapshotStore, check_install, fresh_part};
 
 use crate::error::{Damage, WalError};
+use crate::files::read_only::ReadOnlyFiles;
 use crate::files::{Files, Handle, RealFiles, absolute, open_if_exists, owned};
 use crate::format::{later_version, position_at, put, put_position, u32_at, u64_at};
 use crate::state::{fatal, open_dir};
@@ -59,6 +60,17 @@ impl FileSnapshotStore {
     /// [`WalError::Corrupt`] if the snapshot is damaged, [`WalError::Newer`], [`WalError::Locked`] or [`WalError::Io`].
     pub fn open(dir: impl AsRef<Path>, limit: u64) -> Result<Self, WalError> {
         Self::open_on(Arc::new(RealFiles), &absolute(dir.as_ref())?, limit)
+    }
+
+    /// Verifies the snapshot in a directory, if there is one, without locking, creating or changing anything.
+    ///
+    /// # Errors
+    /// [`WalError::Corrupt`], [`WalError::Newer`] or [`WalError::Io`].
+    pub fn inspect(dir: impl AsRef<Path>) -> Result<Option<SnapshotMeta>, WalError> {
+        let path = dir.as_ref().join(NAME);
+        let file = open_if_exists(&ReadOnlyFiles, &path)
+            .map_err(WalError::io(format!("opening {}", path.display())))?;
+        file.map(|file| verify(&path, &*file)).transpose()
     }
 
     pub(crate) fn open_on(files: Arc<dyn Files>, dir: &Path, limit: u64) -> Result<Self, WalError> {

@@ -15,6 +15,7 @@ use synod_transport::store::state::check_name;
 use synod_transport::store::{StateStore, StoreError};
 
 use crate::error::{Damage, WalError};
+use crate::files::read_only::ReadOnlyFiles;
 use crate::files::{Files, RealFiles, absolute, lock_dir, open_if_exists, owned};
 use crate::format::{later_version, u32_at};
 
@@ -41,6 +42,19 @@ impl FileStateStore {
     /// [`WalError::Locked`] or [`WalError::Io`].
     pub fn open(dir: impl AsRef<Path>) -> Result<Self, WalError> {
         Self::open_on(Arc::new(RealFiles), &absolute(dir.as_ref())?)
+    }
+
+    /// Opens the directory without locking, creating or changing anything. Every write fails.
+    ///
+    /// # Errors
+    /// [`WalError::Io`].
+    pub fn open_read_only(dir: impl AsRef<Path>) -> Result<Self, WalError> {
+        Ok(Self {
+            files: Arc::new(ReadOnlyFiles),
+            dir: absolute(dir.as_ref())?,
+            failed: None,
+            _lock: Box::new(()),
+        })
     }
 
     pub(crate) fn open_on(files: Arc<dyn Files>, dir: &Path) -> Result<Self, WalError> {

@@ -1,0 +1,34 @@
+//! How a client fetches a backup from the leader, in postcard. Variants are only ever added at the end.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum BackupRequest {
+    /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if
+    /// that takes another pass over the state.
+    Begin { measure: bool },
+    /// Return the next [`Chunk`]. It is empty if there was none for a second.
+    Read { id: u64 },
+    /// Release the frozen state.
+    Cancel { id: u64 },
+}
+
+/// Where and when a state was frozen.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Origin {
+    pub(super) cluster: u128,
+    /// No entry has a higher one. Neither has the grantor of locks, which ignores lower ones.
+    pub(super) term: u64,
+    pub(super) index: u64,
+    pub(super) time_us: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Chunk {
+    pub(super) bytes: Bytes,
+    /// The state has at least this many bytes.
+    pub(super) total: u64,
+    /// In the last chunk: the CRC-32C of the whole state.
+    pub(super) checksum: Option<u32>,
+}

@@ -1,0 +1,175 @@
+//! Reads a backup or a data directory, and writes nothing.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+use synod_membership::configuration::Configuration;
+use synod_transport::ids::{Incarnation, LogIndex, Position};
+use synod_transport::machine::Message as _;
+use synod_transport::store::{HardState, LogSummary, SnapshotMeta, StateStore as _};
+use synod_transport::wire::Reader;
+use synod_wal::{FileSnapshotStore, FileStateStore};
+
+use super::{FIRST, RESTORING};
+use crate::backup::error::BackupError;
+use crate::backup::file::{BackupFile, BackupInfo};
+use crate::environment::Environment;
+use crate::error::StartError;
+use crate::identity;
+use crate::node::record::{Place, Record};
+
+/// What [`inspect`] has found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Inspection {
+    /// An intact backup.
+    Backup(BackupInfo),
+    /// A data directory. It is intact if it has no [`problems`](DirectoryInfo::problems).
+    Directory(Box<DirectoryInfo>),
+}
+
+/// What the data directory of a stopped node contains. Parts that can't be read are `None`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct DirectoryInfo {
+    /// The cluster and the node. `None` if it hasn't bootstrapped or joined a cluster yet.
+    pub identity: Option<Place>,
+    /// How often the directory was opened.
+    pub incarnation: Incarnation,
+    /// The latest members that the node has stored.
+    pub members: Option<Configuration>,
+    /// Everything up to this index is known to be committed.
+    pub committed: LogIndex,
+    /// The last entry in the log or the snapshot.
+    pub last: Option<Position>,
+    /// The last entry in the snapshot, and the size of its state in bytes.
+    pub snapshot: Option<(Position, u64)>,
+    /// The bytes of an unsynced write at the end of the log. They are harmless, and the next start removes them.
+    pub torn_bytes: u64,
+    /// Damage, and whatever else would keep the node from starting.
+    pub problems: Vec<String>,
+}
+
+/// Describes a backup or the data directory of a stopped node, and verifies all checksums. It only reads, so it also works on a read-only
+/// mount. No node can start on the directory meanwhile. It can't read replaced stores, and reports them as missing.
+///
+/// This blocks. For a backup, `progress` gets the bytes that are done and their total.
+///
+/// # Errors
+/// If the path is something else, the node is running, or the backup is damaged. Damage in a data directory is listed in
+/// [`DirectoryInfo::problems`] instead, next to what is still readable.
+pub fn inspect(
+    path: impl AsRef<Path>,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<Inspection, BackupError> {
+    let path = path.as_ref();
+    if fs::metadata(path).map_err(BackupError::io(path))?.is_dir() {
+        return Ok(Inspection::Directory(Box::new(directory(path)?)));
+    }
+    let backup = BackupFile::open(path)?;
+    backup.verify(&mut |done| progress(done, backup.info.state_bytes))?;
+    Ok(Inspection::Backup(backup.info))
+}
+
+fn directory(path: &Path) -> Result<DirectoryInfo, BackupError> {
+    let exists = |name: &str| path.join(name).try_exists().map_err(BackupError::io(path));
+    let is_ours = |name: &str| path.join(name).is_dir() && path.join(name).join("LOCK").exists();
+    let has_identity = path.join("identity").is_dir() && exists("identity/node.state")?;
+    if !has_identity && !["identity", "log", "snapshot"].into_iter().any(is_ours) {
+        return Err(BackupError::NotADataDirectory(path.to_owned()));
+    }
+    let (_lock, mut info) = (lock_shared(path)?, DirectoryInfo::default());
+    let identity = read_identity(path, has_identity, &mut info);
+    let log = exists("log")?.then(|| synod_wal::inspect(path.join("log"), |_| ())).transpose();
+    let snapshot = FileSnapshotStore::inspect(path.join("snapshot"));
+    info.problems.extend(identity.err().map(|error| error.to_string()));
+    info.problems
+        .extend([log.as_ref().err(), snapshot.as_ref().err()].into_iter().flatten().map(ToString::to_string));
+    if matches!(snapshot, Ok(None)) {
+        let is_purged = matches!(&log, Ok(Some((log, _))) if log.base > Position::ZERO);
+        if is_purged || info.identity.is_some_and(|it| it.id == FIRST) {
+            info.problems.push(StartError::SnapshotLost.to_string());
+        }
+    }
+    let snapshot = snapshot.ok().flatten();
+    info.snapshot = snapshot.as_ref().map(|it| (it.at, it.len));
+    let summary = log.map(|log| {
+        let (summary, recovery) = log.unwrap_or_default();
+        info.torn_bytes = recovery.torn.map_or(0, |torn| torn.bytes);
+        check_log(&summary, snapshot.as_ref(), &mut info);
+        summary
+    });
+    if let Some((_, members)) =
+        summary.unwrap_or_default().with_snapshot(snapshot.as_ref()).configurations.pop()
+    {
+        match Configuration::decode(&mut Reader::new(members)) {
+            Ok(members) => info.members = Some(members),
+            Err(error) => info.problems.push(format!("the list of members can't be read: {error}")),
+        }
+    }
+    Ok(info)
+}
+
+/// Keeps nodes out. A copy of a directory may have no lock file.
+fn lock_shared(directory: &Path) -> Result<Option<File>, BackupError> {
+    let path = directory.join("identity/LOCK");
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(BackupError::io(&path))?,
+    };
+    match flock(&file, FlockOperation::NonBlockingLockShared) {
+        Ok(()) => Ok(Some(file)),
+        Err(Errno::WOULDBLOCK) => Err(BackupError::InUse(directory.to_owned())),
+        Err(error) => Err(BackupError::Io(path, error.into())),
+    }
+}
+
+fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Result<(), StartError> {
+    let mut state = FileStateStore::open_read_only(directory.join("identity"))?;
+    if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
+        return Err(StartError::RestoreUnfinished);
+    }
+    if !exists {
+        return Err(StartError::IdentityLost);
+    }
+    // Without one, the check would try to write it.
+    if state.get("format-version")?.is_some() {
+        state.check_version(identity::VERSION)?;
+    }
+    let record = Record::load(Box::new(state), None, &Environment::default())?;
+    // Loading counts the incarnation that a start would save.
+    info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
+    (info.identity, info.committed) = (record.place, record.committed);
+    for name in state_names(directory)? {
+        record.identity.state.get(&name)?;
+    }
+    if record.is_outdated()? { Err(StartError::EntriesLost) } else { Ok(()) }
+}
+
+/// All records next to the identity.
+fn state_names(directory: &Path) -> Result<Vec<String>, synod_transport::store::StoreError> {
+    let mut names = Vec::new();
+    for entry in directory.join("identity").read_dir()? {
+        names.extend(entry?.file_name().to_str().and_then(|it| it.strip_suffix(".state")).map(str::to_owned));
+    }
+    Ok(names)
+}
+
+fn check_log(log: &LogSummary, snapshot: Option<&SnapshotMeta>, info: &mut DirectoryInfo) {
+    let newest = snapshot.map_or(Position::ZERO, |snapshot| snapshot.at);
+    info.last = Some(log.last().max(newest));
+    info.committed = info.committed.max(newest.index);
+    match log.hard_state {
+        None if info.identity.is_some() => info.problems.push(StartError::LogLost.to_string()),
+        Some(HardState::LOST_ENTRIES) => info.problems.push(StartError::EntriesLost.to_string()),
+        _ => {}
+    }
+    if snapshot.is_some() && log.base.index > newest.index {
+        let (base, newest) = (log.base.index, newest.index);
+        info.problems
+            .push(format!("the log begins after entry {base}, but the snapshot ends with entry {newest}"));
+    }
+}

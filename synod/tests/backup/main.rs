@@ -1,0 +1,91 @@
+//! Backups of real nodes, restores, and offline checks.
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a test's failure is a panic"
+)]
+
+mod files;
+mod restores;
+mod transfers;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod::backup::{BackupError, DirectoryInfo, Inspection, inspect};
+use synod::{App, Consistency, Node, NodeBuilder, Recovered, Replica, Start, Storage};
+
+/// Appends texts, and replies with the log index.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct List(Vec<String>);
+
+type ListNode = Node<Replica<List>>;
+
+impl App for List {
+    type Command = String;
+    type Reply = u64;
+
+    fn apply(&mut self, text: String, index: u64) -> u64 {
+        self.0.push(text);
+        index
+    }
+}
+
+fn builder<A: App>(storage: impl Into<Storage>, app: A) -> NodeBuilder<A> {
+    Node::builder(storage, app).listen("127.0.0.1:0").options(|options| {
+        options.consensus.election_timeout = Duration::from_millis(500);
+        options.consensus.heartbeat_interval = Duration::from_millis(50);
+    })
+}
+
+async fn start(storage: impl Into<Storage>, start: Start) -> ListNode {
+    soon(builder(storage, List::default()).start(start)).await.unwrap()
+}
+
+fn join<A: App>(node: &Node<Replica<A>>) -> Start {
+    Start::join([node.address().to_string()])
+}
+
+async fn soon<F: Future>(future: F) -> F::Output {
+    tokio::time::timeout(Duration::from_secs(90), future).await.unwrap()
+}
+
+async fn voters<A: App>(node: &Node<Replica<A>>, count: usize) {
+    soon(
+        node.wait_for_members(|it| {
+            !it.is_joint() && it.iter().filter(|(id, _)| it.votes(*id)).count() == count
+        }),
+    )
+    .await;
+}
+
+async fn texts(node: &ListNode) -> Vec<String> {
+    node.read(Consistency::Linearizable, |list| list.0.clone()).await.unwrap()
+}
+
+fn restore(backup: &Path, directory: &Path) -> Result<Recovered, BackupError> {
+    synod::backup::restore(backup, directory, |_, _| ())
+}
+
+fn inspect_directory(path: &Path) -> DirectoryInfo {
+    match inspect(path, |_, _| ()).unwrap() {
+        Inspection::Directory(info) => *info,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Everything below a directory, with each file's time of change and size.
+fn tree(directory: &Path) -> BTreeMap<PathBuf, (std::time::SystemTime, u64)> {
+    let mut found = BTreeMap::new();
+    for entry in directory.read_dir().unwrap().map(Result::unwrap) {
+        let metadata = entry.metadata().unwrap();
+        found.insert(entry.path(), (metadata.modified().unwrap(), metadata.len()));
+        if metadata.is_dir() {
+            found.extend(tree(&entry.path()));
+        }
+    }
+    found
+}
