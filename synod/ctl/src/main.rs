@@ -1,2 +1,127 @@
-//! Operates any cluster that is built on synod.
-fn main() {}
+#![doc = include_str!("../README.md")]
+
+mod backup;
+mod cert;
+mod cluster;
+mod connect;
+mod output;
+mod status;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::{Parser, Subcommand};
+use tracing_subscriber::filter::LevelFilter;
+
+use output::{Format, PipeClosed, printable};
+
+/// What a shell reports for a process that a closed pipe has ended.
+const PIPE_CLOSED: u8 = 141;
+
+/// Operates any cluster that is built on Synod.
+#[derive(Parser)]
+#[command(version)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    options: connect::Options,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Show the members, the leader and their lag. Without a leader, show what each given node knows, and fail.
+    Status(Format),
+    /// List or change the members.
+    Members {
+        #[command(subcommand)]
+        command: Option<cluster::Members>,
+    },
+    /// Transfer the leadership.
+    Transfer {
+        /// The id of the next leader [default: the voter with the longest log].
+        to: Option<u64>,
+    },
+    /// List the held locks.
+    Locks(Format),
+    /// Switch a cluster of format version 2 to version 3. This can't be undone.
+    Migrate,
+    /// Create secrets, CAs and certificates, or show a certificate.
+    #[command(subcommand)]
+    Cert(cert::Command),
+    /// Write the state of the running cluster to a new file.
+    Backup {
+        /// It must not exist.
+        file: PathBuf,
+    },
+    /// Make the first node of a new cluster from a backup. Stop all old nodes first.
+    Restore {
+        /// The backup.
+        file: PathBuf,
+        /// A new or empty data directory.
+        directory: PathBuf,
+    },
+    /// Describe a backup, or the data directory of a stopped node. Changes nothing.
+    Inspect {
+        /// The file or the directory.
+        path: PathBuf,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Check all checksums of a backup, or of the data directory of a stopped node. Changes nothing.
+    Verify {
+        /// The file or the directory.
+        path: PathBuf,
+    },
+}
+
+fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let logger = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).with_writer(io::stderr);
+    logger.without_time().with_target(false).log_internal_errors(false).init();
+    match run(cli) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<PipeClosed>() => ExitCode::from(PIPE_CLOSED),
+        Err(error) => {
+            // If this fails too, only the exit status is left to say it.
+            drop(writeln!(io::stderr(), "error: {}", printable(&describe(&error))));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(Cli { command, options }: Cli) -> Result<()> {
+    match command {
+        Command::Status(format) => online(status::show(&options, format)),
+        Command::Members { command } => online(cluster::members(&options, command)),
+        Command::Transfer { to } => online(cluster::transfer(&options, to)),
+        Command::Locks(format) => online(cluster::locks(&options, format)),
+        Command::Migrate => online(cluster::migrate(&options)),
+        Command::Cert(command) => cert::run(&options, command),
+        Command::Backup { file } => online(backup::take(&options, &file)),
+        Command::Restore { file, directory } => backup::restore(&file, &directory),
+        Command::Inspect { path, format } => backup::inspect(&path, format),
+        Command::Verify { path } => backup::verify(&path),
+    }
+}
+
+fn online(work: impl Future<Output = Result<()>>) -> Result<()> {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting tokio")?;
+    let done = runtime.block_on(work);
+    // The lookup of a host name can't be cancelled.
+    runtime.shutdown_timeout(Duration::from_secs(1));
+    done
+}
+
+/// The chain of causes. Some errors already quote theirs.
+fn describe(error: &anyhow::Error) -> String {
+    let causes = error.chain().skip(1).map(ToString::to_string);
+    causes.fold(
+        error.to_string(),
+        |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") },
+    )
+}

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use metrics::counter;
 use serde::Serialize;
 use synod_node::{Consistency, Service};
 use synod_service::{App, Frozen, Replica, StoreError};
@@ -86,8 +87,10 @@ impl<A: App> BackupServer<A> {
     async fn begin(&self, measure: bool) -> Result<(u64, Origin), Response> {
         // All of a client's requests find their way to the leader, so that is where its reads will arrive.
         self.group.require_leader()?;
-        let busy = |_| Response::NotDone(format!("the leader is already serving {MAX_BACKUPS} backups"));
-        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(busy)?;
+        let busy = |_| Response::Busy(format!("the leader is already serving {MAX_BACKUPS} backups"));
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(busy);
+        let permit =
+            permit.inspect_err(|_| counter!("synod_refusals_total", "reason" => "backups").increment(1))?;
         let id = self.environment.random().map_err(|error| Response::Refused(error.to_string()))?;
         let freeze = move |replica: &Replica<A>| {
             // A state in memory arrives in one write, which shows its size. One in a database is cheap to freeze twice.

@@ -1,5 +1,6 @@
 //! Reads a backup or a data directory, and writes nothing.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -13,7 +14,7 @@ use synod_transport::store::{HardState, LogSummary, SnapshotMeta, StateStore as 
 use synod_transport::wire::Reader;
 use synod_wal::{FileSnapshotStore, FileStateStore};
 
-use super::{FIRST, RESTORING};
+use super::RESTORING;
 use crate::backup::error::BackupError;
 use crate::backup::file::{BackupFile, BackupInfo};
 use crate::environment::Environment;
@@ -41,6 +42,8 @@ pub struct DirectoryInfo {
     pub incarnation: Incarnation,
     /// The latest members that the node has stored.
     pub members: Option<Configuration>,
+    /// The `host:port` of each member that has a host name, by the id of its store.
+    pub names: BTreeMap<u64, String>,
     /// Everything up to this index is known to be committed.
     pub committed: LogIndex,
     /// The last entry in the log or the snapshot.
@@ -85,12 +88,12 @@ fn directory(path: &Path) -> Result<DirectoryInfo, BackupError> {
     let identity = read_identity(path, has_identity, &mut info);
     let log = exists("log")?.then(|| synod_wal::inspect(path.join("log"), |_| ())).transpose();
     let snapshot = FileSnapshotStore::inspect(path.join("snapshot"));
-    info.problems.extend(identity.err().map(|error| error.to_string()));
+    info.problems.extend(identity.as_ref().err().map(ToString::to_string));
     info.problems
         .extend([log.as_ref().err(), snapshot.as_ref().err()].into_iter().flatten().map(ToString::to_string));
     if matches!(snapshot, Ok(None)) {
         let is_purged = matches!(&log, Ok(Some((log, _))) if log.base > Position::ZERO);
-        if is_purged || info.identity.is_some_and(|it| it.id == FIRST) {
+        if is_purged || matches!(identity, Ok(true)) {
             info.problems.push(StartError::SnapshotLost.to_string());
         }
     }
@@ -127,7 +130,8 @@ fn lock_shared(directory: &Path) -> Result<Option<File>, BackupError> {
     }
 }
 
-fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Result<(), StartError> {
+/// Returns whether the node is a founder. Those have had a snapshot from the beginning.
+fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Result<bool, StartError> {
     let mut state = FileStateStore::open_read_only(directory.join("identity"))?;
     if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
         return Err(StartError::RestoreUnfinished);
@@ -143,10 +147,15 @@ fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Re
     // Loading counts the incarnation that a start would save.
     info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
     (info.identity, info.committed) = (record.place, record.committed);
+    info.names = record.names()?.into_iter().filter_map(|(store, name)| Some((store, name?))).collect();
     for name in state_names(directory)? {
         record.identity.state.get(&name)?;
     }
-    if record.is_outdated()? { Err(StartError::EntriesLost) } else { Ok(()) }
+    if record.is_outdated()? {
+        return Err(StartError::EntriesLost);
+    }
+    let founders = record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
+    Ok(record.place.is_some_and(|place| place.id.get() <= founders))
 }
 
 /// All records next to the identity.

@@ -86,7 +86,7 @@ pub(in crate::node) fn restore_with(
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
     let place =
-        Place { cluster: Mark::of(backup.info.cluster).apply(directory.random_cluster()?), id: FIRST };
+        Place { cluster: Mark::of(backup.info.cluster).new_cluster(&directory.environment)?, id: FIRST };
     directory.set_place(place)?;
     directory.record.identity.state.set(RESTORING, &[])?;
     Ok(Recovered { place, certain: last.index, last, next: index.next() })
@@ -94,7 +94,7 @@ pub(in crate::node) fn restore_with(
 
 /// Stores the address of a restored node at its first start. Returns false if that has to be repeated.
 pub(in crate::node) async fn take_address<V>(group: &Group<V>) -> bool {
-    group.changes.address_of(group.place.id) != Some(NO_ADDRESS)
+    group.members().get(group.place.id).is_none_or(|own| own.address != NO_ADDRESS)
         || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
 }
 
