@@ -101,3 +101,7 @@ pub mod backup;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub use rpc::fuzzing;
+
+#[cfg(all(doctest, feature = "tls"))]
+#[doc = include_str!("../../docs/security.md")]
+struct Security;
