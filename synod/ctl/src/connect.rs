@@ -43,7 +43,9 @@ impl Options {
             .clone()
             .or_else(|| Some(env::var_os("SYNOD_BOOTSTRAP")?.to_string_lossy().into_owned()));
         let list = list.unwrap_or_default();
-        let seeds = list.split(|it: char| matches!(it, ',' | '\u{feff}') || it.is_whitespace()).filter(|it| !it.is_empty());
+        let seeds = list
+            .split(|it: char| matches!(it, ',' | '\u{feff}') || it.is_whitespace())
+            .filter(|it| !it.is_empty());
         let seeds = seeds.map(synod::parse_address).collect::<Result<Vec<_>, _>>()?;
         ensure!(!seeds.is_empty(), "no node is given; use --nodes host:port, or set SYNOD_BOOTSTRAP");
         Ok(Cluster { seeds, tls: self.tls()? })

@@ -30,7 +30,7 @@ pub(crate) struct Member {
     address: String,
     voter: bool,
     leader: bool,
-    /// How many committed entries it isn't known to have.
+    /// How many committed entries it wasn't known to have at the last heartbeat.
     lag: u64,
 }
 
@@ -45,17 +45,16 @@ impl Member {
     pub(crate) const HEADER: [&str; 5] = ["ID", "NODE", "ROLE", "LEADER", "LAG"];
 
     pub(crate) fn all(overview: &Overview) -> Vec<Self> {
+        // The leader notes all members' progress once per heartbeat. Against the current commit index, all would seem to lag under load.
+        let leader = overview.members.iter().find(|member| member.id == overview.leader);
+        let end = leader.map_or(overview.committed, |leader| leader.matched.min(overview.committed));
         let member = |member: &MemberStatus| Self {
             id: member.id,
             name: member.name().map(str::to_owned),
             address: member.address.to_string(),
             voter: member.votes,
             leader: member.id == overview.leader,
-            lag: if member.id == overview.leader {
-                0
-            } else {
-                overview.committed.saturating_sub(member.matched)
-            },
+            lag: end.saturating_sub(member.matched),
         };
         overview.members.iter().map(member).collect()
     }

@@ -131,6 +131,10 @@ async fn status_shows_the_members_and_without_a_leader_each_seed() {
 
     nodes[2].stop().await;
     nodes[1].call(&1).await.unwrap();
+    let written = nodes[1].admin().overview().await.unwrap().committed;
+    while nodes[1].admin().overview().await.unwrap().members[1].matched < written {
+        tokio::task::yield_now().await;
+    }
     let table = shell.ok("status").await;
     assert_eq!(cells(&table, 3), ["2", &nodes[1].address().to_string(), "voter", "yes", "0", "up"]);
     assert!(matches!(cells(&table, 4)[..], ["3", _, "voter", "no", lag, "unreachable"] if lag != "0"));
@@ -272,9 +276,9 @@ async fn certificates_from_a_secret_carry_their_roles() {
         shell.ok(&format!("locks {credentials}")).await;
         let backup = format!("{credentials} backup {role}.backup");
         if role == "admin" {
-            drop(shell.ok(&backup).await)
+            shell.ok(&backup).await;
         } else {
-            shell.fails(&backup, "needs admin").await
+            shell.fails(&backup, "needs admin").await;
         }
         assert_eq!(shell.path(&format!("{role}.backup")).exists(), role == "admin");
     }

@@ -54,7 +54,7 @@ impl Admin {
     ) -> Result<BackupInfo, BackupError> {
         let (environment, mut attempts) = (Environment::default(), 1);
         let (random, path) = (environment.random().map_err(BackupError::io(path))?, path.to_owned());
-        let file = Arc::new(environment.blocking(move || Unfinished::create(path, random)).await?);
+        let file = Arc::new(environment.blocking(move || Unfinished::create(&path, random)).await?);
         loop {
             let begun = self.until_done(&Request::Backup(BackupRequest::Begin { measure })).await?;
             let (id, origin): (u64, Origin) = reply(begun)?;

@@ -109,12 +109,12 @@ pub(super) struct Unfinished {
 }
 
 impl Unfinished {
-    pub(super) fn create(path: PathBuf, random: u64) -> Result<Self, BackupError> {
-        let failed = BackupError::io(&path);
+    pub(super) fn create(path: &Path, random: u64) -> Result<Self, BackupError> {
+        let failed = BackupError::io(path);
         // The process may change its working directory.
-        let absolute = std::path::absolute(&path).map_err(&failed)?;
-        match fs::symlink_metadata(&path) {
-            Ok(_) => return Err(BackupError::Exists(path.clone())),
+        let absolute = std::path::absolute(path).map_err(&failed)?;
+        match fs::symlink_metadata(path) {
+            Ok(_) => return Err(BackupError::Exists(path.to_owned())),
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(error)),
             Err(_) if path.as_os_str().as_encoded_bytes().ends_with(b"/") => {
                 return Err(failed(io::Error::new(ErrorKind::InvalidInput, "a backup needs a file name")));

@@ -16,11 +16,13 @@ use crate::{builder, join, restore, soon, tree, voters};
 
 const BLOCK: usize = 64 << 10;
 
+type Notes = BTreeMap<u64, Option<Vec<u8>>>;
+
 /// Stands for a database whose content is a number of blocks. Clones share it, so it survives its node.
 #[derive(Clone, Default)]
 struct Database {
     blocks: Arc<AtomicU64>,
-    committed: Arc<Mutex<(u64, BTreeMap<u64, Option<Vec<u8>>>)>>,
+    committed: Arc<Mutex<(u64, Notes)>>,
     /// How many frozen states exist, and how many blocks they have written.
     readers: watch::Sender<usize>,
     written: Arc<AtomicU64>,
