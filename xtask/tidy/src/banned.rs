@@ -38,6 +38,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // For unpredictable ids. Callers can also use a seed.
     ("idgen/Cargo.toml", "getrandom"),
     ("synod/Cargo.toml", "getrandom"),
+    // A program, so no other crate gets its dependencies.
+    ("synod/ctl/Cargo.toml", "anyhow"),
 ];
 
 /// Code that is banned everywhere.
