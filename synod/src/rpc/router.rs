@@ -80,7 +80,7 @@ impl Router {
         let mut response = no_node();
         for target in self.all() {
             response = self.request_to(&target, request.clone()).await;
-            if let Some(leader) = leader_in(&response) {
+            if let Some(leader) = self.leader_in(&response, &target) {
                 response = self.request_to(&leader, request.clone()).await;
             }
             if !response.is_temporary() {
@@ -119,6 +119,21 @@ impl Router {
         lock(&self.connections).clear();
         *lock(&self.known) = Known::new(seeds, None);
         Err(Response::Refused(conflict))
+    }
+
+    /// Where this response of `from` redirects to.
+    fn leader_in(&self, response: &Response, from: &Target) -> Option<Target> {
+        let (address, leader) = match response {
+            Response::Redirect(address) => return Some(Target::Address(*address)),
+            Response::RedirectByName(address, name) => (*address, Target::new(*address, Some(name))),
+            _ => return None,
+        };
+        if leader != *from {
+            return Some(leader);
+        }
+        // A stale record has led to another node.
+        lock(&self.connections).retain(|(_, to, _)| to != from);
+        Some(Target::Address(address))
     }
 
     /// A permanent failure ends a call only once all nodes have shown one.
@@ -212,7 +227,7 @@ impl Rpc for Router {
                 matches!(it.kind, ConnectionRefused | NotConnected | ResourceBusy)
             });
             response = sent.unwrap_or_else(|unsent| self.not_sent(&target, unsent));
-            if let Some(leader) = leader_in(&response) {
+            if let Some(leader) = self.leader_in(&response, &target) {
                 lock(&self.known).preferred = Some(leader);
                 response = Response::NotDone("the nodes don't agree on who leads".to_owned());
                 continue;
@@ -238,14 +253,6 @@ impl Drop for Abandoned<'_> {
         if let Some((known, target)) = self.0 {
             lock(known).avoid(target);
         }
-    }
-}
-
-fn leader_in(response: &Response) -> Option<Target> {
-    match response {
-        Response::Redirect(address) => Some(Target::Address(*address)),
-        Response::RedirectByName(address, name) => Some(Target::new(*address, Some(name))),
-        _ => None,
     }
 }
 

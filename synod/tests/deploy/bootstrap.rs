@@ -184,6 +184,15 @@ async fn a_cluster_regroups_by_its_stored_names_after_all_addresses_have_changed
     assert_eq!(members(&nodes[0]).await, voters(3));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_client_reaches_the_leader_although_its_name_leads_to_a_follower() {
+    let hosts = hosts(3);
+    let nodes = running(hosts.iter().map(Host::bootstrap)).await;
+    nodes[0].admin().transfer(Some(1)).await.unwrap();
+    hosts[0].network.set_records("db-0", [hosts[1].ip]);
+    assert_eq!(Remote::connect_on(hosts[0].network.host(), PEERS).client::<Sum>().call(&1).await, Ok(1));
+}
+
 #[tokio::test]
 async fn a_node_that_listens_everywhere_finds_itself_in_the_list_also_after_a_restart() {
     let (network, storage) = (MemoryNetwork::new(), MemoryStorage::new());

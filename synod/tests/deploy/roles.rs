@@ -32,6 +32,8 @@ fn requests() -> Vec<(&'static str, Vec<u8>, Role)> {
         ("lock operations", with_bytes(11, &[0, 0]), Role::Client),
         ("wait for locks", with_bytes(11, &[1, 0]), Role::Client),
         ("await holders", with_bytes(11, &[4, 0, 0]), Role::ReadOnly),
+        ("save a value with a lock", with_bytes(11, &[2]), Role::Client),
+        ("list locks", with_bytes(11, &[5, 0, 1]), Role::ReadOnly),
         ("check a migration", vec![12], Role::Admin),
         ("migrate", vec![13], Role::Admin),
         ("watch", vec![14, 0], Role::ReadOnly),
@@ -39,6 +41,8 @@ fn requests() -> Vec<(&'static str, Vec<u8>, Role)> {
         ("write a register", with_bytes(15, &[0, 1, 0]), Role::Client),
         ("call as somebody else", vec![16, 1, b'x', 1, 0], Role::Peer),
         ("describe", vec![17, 7, 0, 0], Role::Peer),
+        ("begin a backup", vec![18, 0, 0], Role::Admin),
+        ("read a backup", vec![18, 1, 7], Role::Admin),
     ]
 }
 
