@@ -102,6 +102,11 @@ struct Compose;
 
 #[cfg(feature = "raft")]
 pub use locks::{LockInfo, LockPage};
+#[cfg(feature = "raft")]
+pub mod backup;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub use rpc::fuzzing;
 
 #[cfg(all(doctest, feature = "tls"))]
 #[doc = include_str!("../../docs/security.md")]

@@ -30,7 +30,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Overview => Role::ReadOnly,
         Request::Locks(request) => for_data(matches!(
             postcard::from_bytes(request),
-            Ok(LockRequest::Query(_) | LockRequest::AwaitHolders(..))
+            Ok(LockRequest::Query(_) | LockRequest::AwaitHolders(..) | LockRequest::List { .. })
         )),
         Request::Register(request) => {
             for_data(Operation::decode(request).is_ok_and(|it| it.change == Change::Read))
@@ -41,7 +41,8 @@ fn required_role(request: &Request) -> Role {
         | Request::Remove { .. }
         | Request::Transfer { .. }
         | Request::CanMigrate
-        | Request::Migrate => Role::Admin,
+        | Request::Migrate
+        | Request::Backup(_) => Role::Admin,
         Request::Join { .. } | Request::Move { .. } | Request::Describe { .. } | Request::CallAs { .. } => {
             Role::Peer
         }

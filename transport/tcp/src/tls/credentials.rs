@@ -1,10 +1,15 @@
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use ring::digest::{Context, SHA256};
 use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-use super::pem::parse;
+use super::error::TlsError;
+use super::files::File;
+use super::pem::{certificates, parse};
 use crate::role::Role;
 
 /// The limit for a common name in RFC 5280, appendix A.
@@ -20,6 +25,20 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    /// Reads the first certificate in a file that isn't a CA's, and also returns when it is valid. It doesn't verify the issuer.
+    ///
+    /// # Errors
+    /// [`TlsError::Read`], or [`TlsError::Invalid`], also if the certificate has no role.
+    pub fn from_pem_file(path: impl AsRef<Path>) -> Result<(Self, Range<SystemTime>), TlsError> {
+        let file = File::read(path.as_ref())?;
+        let all = certificates(&file)?;
+        let leaf = all.iter().find_map(|der| Some((der, parse(der).filter(|it| !it.is_ca())?)));
+        let (der, leaf) = leaf.ok_or_else(|| file.invalid("has only CA certificates, which have no role"))?;
+        let valid =
+            leaf.validity().not_before.to_datetime().into()..leaf.validity().not_after.to_datetime().into();
+        Ok((Self::from_der(der).map_err(|reason| file.invalid(reason))?, valid))
+    }
+
     /// The subject's common name. If that is missing, longer than 64 bytes or not printable, 32 hexadecimal digits of a SHA-256
     /// of the subject and its alternative names. Either way, it survives a renewal.
     pub fn name(&self) -> &str {

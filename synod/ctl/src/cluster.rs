@@ -1,0 +1,115 @@
+//! The members, the leader, the locks and the format version.
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+use synod::lease::table::Mode;
+use synod::{Admin, LockInfo};
+
+use crate::connect::Options;
+use crate::output::{self, Format, Progress};
+use crate::status::Member;
+
+/// How many locks a request lists.
+const PAGE: usize = 1000;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Members {
+    /// List the members. This is the default.
+    List(Format),
+    /// Make a learner a voter.
+    Promote {
+        /// The learner's id.
+        id: u64,
+    },
+    /// Remove a member. It can return only with an empty data directory.
+    Remove {
+        /// Its id.
+        id: u64,
+    },
+    /// Remove a member, which may have failed, and promote another one instead.
+    Replace {
+        /// The id of the member to remove.
+        old: u64,
+        /// The id of its successor, which must have joined.
+        new: u64,
+    },
+}
+
+pub(crate) async fn members(options: &Options, command: Option<Members>) -> Result<()> {
+    let admin = options.admin()?;
+    let members = Member::all(&Progress::during("asking the leader", admin.overview()).await?);
+    // The cluster would wait for such a node to join, or find that nothing is left to do.
+    let require = |id| require_member(&members, id);
+    match command.unwrap_or(Members::List(Format::default())) {
+        Members::List(Format { json: true }) => output::json(&members),
+        Members::List(_) => output::table(
+            [Member::HEADER.map(String::from)].into_iter().chain(members.iter().map(Member::row)),
+        ),
+        Members::Promote { id } => {
+            require(id)?;
+            Progress::during("promoting", admin.add(id)).await?;
+            output::line(&format!("node {id} is a voter"))
+        }
+        Members::Remove { id } => {
+            require(id)?;
+            Progress::during("removing", admin.remove(id)).await?;
+            output::line(&format!("node {id} is removed"))
+        }
+        Members::Replace { old, new } => {
+            require(new)?;
+            Progress::during("replacing", admin.replace(old, new)).await?;
+            output::line(&format!("node {new} has replaced node {old}"))
+        }
+    }
+}
+
+pub(crate) async fn transfer(options: &Options, to: Option<u64>) -> Result<()> {
+    let transfer = async |admin: Admin| {
+        if let Some(id) = to {
+            require_member(&Member::all(&admin.overview().await?), id)?;
+        }
+        admin.transfer(to).await?;
+        anyhow::Ok(admin.overview().await?.leader)
+    };
+    let leader = Progress::during("transferring the leadership", transfer(options.admin()?)).await?;
+    output::line(&format!("node {leader} is the leader"))
+}
+
+pub(crate) async fn migrate(options: &Options) -> Result<()> {
+    Progress::during("migrating", options.admin()?.migrate()).await?;
+    output::line("the cluster uses format version 3")
+}
+
+pub(crate) async fn locks(options: &Options, format: Format) -> Result<()> {
+    let (locks, progress) = (options.cluster()?.connect().locks(), Progress::new("listing the locks")?);
+    let (mut held, mut after) = (Vec::new(), None);
+    loop {
+        let page = tokio::time::timeout(options.timeout, locks.list(after.as_deref(), PAGE)).await;
+        let page = page.ok().with_context(|| {
+            format!("no leader has answered within {:?}; `status` shows why", options.timeout)
+        })??;
+        held.extend(page.locks);
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    drop(progress);
+    if format.json {
+        let lock = |it: &LockInfo| json!({ "name": it.name, "owner": it.owner, "token": it.token, "shared": it.mode == Mode::Shared });
+        return output::json(&Vec::from_iter(held.iter().map(lock)));
+    }
+    let row = |LockInfo { name, owner, token, mode, .. }| {
+        let owner = if owner.is_empty() { "-".to_owned() } else { owner };
+        [name, owner, token.to_string(), if mode == Mode::Shared { "shared" } else { "exclusive" }.to_owned()]
+    };
+    output::table(
+        [["NAME", "OWNER", "TOKEN", "MODE"].map(String::from)].into_iter().chain(held.into_iter().map(row)),
+    )
+}
+
+fn require_member(members: &[Member], id: u64) -> Result<()> {
+    let ids = Vec::from_iter(members.iter().map(|member| member.id));
+    ensure!(ids.contains(&id), "node {id} is not a member; the members are {ids:?}");
+    Ok(())
+}
