@@ -9,6 +9,7 @@
     reason = "a target reports a failure by panicking"
 )]
 
+pub mod backup;
 pub mod checksums;
 pub mod clock;
 pub mod gossip;
@@ -19,6 +20,7 @@ pub mod messages;
 pub mod paxos_machine;
 pub mod paxos_messages;
 pub mod registers;
+pub mod rpc;
 pub mod service;
 mod tape;
 pub mod tcp;
@@ -76,6 +78,9 @@ pub const TARGETS: &[Target] = &[
     Target { name: "wal_snapshot", run: wal::wal_snapshot, seeds: wal::wal_snapshot_seeds },
     Target { name: "tcp_hello", run: tcp::tcp_hello, seeds: tcp::tcp_hello_seeds },
     Target { name: "tcp_frames", run: tcp::tcp_frames, seeds: tcp::tcp_frames_seeds },
+    Target { name: "rpc_frame", run: rpc::rpc_frame, seeds: rpc::rpc_frame_seeds },
+    Target { name: "rpc_greeting", run: rpc::rpc_greeting, seeds: rpc::rpc_greeting_seeds },
+    Target { name: "backup_file", run: backup::backup_file, seeds: backup::backup_file_seeds },
     Target { name: "udp_packet", run: udp::udp_packet, seeds: udp::udp_packet_seeds },
     Target { name: "service_request", run: service::service_request, seeds: service::service_request_seeds },
     Target {

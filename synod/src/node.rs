@@ -14,7 +14,7 @@ mod bootstrap;
 mod builder;
 mod changes;
 mod connected;
-mod directory;
+pub(crate) mod directory;
 mod entry;
 mod folder;
 #[cfg(feature = "membership")]

@@ -3,6 +3,8 @@
 mod compat;
 mod connection;
 mod dial;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod known;
 mod message;
 mod router;

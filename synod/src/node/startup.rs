@@ -8,6 +8,7 @@ use synod_service::{App, Format, Replica};
 
 use super::Node;
 use super::directory::Directory;
+use super::directory::restore::take_address;
 use super::entry::{Entry, Plan, enter};
 use super::joining::{Contact, follow_advice};
 use super::launch::{Launch, Launched};
@@ -15,6 +16,7 @@ use super::record::Joining;
 use super::services::{Services, compare_states, count_sessions, guard_watches};
 use super::shared_log::SharedLog;
 use super::{probe, serve};
+use crate::backup::server::BackupServer;
 use crate::error::StartError;
 use crate::locks::server::LockServer;
 use crate::retry::Retry;
@@ -106,10 +108,18 @@ async fn complete<A: App>(
     }
     let log = Arc::new(SharedLog::new(Arc::clone(group)));
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
+    let (backups, released) = BackupServer::new(
+        Arc::clone(group),
+        group.place.cluster,
+        environment.clone(),
+        lifecycle.shutdown.clone(),
+    );
+    lifecycle.spawn_graceful(released);
     let services = Services {
         group: Arc::clone(group),
         log,
         locks,
+        backups,
         feed: feed.clone(),
         environment: environment.clone(),
     };
@@ -156,6 +166,7 @@ async fn settle<V: Service + 'static>(
     } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
         // The only voter needs nobody else, so it can be as ready as after its first start.
         until(node, is_current).await.map_err(StartError::Failed)?;
+        until(node, || take_address(group)).await.map_err(StartError::Failed)?;
     }
     let is_new = joining.is_some();
     if let Some(joining) = joining {

@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::message::BackupRequest;
+
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -75,6 +77,8 @@ pub(crate) enum Request {
     CallAs { owner: String, request: Bytes },
     /// Describe this node to a peer, which has this data directory and host name. It is confirming if it is about to create a cluster.
     Describe { store: u64, name: Option<String>, is_confirming: bool },
+    /// For the backup server.
+    Backup(BackupRequest),
 }
 
 impl Request {

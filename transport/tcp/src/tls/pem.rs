@@ -92,7 +92,7 @@ fn issuers(leaf: &CertificateDer<'_>, others: &[CertificateDer<'static>]) -> Vec
     found
 }
 
-fn certificates(file: &File) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn certificates(file: &File) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let blocks = blocks(file)?;
     let mut all = Vec::new();
     for block in blocks.iter().filter(|block| block.label == "CERTIFICATE") {

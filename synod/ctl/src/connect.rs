@@ -1,0 +1,105 @@
+//! Where the cluster is, and the credentials for it. Arguments win over the environment.
+
+use std::env;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use synod::{Admin, Remote, Tls};
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Options {
+    /// Nodes of the cluster as host:port, separated by commas or spaces [env: SYNOD_BOOTSTRAP].
+    #[arg(long, global = true, value_name = "LIST")]
+    nodes: Option<String>,
+    /// The file with the cluster's shared secret [env: SYNOD_TLS_SECRET_FILE].
+    #[arg(long, global = true, value_name = "FILE", conflicts_with_all = ["cert", "key", "ca"])]
+    secret_file: Option<PathBuf>,
+    /// The client's certificate [env: SYNOD_TLS_CERT].
+    #[arg(long, global = true, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Its private key [env: SYNOD_TLS_KEY].
+    #[arg(long, global = true, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The CA's certificate [env: SYNOD_TLS_CA].
+    #[arg(long, global = true, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// How long to wait for the cluster, at least 1s. It doesn't limit the transfer of a backup.
+    #[arg(long, global = true, default_value = "10s", value_name = "TIME", value_parser = timeout)]
+    pub(crate) timeout: Duration,
+}
+
+/// The nodes to ask, and how.
+pub(crate) struct Cluster {
+    pub(crate) seeds: Vec<String>,
+    tls: Option<Tls>,
+}
+
+impl Options {
+    pub(crate) fn cluster(&self) -> Result<Cluster> {
+        let list = self
+            .nodes
+            .clone()
+            .or_else(|| Some(env::var_os("SYNOD_BOOTSTRAP")?.to_string_lossy().into_owned()));
+        let list = list.unwrap_or_default();
+        let seeds = list
+            .split(|it: char| matches!(it, ',' | '\u{feff}') || it.is_whitespace())
+            .filter(|it| !it.is_empty());
+        let seeds = seeds.map(synod::parse_address).collect::<Result<Vec<_>, _>>()?;
+        ensure!(!seeds.is_empty(), "no node is given; use --nodes host:port, or set SYNOD_BOOTSTRAP");
+        Ok(Cluster { seeds, tls: self.tls()? })
+    }
+
+    pub(crate) fn admin(&self) -> Result<Admin> {
+        Ok(self.cluster()?.connect().admin().with_timeout(self.timeout))
+    }
+
+    pub(crate) fn secret_file(&self) -> Option<PathBuf> {
+        let has_pem_argument = self.cert.is_some() || self.key.is_some() || self.ca.is_some();
+        self.secret_file.clone().or_else(|| variable("SYNOD_TLS_SECRET_FILE").filter(|_| !has_pem_argument))
+    }
+
+    pub(crate) fn ca(&self) -> Option<PathBuf> {
+        self.pem(self.ca.as_ref(), "SYNOD_TLS_CA")
+    }
+
+    fn pem(&self, argument: Option<&PathBuf>, name: &str) -> Option<PathBuf> {
+        argument.cloned().or_else(|| variable(name)).filter(|_| self.secret_file.is_none())
+    }
+
+    fn tls(&self) -> Result<Option<Tls>> {
+        let (cert, key) =
+            (self.pem(self.cert.as_ref(), "SYNOD_TLS_CERT"), self.pem(self.key.as_ref(), "SYNOD_TLS_KEY"));
+        Ok(match (self.secret_file(), cert, key, self.ca()) {
+            (None, None, None, None) => None,
+            (Some(secret), None, None, None) => Some(Tls::from_secret_file(secret)?),
+            (None, Some(cert), Some(key), Some(ca)) => Some(Tls::from_pem_files(cert, key, ca)?),
+            (Some(_), ..) => bail!(
+                "the environment names both a secret file and PEM files; choose with --secret-file or --cert"
+            ),
+            (None, ..) => bail!("a certificate needs all of --cert, --key and --ca"),
+        })
+    }
+}
+
+impl Cluster {
+    pub(crate) fn connect(&self) -> Remote {
+        self.connect_to(&self.seeds)
+    }
+
+    pub(crate) fn connect_to(&self, nodes: &[String]) -> Remote {
+        self.tls.clone().map_or_else(|| Remote::connect(nodes), |tls| Remote::connect_tls(tls, nodes))
+    }
+}
+
+/// An empty variable counts as none.
+fn variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn timeout(text: &str) -> Result<Duration> {
+    let time = humantime::parse_duration(text)?;
+    ensure!(time >= Duration::from_secs(1), "it must be at least 1s");
+    Ok(time)
+}

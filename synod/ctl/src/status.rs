@@ -1,0 +1,155 @@
+//! What the leader knows about the members, and what each node says about itself.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use futures_util::future::join_all;
+use serde::Serialize;
+use synod::{MemberStatus, NodeStatus, Overview};
+
+use crate::connect::{Cluster, Options};
+use crate::output::{self, Format, Progress};
+
+/// How long a single node gets to answer. A dead one delays the output by this much.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, Default)]
+struct Status {
+    leader: Option<u64>,
+    committed: Option<u64>,
+    members: Vec<Member>,
+    /// The answers of all members. Without a leader, those of the seeds.
+    nodes: Vec<Node>,
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Member {
+    pub(crate) id: u64,
+    name: Option<String>,
+    address: String,
+    voter: bool,
+    leader: bool,
+    /// How many committed entries it wasn't known to have at the last heartbeat.
+    lag: u64,
+}
+
+#[derive(Serialize)]
+struct Node {
+    node: String,
+    status: Option<NodeStatus>,
+    error: Option<String>,
+}
+
+impl Member {
+    pub(crate) const HEADER: [&str; 5] = ["ID", "NODE", "ROLE", "LEADER", "LAG"];
+
+    pub(crate) fn all(overview: &Overview) -> Vec<Self> {
+        // The leader notes all members' progress once per heartbeat. Against the current commit index, all would seem to lag under load.
+        let leader = overview.members.iter().find(|member| member.id == overview.leader);
+        let end = leader.map_or(overview.committed, |leader| leader.matched.min(overview.committed));
+        let member = |member: &MemberStatus| Self {
+            id: member.id,
+            name: member.name().map(str::to_owned),
+            address: member.address.to_string(),
+            voter: member.votes,
+            leader: member.id == overview.leader,
+            lag: end.saturating_sub(member.matched),
+        };
+        overview.members.iter().map(member).collect()
+    }
+
+    pub(crate) fn row(&self) -> [String; 5] {
+        let (role, leader) =
+            (if self.voter { "voter" } else { "learner" }, if self.leader { "yes" } else { "no" });
+        [self.id.to_string(), self.node().clone(), role.to_owned(), leader.to_owned(), self.lag.to_string()]
+    }
+
+    fn node(&self) -> &String {
+        self.name.as_ref().unwrap_or(&self.address)
+    }
+}
+
+pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
+    let (cluster, progress) = (options.cluster()?, Progress::new("asking the nodes")?);
+    let overview = cluster.connect().admin().with_timeout(options.timeout).overview().await;
+    let timeout = options.timeout.min(NODE_TIMEOUT);
+    let status = match &overview {
+        Ok(overview) => {
+            let members = Member::all(overview);
+            let nodes = join_all(members.iter().map(|member| ask_member(&cluster, member, timeout))).await;
+            Status {
+                leader: Some(overview.leader),
+                committed: Some(overview.committed),
+                members,
+                nodes,
+                error: None,
+            }
+        }
+        Err(error) => {
+            let nodes = join_all(cluster.seeds.iter().map(|seed| ask(&cluster, seed, timeout))).await;
+            Status { nodes, error: Some(error.to_string()), ..Status::default() }
+        }
+    };
+    drop(progress);
+    match &overview {
+        _ if format.json => output::json(&status)?,
+        Ok(overview) => print_members(overview, &status)?,
+        Err(_) => print_seeds(&status.nodes)?,
+    }
+    overview.map(drop).context("no leader has answered")
+}
+
+async fn ask(cluster: &Cluster, node: &String, timeout: Duration) -> Node {
+    let answer = cluster.connect_to(std::slice::from_ref(node)).admin().with_timeout(timeout).status().await;
+    Node { node: node.clone(), error: answer.as_ref().err().map(ToString::to_string), status: answer.ok() }
+}
+
+/// A host name may be known only inside the cluster's network.
+async fn ask_member(cluster: &Cluster, member: &Member, timeout: Duration) -> Node {
+    let named = ask(cluster, member.node(), timeout).await;
+    if named.status.is_some() || member.name.is_none() {
+        return named;
+    }
+    let direct = ask(cluster, &member.address, timeout).await;
+    if direct.status.is_some() { direct } else { named }
+}
+
+fn print_members(overview: &Overview, status: &Status) -> Result<()> {
+    let leader =
+        status.nodes.iter().filter_map(|node| node.status.as_ref()).find(|it| it.id == overview.leader);
+    let cluster = leader.map(|it| format!("cluster {}, term {}, ", it.cluster, it.term)).unwrap_or_default();
+    output::line(&format!("{cluster}committed through entry {}", overview.committed))?;
+    let rows = status.members.iter().zip(&status.nodes).map(|(member, node)| {
+        let state = match &node.status {
+            Some(own) if leader.is_some_and(|it| it.cluster != own.cluster) => {
+                "another cluster answers".to_owned()
+            }
+            Some(own) if own.id != member.id => format!("node {} answers", own.id),
+            Some(_) => "up".to_owned(),
+            None => "unreachable".to_owned(),
+        };
+        (member.row(), state)
+    });
+    let rows = [(Member::HEADER.map(String::from), "STATE".to_owned())].into_iter().chain(rows);
+    output::table(rows.map(|([id, node, role, leader, lag], state)| [id, node, role, leader, lag, state]))
+}
+
+fn print_seeds(nodes: &[Node]) -> Result<()> {
+    let header =
+        ["NODE", "ID", "CLUSTER", "TERM", "LEADER", "COMMITTED", "APPLIED", "STATE"].map(String::from);
+    let row = |Node { node, status, error }: &Node| {
+        let field = |read: fn(&NodeStatus) -> String| status.as_ref().map_or_else(|| "-".to_owned(), read);
+        [
+            node.clone(),
+            field(|it| it.id.to_string()),
+            field(|it| it.cluster.clone()),
+            field(|it| it.term.to_string()),
+            field(|it| it.leader.map_or_else(|| "none".to_owned(), |id| id.to_string())),
+            field(|it| it.committed.to_string()),
+            field(|it| it.applied.to_string()),
+            error.clone().unwrap_or_else(|| "up".to_owned()),
+        ]
+    };
+    output::table([header].into_iter().chain(nodes.iter().map(row)))
+}
