@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use axum::http::{HeaderMap, HeaderName, header};
 
-use super::Problem;
+use super::problem::Problem;
 use crate::service::{Expect, Version};
 
 /// No key has this version, because the log begins at index 1.

@@ -6,7 +6,7 @@ use axum::http::Request;
 use synod_kv::service::Expect;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::nodes::Nodes;
 use crate::{first_line, send};
@@ -99,7 +99,8 @@ async fn watchers_are_dropped(after_request: &str, vanish: fn(TcpStream) -> Opti
             let mut watcher = connect(&nodes, &request).await;
             match status(&mut watcher).await {
                 200 => watchers.push(watcher),
-                _ => sleep(Duration::from_millis(100)).await,
+                // The server closes this idle connection after the same timeout that applies to vanished clients.
+                _ => drop(watcher.read_to_end(&mut Vec::new()).await.unwrap()),
             }
         }
     };

@@ -82,7 +82,6 @@ impl Site {
         let start = Instant::now();
         while self.curl(arguments).0 != status {
             assert!(start.elapsed() < Duration::from_secs(30), "{arguments}: {:?}", self.curl(arguments));
-            std::thread::sleep(Duration::from_millis(50));
         }
     }
 }
