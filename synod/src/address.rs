@@ -1,13 +1,25 @@
 //! Turns `host:port` into addresses. All lookups go through [`Network::resolve`].
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use synod_tcp::{Network, parse_address};
 
+/// Like [`parse_address`], but also takes what release 9fda05c passed to the system's resolver: `::1:7000`, `0:7000` and `127.1:7000`.
+pub(crate) fn canonical(text: &str) -> io::Result<String> {
+    let is_short_ipv4 =
+        |host: &str| host.split('.').count() < 4 && host.split('.').all(|it| it.parse::<u8>().is_ok());
+    let is_literal = text
+        .rsplit_once(':')
+        .is_some_and(|(host, _)| host.parse::<Ipv6Addr>().is_ok() || is_short_ipv4(host));
+    // A literal needs no lookup, so this doesn't block.
+    let literal = || text.to_socket_addrs().ok()?.next();
+    parse_address(text).or_else(|error| Ok(is_literal.then(literal).flatten().ok_or(error)?.to_string()))
+}
+
 /// All addresses of `host:port`, and at least one.
 pub(crate) async fn resolve_all(network: &dyn Network, name: &str) -> io::Result<Vec<SocketAddr>> {
-    let name = parse_address(name)?;
+    let name = canonical(name)?;
     match name.parse() {
         Ok(address) => Ok(vec![address]),
         Err(_) => network.resolve(&name).await,
@@ -28,6 +40,6 @@ pub(crate) fn is_same_family(own: SocketAddr, other: SocketAddr) -> bool {
 
 /// For released functions that take any `ToSocketAddrs`, which can't be sent to another thread. Only a host name blocks.
 #[cfg(feature = "raft")]
-pub(crate) fn resolve_blocking(address: impl std::net::ToSocketAddrs) -> io::Result<SocketAddr> {
+pub(crate) fn resolve_blocking(address: impl ToSocketAddrs) -> io::Result<SocketAddr> {
     address.to_socket_addrs()?.next().ok_or_else(|| io::ErrorKind::NotFound.into())
 }

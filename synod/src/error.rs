@@ -24,7 +24,7 @@ pub enum StartError {
     New,
     /// The folder doesn't contain a node, although it should.
     #[error(
-        "{0} contains no node; if this node has lost its disk, let it join as a new one and replace the old member"
+        "{0} contains no node; a new node needs `bootstrap`, or a cluster to join. If this node has lost its disk, let it join as a new one and replace the old member"
     )]
     Missing(PathBuf),
     /// This isn't an address, or the name can't be resolved.

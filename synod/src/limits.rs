@@ -41,11 +41,13 @@ impl Default for Limits {
 }
 
 impl Limits {
-    pub(crate) fn check(&self) -> Result<(), &'static str> {
+    pub(crate) fn check(&self, request_bytes: usize) -> Result<(), &'static str> {
         match self {
             Self { connections: 0, .. } => Err("`limits.connections` must be at least 1"),
             Self { handshakes: 0, .. } => Err("`limits.handshakes` must be at least 1"),
-            Self { queued_bytes: ..65_536, .. } => Err("`limits.queued_bytes` must be at least 64 KiB"),
+            _ if self.queued_bytes / 2 < request_bytes => {
+                Err("`limits.queued_bytes` must have room for two requests of the largest size")
+            }
             _ => Ok(()),
         }
     }

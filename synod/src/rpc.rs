@@ -59,14 +59,15 @@ impl Link {
 
 /// Repeats an idempotent request until the response is final, or the time is up.
 pub(crate) async fn until_final(rpc: &dyn Rpc, request: &Request, timeout: Duration) -> Response {
-    let mut retry = Retry::within(timeout);
+    let (mut retry, mut earlier) = (Retry::within(timeout), String::new());
     loop {
         let response = retry.attempt(rpc.request(request.clone())).await;
         let response =
-            response.unwrap_or_else(|| Response::InDoubt(format!("no response within {timeout:?}")));
+            response.unwrap_or_else(|| Response::InDoubt(format!("no response within {timeout:?}{earlier}")));
         if !response.is_temporary() || !retry.pause().await {
             return response;
         }
+        earlier = format!(", after: {response}");
     }
 }
 

@@ -97,7 +97,7 @@ pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
         Ok(overview) => print_members(overview, &status)?,
         Err(_) => print_seeds(&status.nodes)?,
     }
-    overview.map(drop).context("no leader has answered")
+    overview.map(drop).context("cannot get the members from a leader")
 }
 
 async fn ask(cluster: &Cluster, node: &String, timeout: Duration) -> Node {

@@ -142,7 +142,7 @@ async fn status_shows_the_members_and_without_a_leader_each_seed() {
     nodes[1].stop().await;
     nodes[0].handle().watch().wait_for(|status| status.leader.is_none()).await.unwrap();
     let (table, error) = shell.run("status --timeout 1s", 1).await;
-    assert!(error.contains("no leader has answered"));
+    assert!(error.contains("cannot get the members from a leader"));
     assert!(matches!(cells(&table, 1)[..], [_, "1", _, _, "none", _, _, "up"]));
     assert!(table.lines().nth(2).unwrap().contains("refused"));
     let status: Value = serde_json::from_str(&shell.run("status --json --timeout 1s", 1).await.0).unwrap();

@@ -46,7 +46,11 @@ impl Variable {
         if rest.split('_').any(|word| word == "PORT" || word == "SERVICE") {
             return Self::Foreign;
         }
-        match closest(rest, KEYS.into_iter()) {
+        // Without its section, a key is short enough to be close to many unrelated words.
+        let is_meant = |key: &&str| {
+            !key.contains('.') || strsim::osa_distance(&rest.to_ascii_lowercase(), split(key).1) != 1
+        };
+        match closest(rest, KEYS.into_iter()).filter(is_meant) {
             Some(key) => Self::Misspelt(format!("unknown variable; did you mean {}?", variable(key))),
             // Ignoring it could leave the node without TLS.
             None if rest.split('_').next() == Some("TLS") => Self::Misspelt(

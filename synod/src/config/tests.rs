@@ -176,7 +176,7 @@ fn misspelt_variables_are_errors_and_foreign_ones_are_not() {
         assert_eq!(load("", &[(name, "")]), Ok(Config::default()));
     }
     let foreign = "PATH SYNOD_PORT SYNOD_SERVICE_HOST SYNOD_SERVICE_PORT_HTTP SYNOD_PORT_7000_TCP_ADDR SYNOD_HTTP_PORT \
-        SYNOD_TLS_PORT SYNOD_HTTP_SERVICE_HOST SYNOD_MACHINE_ID SYNOD_VERSION SYNOD_CONFIG";
+        SYNOD_TLS_PORT SYNOD_HTTP_SERVICE_HOST SYNOD_MACHINE_ID SYNOD_NODE SYNOD_VERSION SYNOD_CONFIG";
     for name in foreign.split_whitespace() {
         assert_eq!(load("", &[(name, "tcp://10.0.0.1:7000")]), Ok(Config::default()), "{name}");
     }

@@ -3,11 +3,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::MAX_METADATA;
-use synod_tcp::{parse_address, split_addresses};
+use synod_tcp::split_addresses;
 use synod_transport::ids::ClusterId;
 use synod_udp::{Keys, Unauthenticated};
 
 use super::error::JoinError;
+use crate::address::canonical;
 
 /// Options of [`Members`](crate::Members). Start with [`MemberOptions::new`] and change fields.
 #[derive(Clone, Debug)]
@@ -61,7 +62,7 @@ impl MemberOptions {
             return Err(JoinError::Option("the period is zero"));
         }
         // A name that is unknown today may be known tomorrow, but one without a port never will.
-        split_addresses(&self.seeds).into_iter().try_for_each(|address| match parse_address(&address) {
+        split_addresses(&self.seeds).into_iter().try_for_each(|address| match canonical(&address) {
             Ok(_) => Ok(()),
             Err(source) => Err(JoinError::Address { address, source }),
         })

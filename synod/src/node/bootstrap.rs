@@ -3,6 +3,7 @@
 //! An empty node probes all peers in rounds. If one belongs to a cluster, the node takes its seat as a founder, or joins. The first peer
 //! creates the cluster once two rounds in a row have found the same empty directories everywhere: then there was a moment without any data.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::launch::Launch;
 use super::lobby::Lobby;
+use crate::address::resolve_all;
 use crate::error::StartError;
 use crate::rpc::{Charter, Connection, Description, Request, Response, Stage, Target};
 
@@ -23,6 +25,11 @@ const MAX_NODES: usize = 64;
 const PAUSE: Duration = Duration::from_millis(100);
 /// A node that still waits after this time says why, and does so again after six times as long.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
+/// For how long a list that seems wrong is blamed on stale DNS records.
+const STALE_RECORDS: Duration = Duration::from_secs(60);
+/// After this many rounds, the names are resolved again.
+const ROUNDS_PER_CONNECTION: u64 = 10;
+const UNLOCATED: &str = "can't tell which peer this node is: each name in the list must lead to a node of its own, and a node outside it needs `advertise`";
 
 /// How an empty node gets into the cluster.
 pub(super) enum Decision {
@@ -57,6 +64,9 @@ pub(super) struct Search<'a, V> {
     /// What each peer has said in the last round, or why it hasn't.
     answers: Vec<Result<Description, String>>,
     warn_at: Instant,
+    rounds: u64,
+    /// Since when the list has seemed wrong.
+    doubted: Option<Instant>,
 }
 
 impl<'a, V> Search<'a, V> {
@@ -67,9 +77,7 @@ impl<'a, V> Search<'a, V> {
         peers: &'a [String],
     ) -> Result<Self, StartError> {
         let network = &launch.endpoint.ports().network;
-        let probe = |peer: &String| {
-            Ok(Probe { network: Arc::clone(network), target: Target::parse(peer)?, connection: None })
-        };
+        let probe = |peer: &String| Ok(Probe::new(network, Target::parse(peer)?));
         let probes = peers.iter().map(probe).collect::<Result<_, _>>().map_err(StartError::InvalidAddress)?;
         Ok(Self {
             launch,
@@ -79,6 +87,8 @@ impl<'a, V> Search<'a, V> {
             probes,
             answers: Vec::new(),
             warn_at: Instant::now() + WARNING_DELAY,
+            rounds: 0,
+            doubted: None,
         })
     }
 
@@ -92,7 +102,7 @@ impl<'a, V> Search<'a, V> {
         }
         self.round(false).await;
         while !self.locate().await? && self.launch.address.ip().is_unspecified() {
-            self.pause("can't find this node in the list; `advertise` would name it").await;
+            self.pause(UNLOCATED).await;
             self.round(false).await;
         }
         Ok(())
@@ -104,16 +114,24 @@ impl<'a, V> Search<'a, V> {
         loop {
             self.round(earlier.is_some()).await;
             if !self.locate().await? {
-                self.pause("can't find this node in the list; `advertise` would name it").await;
+                self.pause(UNLOCATED).await;
                 continue;
             }
-            let founders = self.founders()?;
+            let founders = self.founders();
+            if founders.is_some() && self.has_shared_name().await {
+                self.doubt(StartError::Option(
+                    "a name in the list for `bootstrap` belongs to several nodes",
+                ))?;
+                self.pause("a name in the list belongs to several nodes").await;
+                continue;
+            }
             let decision = match self.membership() {
                 None if founders.is_some() && founders == earlier => {
                     founders.clone().map(|it| self.charter(it)).transpose()?
                 }
                 found => found,
             };
+            self.doubted = None;
             if let Some(decision) = decision.filter(|_| self.lobby.decide()) {
                 return Ok(decision);
             }
@@ -131,6 +149,10 @@ impl<'a, V> Search<'a, V> {
 
     async fn round(&mut self, is_confirming: bool) {
         self.lobby.begin_round();
+        self.rounds += 1;
+        if self.rounds % ROUNDS_PER_CONNECTION == 0 {
+            self.probes.iter_mut().for_each(|probe| probe.connection = None);
+        }
         let request = Request::Describe { store: self.store, name: self.launch.name.clone(), is_confirming };
         self.answers = join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))).await;
     }
@@ -140,12 +162,55 @@ impl<'a, V> Search<'a, V> {
         self.answers.iter().position(|answer| answer.as_ref().is_ok_and(|it| it.store == self.store))
     }
 
+    /// Fails once the list has seemed wrong for long.
+    fn doubt(&mut self, error: StartError) -> Result<(), StartError> {
+        if self.doubted.get_or_insert_with(Instant::now).elapsed() < STALE_RECORDS {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    }
+
+    /// Whether the records of one name lead to different nodes. Each of them could take itself for the first peer.
+    async fn has_shared_name(&self) -> bool {
+        let network = &self.launch.endpoint.ports().network;
+        let request = Request::Describe { store: self.store, name: None, is_confirming: false };
+        let is_shared = async |peer: &String| {
+            // The next round reports a lookup that fails.
+            let records =
+                resolve_all(&**network, peer).await.ok().filter(|it| it.len() > 1).unwrap_or_default();
+            let ask =
+                async |address| Probe::new(network, Target::Address(address)).ask(request.clone()).await;
+            let answers = join_all(records.into_iter().map(ask)).await;
+            answers.iter().flatten().map(|it| it.store).collect::<BTreeSet<_>>().len() > 1
+        };
+        join_all(self.peers.iter().map(is_shared)).await.contains(&true)
+    }
+
+    /// Whether the members are connected to another node with this name.
+    fn is_taken(&self, name: &str) -> bool {
+        let mut members = self.answers.iter().flatten().filter(|it| it.id.is_some()).peekable();
+        let has_name = |it: &Description, store: &u64| {
+            *store != self.store && it.names.get(store).and_then(Option::as_deref) == Some(name)
+        };
+        members.peek().is_some() && members.all(|it| it.connected.iter().any(|store| has_name(it, store)))
+    }
+
     /// Returns whether this node knows how others reach it. Without its name, it couldn't replace its former self.
     async fn locate(&mut self) -> Result<bool, StartError> {
+        let stores = || self.answers.iter().flatten().map(|it| it.store);
+        if stores().collect::<BTreeSet<_>>().len() < stores().count() {
+            return self
+                .doubt(StartError::Option("the list for `bootstrap` names a node twice"))
+                .map(|()| false);
+        }
         if self.launch.is_advertised() {
             return Ok(true);
         }
         if let Some(name) = self.own_seat().and_then(|at| self.peers.get(at)) {
+            if self.is_taken(name) {
+                return Ok(false);
+            }
             return self.launch.advertise(name.clone()).await.map(|()| true);
         }
         let own = self.launch.address;
@@ -158,7 +223,11 @@ impl<'a, V> Search<'a, V> {
             .iter()
             .zip(&self.answers)
             .all(|(peer, it)| it.is_ok() || (is_specific && is_elsewhere(peer)));
-        if is_unlisted && !is_specific { Err(StartError::Unspecified(own)) } else { Ok(is_unlisted) }
+        if is_unlisted && !is_specific {
+            self.doubt(StartError::Unspecified(own)).map(|()| false)
+        } else {
+            Ok(is_unlisted)
+        }
     }
 
     fn check_vote(&self) -> Result<(), StartError> {
@@ -189,7 +258,7 @@ impl<'a, V> Search<'a, V> {
     }
 
     /// The founders, if this is the first peer and all have confirmed that they are empty.
-    fn founders(&self) -> Result<Option<Vec<Founder>>, StartError> {
+    fn founders(&self) -> Option<Vec<Founder>> {
         let founder = |answer: &Result<Description, String>| match answer.as_ref().ok()? {
             Description { store, names, stage: Stage::Empty { peers, address }, .. }
                 if peers == self.peers =>
@@ -198,10 +267,7 @@ impl<'a, V> Search<'a, V> {
             }
             _ => None,
         };
-        if self.answers.iter().flatten().filter(|answer| answer.store == self.store).count() > 1 {
-            return Err(StartError::Option("the list for `bootstrap` names this node twice"));
-        }
-        Ok(self.answers.iter().map(founder).collect::<Option<_>>().filter(|_| self.own_seat() == Some(0)))
+        self.answers.iter().map(founder).collect::<Option<_>>().filter(|_| self.own_seat() == Some(0))
     }
 
     fn charter(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
@@ -242,6 +308,10 @@ struct Probe {
 }
 
 impl Probe {
+    fn new(network: &Arc<dyn Network>, target: Target) -> Self {
+        Self { network: Arc::clone(network), target, connection: None }
+    }
+
     async fn ask(&mut self, request: Request) -> Result<Description, String> {
         self.connection.take_if(|connection| connection.is_closed());
         let open = || Connection::open(Arc::clone(&self.network), self.target.clone(), |_, _| Ok(()), |_| ());

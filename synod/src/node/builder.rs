@@ -157,7 +157,7 @@ impl<A: App> NodeBuilder<A> {
         self.run(Entry::Start(start)).await
     }
 
-    /// Like [`start`](Self::start), with the same list of peers on every node and at every start. Each item is a `host:port`, or several with
+    /// Like [`start`](Self::start), with the same list of peers on every node and at every start. Each item is the `host:port` of one node, or several with
     /// commas or spaces.
     ///
     /// - The peers create a cluster once **all** of them run and have no data, in any order. All of them vote.
@@ -232,16 +232,18 @@ impl<A: App> NodeBuilder<A> {
             }
             tracing::warn!("{why}");
         }
+        let mut is_own_name = false;
         if let Some(name) = &self.listen {
-            let address = local_address(&*self.network, name).await;
-            self.options.address = address.ok_or_else(|| StartError::Address(format!("{name:?}")))?;
+            let found = local_address(&*self.network, name).await;
+            (self.options.address, is_own_name) =
+                found.ok_or_else(|| StartError::Address(format!("{name:?}")))?;
         }
         let advertised = match (&self.advertise, self.options.advertise) {
             (Some(_), Some(_)) => return Err(StartError::Option("the node has two advertised addresses")),
             (Some(name), None) => name,
             (None, None) if !self.options.address.ip().is_unspecified() => {
                 let name = self.listen.as_deref().and_then(|name| parse_address(name).ok());
-                return Ok(name.filter(|name| name.parse::<SocketAddr>().is_err()));
+                return Ok(name.filter(|name| is_own_name && name.parse::<SocketAddr>().is_err()));
             }
             (None, _) => {
                 return self.options.advertise.map_or(Ok(()), |_| self.check_reachable()).map(|()| None);
@@ -261,15 +263,16 @@ impl<A: App> NodeBuilder<A> {
     }
 }
 
-/// The first record that belongs to this host.
-async fn local_address(network: &dyn Network, name: &str) -> Option<SocketAddr> {
+/// The first record that belongs to this host, and whether the name seems to have no other hosts.
+async fn local_address(network: &dyn Network, name: &str) -> Option<(SocketAddr, bool)> {
     let found = resolve_all(network, name).await.ok()?;
+    let is_alone = |own: &SocketAddr| found.iter().all(|it| it == own || it.is_ipv4() != own.is_ipv4());
     for address in found.iter().filter(|_| found.len() > 1) {
         if network.listen(SocketAddr::new(address.ip(), 0)).await.is_ok() {
-            return Some(*address);
+            return Some((*address, is_alone(address)));
         }
     }
-    found.first().copied()
+    found.first().map(|address| (*address, is_alone(address)))
 }
 
 impl<A> fmt::Debug for NodeBuilder<A> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_membership::autopilot::Action;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Member, Request, StoreId, plan};
@@ -17,6 +18,9 @@ use super::connected::{Operate, View, point_to};
 use super::names::Names;
 use crate::error::OperationError;
 use crate::rpc::Roster;
+
+/// How long the status may lag behind the protocol.
+const STATUS_DELAY: Duration = Duration::from_millis(100);
 
 /// Works with any protocol and any service.
 pub(super) struct Changes {
@@ -114,13 +118,20 @@ impl Changes {
         .await
     }
 
-    /// Like [`promote`](Self::promote), but also removes the member's [predecessors](Names::predecessors).
+    /// Like [`promote`](Self::promote), but also removes the member's [predecessors](Self::predecessors).
     pub(super) async fn promote_successor(&self, id: NodeId) -> Result<(), OperationError> {
         self.reach(|members| {
             find(members, id)?;
-            goal(members, &[id], &self.names.predecessors(members, id))
+            goal(members, &[id], &self.predecessors(members, id))
         })
         .await
+    }
+
+    /// The members that this one replaces. Whatever the names say, one that still runs is none.
+    pub(super) fn predecessors(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
+        let mut found = self.names.predecessors(members, id);
+        found.retain(|other| *other != self.id && self.peers.reached(*other).is_none());
+        found
     }
 
     pub(super) async fn remove(&self, id: NodeId) -> Result<(), OperationError> {
@@ -145,7 +156,11 @@ impl Changes {
         if to == Some(self.id) && self.leader() == Some(self.id) {
             return Ok(());
         }
-        self.command(Command::Transfer(to)).await
+        self.command(Command::Transfer(to)).await?;
+        // The status follows a moment later, unless this node has been elected again.
+        let mut status = self.status.clone();
+        drop(tokio::time::timeout(STATUS_DELAY, status.wait_for(|it| it.leader != Some(self.id))).await);
+        Ok(())
     }
 
     /// Waits for a suggestion of the autopilot, and follows it. `None` if the node has stopped.

@@ -58,14 +58,16 @@ pub(super) async fn enter<V>(
     entry: Entry,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let lobby = Lobby::open(launch.endpoint.ports(), directory.record.store().0);
+    let read =
+        move || (directory.record.joining(), directory.record.names(), directory.record.address(), directory);
+    let (stored, names, address, mut directory) = launch.environment.blocking(read).await;
+    launch.last_address = address?;
     if let Some(name) = name {
         let port = launch.address.port();
         launch
             .advertise(name.strip_suffix(":0").map_or(name.clone(), |host| format!("{host}:{port}")))
             .await?;
     }
-    let read = move || (directory.record.joining(), directory.record.names(), directory);
-    let (stored, names, mut directory) = launch.environment.blocking(read).await;
     let peers = match entry {
         Entry::Start(start) => return begin(launch, directory, start, stored?).await,
         Entry::Bootstrap(peers) => peers,
@@ -87,6 +89,7 @@ pub(super) async fn enter<V>(
             return begin(launch, directory, Start::Join(peers), None).await;
         }
     };
+    tracing::info!("creating a cluster of {} nodes, because all of them were empty", charter.founders.len());
     launch.engine.mark.check(ClusterId(u128::from_be_bytes(charter.cluster)))?;
     let directory =
         launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;

@@ -148,7 +148,17 @@ impl<V> Group<V> {
         let has_led = self.status.borrow().commit_index.get() > 0;
         let (names, stage) =
             (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
-        Response::Description(Box::new(Description { store: self.store.0, names, time: wall_time(), stage }))
+        let is_connected = |(id, _): &(NodeId, &Member)| self.changes.peers.reached(*id).is_some();
+        let connected =
+            self.members().iter().filter(is_connected).map(|(_, member)| member.store.0).collect();
+        Response::Description(Box::new(Description {
+            store: self.store.0,
+            id: Some(self.place.id.get()),
+            connected,
+            names,
+            time: wall_time(),
+            stage,
+        }))
     }
 
     fn redirect(&self, leader: Option<NodeId>) -> Response {

@@ -169,25 +169,24 @@ impl<V: Service + 'static> Contact<V> {
 
     fn next_request(&self, members: &Configuration, is_confirmed: bool) -> Option<Request> {
         let id = self.group.place.id;
+        let announce = Request::Move { id: id.get(), store: self.group.store.0, address: self.group.address };
         if !is_confirmed {
-            return Some(Request::Move {
-                id: id.get(),
-                store: self.group.store.0,
-                address: self.group.address,
-            });
+            return Some(announce);
         }
         if self.wants_vote {
             return Some(Request::Promote { id: id.get() });
         }
         let is_ghost =
             |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
-        self.group
-            .changes
-            .names
-            .predecessors(members, id)
-            .into_iter()
-            .find(is_ghost)
-            .map(|ghost| Request::Remove { id: ghost.get() })
+        let ghost = self.group.changes.predecessors(members, id).into_iter().find(is_ghost)?;
+        // Until a connection has failed, it may only be slow.
+        Some(
+            self.group
+                .changes
+                .peers
+                .last_error(ghost)
+                .map_or(announce, |_| Request::Remove { id: ghost.get() }),
+        )
     }
 
     /// If nobody leads, this tells every node, because they may have lost each other.
@@ -205,6 +204,7 @@ impl<V: Service + 'static> Contact<V> {
         if let Err(error) = record.with(|record| record.set_joining(None)).await {
             tracing::warn!(%error, "cannot record that the join is finished; the next start will check it again");
         }
+        tracing::info!("joined the cluster as node {}", self.group.place.id);
         self.group.is_joined.send_replace(true);
     }
 

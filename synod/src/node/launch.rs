@@ -66,6 +66,8 @@ pub(super) struct Launch<V> {
     pub(super) address: SocketAddr,
     /// The `host:port` from which that comes.
     pub(super) name: Option<String>,
+    /// What that name resolved to at the last start.
+    pub(super) last_address: Option<SocketAddr>,
     pub(super) engine: Engine<V>,
     pub(super) options: NodeOptions,
     pub(super) environment: Environment,
@@ -98,6 +100,12 @@ impl<V> Launch<V> {
         let found = loop {
             match resolve_all(&**network, &name).await {
                 Ok(found) => break found,
+                Err(error) if self.last_address.is_some() => {
+                    tracing::warn!(
+                        "this node's own name can't be resolved, so it uses its last address: {error}"
+                    );
+                    break Vec::from_iter(self.last_address);
+                }
                 Err(error) if std::mem::take(&mut is_first) => {
                     tracing::warn!("waiting for this node's own name: {error}");
                 }
@@ -121,7 +129,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         environment: Environment,
     ) -> Result<Self, StartError> {
         options.consensus.check().map_err(RestoreError::from)?;
-        options.limits.check().map_err(StartError::Option)?;
+        options.limits.check(options.driver.max_frame_bytes).map_err(StartError::Option)?;
         if options.advertise.is_some_and(|address| address.port() == 0) {
             return Err(TcpError::Option { field: "advertise", reason: "must have a port" }.into());
         }
@@ -129,6 +137,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         Ok(Self {
             address: options.advertise.unwrap_or(endpoint.ports().address),
             name: None,
+            last_address: None,
             endpoint,
             engine,
             options,
@@ -151,9 +160,10 @@ impl<V: Service + Send + 'static> Launch<V> {
         let place = directory.record.place.ok_or(StartError::New)?;
         self.engine.mark.check(place.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
-        let path = self.options.trace.clone();
+        let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
         let open = move || -> Result<_, StartError> {
-            let parts = directory.into_parts()?;
+            let mut parts = directory.into_parts()?;
+            parts.record.set_address(resolved)?;
             let stored = parts.log.summary().with_snapshot(parts.snapshots.newest()?.as_ref());
             let trace = path.map(|path| {
                 trace_file::create(&path, incarnation).map_err(|error| StartError::Trace(path, error))
@@ -167,7 +177,12 @@ impl<V: Service + Send + 'static> Launch<V> {
 
         let ports = self.endpoint.ports();
         let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
-        (tcp.store, tcp.advertise) = (store.0, Some(self.address));
+        // The own name may resolve to a stale address here, or to loopback. For a wildcard, peers take the source of the connection.
+        let mut announced = self.address;
+        if self.name.is_some() && ports.address.ip().is_unspecified() {
+            announced.set_ip(ports.address.ip());
+        }
+        (tcp.store, tcp.advertise) = (store.0, Some(announced));
         tcp.plaintext = self.options.security().for_transport();
         tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
         let network = TcpTransport::bind_on(ports.channel(Channel::Consensus), tcp.clone()).await?;
@@ -223,6 +238,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         let named = Arc::clone(&group);
         lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
         lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
+        lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
         #[cfg(not(feature = "membership"))]
         drop(tcp);

@@ -80,6 +80,13 @@ impl Rpc for Answers {
         state.is_outdated |= is_confirming && caller != self.store;
         let names = Book::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
         let stage = state.stage.clone();
-        Response::Description(Box::new(Description { store: self.store, names, time: wall_time(), stage }))
+        Response::Description(Box::new(Description {
+            store: self.store,
+            id: None,
+            connected: Vec::new(),
+            names,
+            time: wall_time(),
+            stage,
+        }))
     }
 }

@@ -42,6 +42,14 @@ pub(super) async fn round<V>(group: &Group<V>, router: &Router) {
             let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
             report(SKEW, group.place.id, id, skew);
         }
+        // A new node must answer the leader before it gets the members.
+        let unknown =
+            peer.id.map(NodeId::new).filter(|id| members.get(*id).is_none() && group.others().is_empty());
+        if let Some((id, Some(name))) = unknown.zip(peer.names.get(&peer.store)) {
+            if let Err(error) = group.changes.peers.set_name(id, name) {
+                tracing::warn!("member {id} can't be reached by its name: {error}");
+            }
+        }
         group.changes.names.learn(peer.store, peer.names, &members);
     }))
     .await;
@@ -58,6 +66,19 @@ pub(super) async fn keep<V>(group: Arc<Group<V>>, router: Router) {
         if timeout(pause, group.changes.changed(version)).await == Ok(None) {
             return;
         }
+    }
+}
+
+/// Logs who leads.
+pub(super) async fn log_leaders<V>(group: Arc<Group<V>>) {
+    let (mut known, own) = (None, group.place.id);
+    loop {
+        let status = group.status.borrow().clone();
+        if let Some(leader) = status.leader.filter(|leader| known != Some((*leader, status.term))) {
+            tracing::info!(node = %own, term = %status.term, "node {leader} is the leader");
+            known = Some((leader, status.term));
+        }
+        sleep(group.election_timeout / 2).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a node stores about itself, outside its log.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -20,6 +21,7 @@ const OUTDATED: &str = "outdated";
 const JOINING: &str = "joining";
 const CHARTER: &str = "charter";
 const NAMES: &str = "names";
+const ADDRESS: &str = "address";
 const VERSION: u8 = 1;
 
 /// Which node of which cluster a data directory belongs to.
@@ -135,6 +137,15 @@ impl Record {
     pub(super) fn set_names(&mut self, mut names: Book) -> Result<(), StoreError> {
         names.retain(|_, name| name.is_some());
         self.set(NAMES, Some(&names).filter(|names| !names.is_empty()))
+    }
+
+    /// What the node's own name resolved to at its last start.
+    pub(super) fn address(&self) -> Result<Option<SocketAddr>, StoreError> {
+        self.get(ADDRESS)
+    }
+
+    pub(super) fn set_address(&mut self, address: Option<SocketAddr>) -> Result<(), StoreError> {
+        self.set(ADDRESS, address.as_ref())
     }
 
     fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {

@@ -10,6 +10,7 @@ use synod_transport::net::Class;
 use super::error::RegistersError;
 use super::folder::Folder;
 use super::peers::Refused;
+use crate::address::canonical;
 use crate::endpoint::{Channel, Endpoint};
 use crate::limits::Limits;
 use crate::security::Security;
@@ -25,7 +26,7 @@ pub(super) async fn connect(
     folder.check(&network.peers());
     network.peers().pin_stores();
     for (id, name) in (1..).map(NodeId::new).zip(names) {
-        if founders.contains(&id) && name.parse::<std::net::SocketAddr>().is_err() {
+        if founders.contains(&id) && canonical(name)?.parse::<std::net::SocketAddr>().is_err() {
             network.peers().set_name(id, name)?;
         }
     }

@@ -5,54 +5,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use tokio_util::sync::CancellationToken;
 
-use super::message::{Greeting, Refusal, Request, Response};
+use super::message::{Greeting, Request, Response};
 use super::wire::{Wire, within};
 
 pub(super) const VERSION: u16 = 1;
 /// There are no heartbeats, so a client can't tell a slow node from a dead one.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Nor does a node notice that its client has gone.
-const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The cluster and the members.
-type OldGreeting = (u128, Vec<SocketAddr>);
-
-pub(super) async fn serve<F: Future<Output = Response>>(
-    mut wire: Wire,
-    greeting: Greeting,
-    handler: impl Fn(Request) -> F,
-    shutdown: &CancellationToken,
-) -> io::Result<()> {
-    // The client would keep the wrong id of the cluster.
-    if greeting.is_starting {
-        return Ok(());
-    }
-    send(&mut wire, &(u128::from_be_bytes(greeting.cluster), greeting.members)).await?;
-    while let Some(frame) = shutdown.run_until_cancelled(within(IDLE_TIMEOUT, wire.receive())).await {
-        let request = postcard::from_bytes(&frame?).map_err(io::Error::other)?;
-        let response = match within(SERVER_TIMEOUT, handler(request).map(Ok)).await? {
-            Response::RedirectByName(leader, _) => Response::Redirect(leader),
-            response => response,
-        };
-        send(&mut wire, &response).await?;
-    }
-    Ok(())
-}
-
-/// A greeting can't say no, so the response to the first request does. A client that may return must not get a wrong id of the cluster.
-pub(super) async fn refuse(mut wire: Wire, refusal: Refusal) -> io::Result<()> {
-    let Refusal::Denied(why) = refusal else { return Ok(()) };
-    send(&mut wire, &OldGreeting::default()).await?;
-    wire.receive().await?;
-    send(&mut wire, &Response::Refused(why)).await
-}
-
-async fn send(wire: &mut Wire, message: &(impl serde::Serialize + Sync)) -> io::Result<()> {
-    within(SERVER_TIMEOUT, wire.send(postcard::to_stdvec(message).map_err(io::Error::other)?)).await
-}
+pub(super) type OldGreeting = (u128, Vec<SocketAddr>);
 
 pub(super) fn greeting(frame: &[u8]) -> io::Result<Greeting> {
     let (cluster, members): OldGreeting = postcard::from_bytes(frame).map_err(io::Error::other)?;

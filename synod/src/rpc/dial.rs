@@ -6,19 +6,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_tcp::{Network, Stream, parse_address};
+use synod_tcp::{Network, Stream};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::timeout;
 
 use super::compat;
 use super::message::{Greeting, Refusal};
 use super::wire::{MAGIC, MAX_RESPONSE_BYTES, VERSION, Wire, within};
-use crate::address::resolve_all;
+use crate::address::{canonical, resolve_all};
 
 /// How long connecting to one address may take, with TLS. The greeting gets as long again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long looking up a name may take. Resolvers repeat a lost query after five seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
+/// After this time, the last known address is used instead.
+const SLOW_LOOKUP: Duration = Duration::from_millis(200);
 /// How long a silent server gets to show that it speaks HTTP.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -39,7 +41,7 @@ impl Target {
     }
 
     pub(crate) fn parse(text: &str) -> io::Result<Self> {
-        let name = parse_address(text)?;
+        let name = canonical(text)?;
         Ok(name.parse().map_or_else(|_| Self::Name(name.into(), None), Self::Address))
     }
 }
@@ -74,17 +76,24 @@ pub(super) async fn dial(
     target: &Target,
     check: impl Fn(&Greeting) -> io::Result<()>,
 ) -> io::Result<(Wire, Greeting, SocketAddr)> {
-    let addresses = match target {
-        Target::Address(address) => vec![*address],
-        Target::Name(name, known) => match within(LOOKUP_TIMEOUT, resolve_all(network, name)).await {
-            Ok(found) => found.iter().copied().chain(known.filter(|it| !found.contains(it))).collect(),
-            Err(error) => vec![known.ok_or(error)?],
-        },
+    let attempt = async |address| {
+        let (wire, greeting) = handshake(network, address).await?;
+        check(&greeting).map(|()| (wire, greeting, address))
+    };
+    let (name, known) = match target {
+        Target::Address(address) => return attempt(*address).await,
+        Target::Name(name, known) => (name, *known),
+    };
+    // An outage of DNS must not delay a failover. If the node has moved, a redirect or a seed leads to it.
+    let limit = if known.is_some() { SLOW_LOOKUP } else { LOOKUP_TIMEOUT };
+    let addresses = match within(limit, resolve_all(network, name)).await {
+        Ok(found) => found.iter().copied().chain(known.filter(|it| !found.contains(it))).collect(),
+        Err(error) => vec![known.ok_or(error)?],
     };
     let mut failure: Option<io::Error> = None;
     for address in addresses {
-        match handshake(network, address).await.and_then(|greeted| check(&greeted.1).map(|()| greeted)) {
-            Ok((wire, greeting)) => return Ok((wire, greeting, address)),
+        match attempt(address).await {
+            Ok(dialled) => return Ok(dialled),
             // That nobody listens at a further address says least.
             Err(error) => {
                 failure = failure.filter(|it| it.kind() != io::ErrorKind::ConnectionRefused).or(Some(error));

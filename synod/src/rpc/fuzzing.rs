@@ -75,6 +75,8 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
         Response::Overview(overview.clone()),
         Response::NamedOverview(overview, vec![name.clone()]),
         Response::Description(Box::new(Description {
+            id: Some(1),
+            connected: vec![2],
             store: 2,
             names: BTreeMap::from([(2, name)]),
             time: 5,

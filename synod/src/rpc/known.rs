@@ -41,11 +41,11 @@ impl Known {
         self.seeds.iter().chain(members).nth(at).cloned()
     }
 
-    /// Every node once, the preferred one first.
+    /// Every node once, the preferred one first. A seed may come again, because only its lookup waits for a slow resolver.
     pub(super) fn all(&self) -> Vec<Target> {
-        let mut all = Vec::new();
+        let (mut all, is_seed) = (Vec::new(), |it: &Target| matches!(it, Target::Name(_, None)));
         for target in self.preferred.iter().chain(&self.members).chain(&self.seeds) {
-            if !all.contains(target) {
+            if !all.iter().any(|it| it == target && is_seed(it) == is_seed(target)) {
                 all.push(target.clone());
             }
         }
@@ -89,12 +89,19 @@ impl Known {
     }
 
     fn note_conflict(&mut self, target: &Target) {
-        if let Some(first) =
-            self.first.as_ref().filter(|_| self.conflict.is_none() && self.seeds.contains(target))
-        {
-            let conflict = format!("{first} and {target} belong to different clusters");
-            tracing::warn!("{conflict}");
-            self.conflict = Some(conflict);
+        if self.conflict.is_some() || !self.seeds.contains(target) {
+            return;
         }
+        let conflict = match &self.first {
+            Some(first) if first != target => format!("{first} and {target} belong to different clusters"),
+            Some(_) => {
+                format!("{target} belongs to another cluster now; after a restore, restart this client")
+            }
+            None => {
+                format!("{target} is in this node's list of peers, but they belong to different clusters")
+            }
+        };
+        tracing::warn!("{conflict}");
+        self.conflict = Some(conflict);
     }
 }

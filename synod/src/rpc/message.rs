@@ -129,6 +129,10 @@ pub(crate) enum Response {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub(crate) store: u64,
+    /// Its id, once it is a member.
+    pub(crate) id: Option<u64>,
+    /// The data directories of the members to which it is connected.
+    pub(crate) connected: Vec<u64>,
     /// The host names of this node and the members, by data directory. `None` for one that is known to have none.
     pub(crate) names: BTreeMap<u64, Option<String>>,
     /// The node's wall clock, in microseconds since 1970.

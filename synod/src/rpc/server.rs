@@ -1,6 +1,7 @@
 //! Admits clients up to a limit, and greets them. Each connection is one task.
 
 mod budget;
+mod compat;
 mod session;
 
 use std::future::poll_fn;
@@ -20,12 +21,13 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::Rpc;
+use super::compat::VERSION as OLD_VERSION;
 use super::message::{Greeting, Refusal};
 use super::wire::{MAGIC, VERSION, Wire, within};
-use super::{Rpc, compat};
 use crate::limits::{Counted, Limits, Refusals};
 use crate::security::Client;
-use budget::{Activity, Budget};
+use budget::{Activity, Budget, Share};
 use session::Session;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -102,7 +104,7 @@ pub(crate) async fn serve(Clients { mut accepted, limits, refusals }: Clients, s
 pub(crate) async fn refuse(mut stream: Box<dyn Stream>, refusal: Refusal) -> io::Result<()> {
     let version = read_version(&mut stream).await?;
     let mut wire = Wire::new(stream, HEAD_BYTES);
-    if version == compat::VERSION {
+    if version == OLD_VERSION {
         return compat::refuse(wire, refusal).await;
     }
     let greeting = Greeting { version, refusal: Some(refusal), ..Greeting::default() };
@@ -147,9 +149,10 @@ impl Server {
         let greeting = self.greeting(version?);
         let mut wire = Wire::new(stream, greeting.max_frame_bytes);
         let mut shutdown = pin!(self.shutdown.cancelled().fuse());
-        if greeting.version == compat::VERSION {
-            let handler = session::OneAtATime { handler: &*self.handler, caller, activity };
-            return compat::serve(wire, greeting, |request| handler.request(request), &self.shutdown).await;
+        if greeting.version == OLD_VERSION {
+            let (handler, share) = (&*self.handler, Share::new(&budget));
+            let session = compat::OldSession { wire, handler, from, caller, share, activity };
+            return session.serve(greeting, &self.shutdown).await;
         }
         wire.queue(minicbor_serde::to_vec(greeting).map_err(io::Error::other)?)?;
         let mut session = Session::new(wire, &*self.handler, (from, caller), &budget, activity);

@@ -23,8 +23,7 @@ async fn errors(seeds: &str) -> [String; 3] {
 #[tokio::test(start_paused = true)]
 async fn a_malformed_address_fails_at_once_with_its_cause() {
     let begun = tokio::time::Instant::now();
-    for (seed, expected) in
-        [("http://localhost:7000", "http://"), ("localhost", "port"), ("::1:7000", "bracket")]
+    for (seed, expected) in [("http://localhost:7000", "http://"), ("localhost", "port"), ("::1", "bracket")]
     {
         errors(seed).await.into_iter().for_each(|error| assert_says(error, expected));
     }
@@ -91,6 +90,16 @@ async fn nodes_and_clients_put_up_with_slow_lookups() {
     };
     let _nodes = soon(futures_util::future::try_join(start(7001), start(7002))).await.unwrap();
     assert_eq!(Remote::connect_on(network.host(), peers).client::<Sum>().call(&1).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn addresses_that_only_the_systems_resolver_used_to_read_still_work() {
+    let network = MemoryNetwork::seeded(0);
+    for address in ["::1:7000", "127.1:7000"] {
+        let node = builder(&MemoryStorage::new()).network(network.host()).listen(address);
+        let _node = node.start(Start::Found).await.unwrap();
+        assert_eq!(Remote::connect_on(network.host(), [address]).client::<Sum>().call(&1).await, Ok(1));
+    }
 }
 
 #[tokio::test(start_paused = true)]

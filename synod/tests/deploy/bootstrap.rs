@@ -193,6 +193,70 @@ async fn a_client_reaches_the_leader_although_its_name_leads_to_a_follower() {
     assert_eq!(Remote::connect_on(hosts[0].network.host(), PEERS).client::<Sum>().call(&1).await, Ok(1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn nodes_that_advertise_the_same_name_dont_remove_each_other() {
+    let (hosts, mut nodes) = (hosts(3), Vec::new());
+    for (host, start) in hosts.iter().zip([Start::Found, Start::join(PEERS), Start::join(PEERS)]) {
+        host.network.set_records("db", hosts.iter().map(|it| it.ip));
+        nodes.push(host.builder().advertise("db:7000").start(start).await.unwrap());
+    }
+    assert!(timeout(Duration::from_secs(30), nodes[0].stopped()).await.is_err());
+    assert_eq!(members(&nodes[0]).await, vec![("db:7000".to_owned(), true); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_of_several_nodes_creates_no_cluster() {
+    let hosts = hosts(2);
+    hosts[0].network.set_records("db", hosts.iter().map(|it| it.ip));
+    let mut starting: Vec<_> =
+        hosts.iter().map(|host| tokio::spawn(host.builder().bootstrap(["db:7000"]))).collect();
+    assert_says(soon(starting.remove(0)).await.unwrap().unwrap_err(), "belongs to several nodes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wiped_node_does_not_take_the_name_of_a_live_one_from_a_stale_record() {
+    let mut hosts = hosts(3);
+    let mut nodes = running(hosts.iter().map(Host::bootstrap)).await;
+    hosts[2].wipe();
+    hosts[2].ip = ip(7);
+    let wiped = hosts[2].builder();
+    hosts[0].network.set_records("db-1", [ip(7)]);
+    hosts[0].network.set_records("db-2", [ip(2)]);
+    let mut starting = [tokio::spawn(wiped.bootstrap(PEERS))];
+    assert_waiting(&mut starting).await;
+    hosts.iter().for_each(|host| host.network.set_records(&host.name, [host.ip]));
+    nodes.extend(running(starting).await);
+    assert_eq!(members(&nodes[0]).await, voters(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_joins_although_the_leader_started_with_a_stale_record_of_itself() {
+    let hosts = hosts(2);
+    let first = hosts[0].builder().advertise("db-0:7000");
+    hosts[0].network.set_records("db-0", [ip(9)]);
+    let first = first.start(Start::Found).await.unwrap();
+    hosts[0].network.set_records("db-0", [hosts[0].ip]);
+    let _second =
+        soon(hosts[1].builder().advertise("db-1:7000").start(Start::join(["db-0:7000"]))).await.unwrap();
+    assert_eq!(members(&first).await, voters(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_restart_and_clients_fail_over_while_dns_is_down() {
+    let mut hosts = hosts(3);
+    let nodes = running(hosts.iter().map(Host::bootstrap)).await;
+    nodes[0].admin().transfer(Some(1)).await.unwrap();
+    hosts[2].crash();
+    let restart = hosts[2].builder();
+    hosts.iter().for_each(|host| host.network.set_records(&host.name, []));
+    let _restarted = soon(restart.bootstrap(PEERS)).await.unwrap();
+    hosts[0].network.set_lookup_time(Duration::from_secs(600));
+    hosts[0].crash();
+    let seeds = hosts.iter().map(|host| format!("{}:7000", host.ip));
+    let client = Remote::connect_on(hosts[1].network.host(), seeds).client::<Sum>();
+    assert_eq!(client.with_timeout(Duration::from_secs(5)).call(&1).await, Ok(1));
+}
+
 #[tokio::test]
 async fn a_node_that_listens_everywhere_finds_itself_in_the_list_also_after_a_restart() {
     let (network, storage) = (MemoryNetwork::new(), MemoryStorage::new());

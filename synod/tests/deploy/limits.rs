@@ -84,6 +84,34 @@ async fn idle_connections_give_way() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn new_clients_push_out_idle_connections_and_not_each_other() {
+    let (target, mut idle, mut new) =
+        (Target::start(|it| it.connections = LIMIT).await, Vec::new(), Vec::new());
+    for _ in 1..LIMIT {
+        let mut raw = target.greet().await.0;
+        raw.request(&[10]).await;
+        idle.push(raw);
+    }
+    advance(SOON).await;
+    for _ in 0..LIMIT {
+        new.push(target.greet().await.0.0);
+    }
+    assert_eq!(count_open(new, NOW).await, LIMIT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_of_the_old_protocol_count_against_the_queued_bytes_too() {
+    let (target, mut stalled) = (Target::start(|it| it.queued_bytes = 4 << 20).await, Vec::new());
+    let start = [&b"guest of synod\x01\0"[..], &(1u32 << 20).to_le_bytes(), &[0; 1_000_000]].concat();
+    for _ in 0..42 {
+        let mut stream = target.connect().await;
+        stalled.extend(stream.write_all(&start).await.map(|()| stream));
+    }
+    target.assert_healthy().await;
+    assert!((4..=9).contains(&count_open(stalled, NOW).await));
+}
+
+#[tokio::test(start_paused = true)]
 async fn working_connections_stay_and_further_ones_are_told_why() {
     let (target, mut working) = (Target::start(|it| it.connections = LIMIT).await, Vec::new());
     for at in 1..10 * LIMIT {
@@ -149,13 +177,13 @@ async fn unfinished_requests_cannot_hold_more_than_the_limit_of_queued_bytes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_asks_for_more_than_the_limit_of_queued_bytes_is_slowed_down_but_served() {
-    let target = Target::start(|it| it.queued_bytes = 1 << 20).await;
+    let target = Target::start(|it| it.queued_bytes = 2 << 20).await;
     let greedy = target.new_client().with_timeout(Duration::from_secs(60));
     let (replies, ()) =
-        tokio::join!(join_all((0..40).map(|_| greedy.ask(&Padding(256 << 10)))), target.assert_healthy());
+        tokio::join!(join_all((0..40).map(|_| greedy.ask(&Padding(512 << 10)))), target.assert_healthy());
     assert_eq!(
         replies.into_iter().map(|it| Ok::<_, CallError>(it?.len())).sum::<Result<usize, _>>(),
-        Ok(10 << 20)
+        Ok(20 << 20)
     );
 }
 

@@ -212,6 +212,7 @@ impl<A: App> Client<A> {
         let _open = self.cluster().enter().map_err(CallError::Unavailable)?;
         let deadline = self.deadline();
         let no_query = || CallError::Refused("this command isn't a question".to_owned());
+        let mut is_postcard = false;
         if !self.connection.prefers_postcard_queries() || encode(Format::Postcard, question).is_err() {
             let marked = ask([MARK.as_slice(), &encode(Format::Cbor, question)?].concat().into());
             if let Some(outcome) = self.connection.query_in_cbor(&marked, deadline).await? {
@@ -219,12 +220,13 @@ impl<A: App> Client<A> {
                     .ok_or_else(no_query);
             }
             // A stale answer may come from a node that hasn't applied the migration yet.
-            if matches!(marked, Ask::Query(_)) {
-                self.connection.prefer_postcard_queries();
-            }
+            is_postcard = matches!(marked, Ask::Query(_));
         }
         let (outcome, _) =
             retry(&**self.cluster(), &ask(encode(Format::Postcard, question)?), deadline).await?;
+        if is_postcard {
+            self.connection.prefer_postcard_queries();
+        }
         reply_in::<Option<_>>(Format::Postcard, &outcome, CallError::Refused)?.ok_or_else(no_query)
     }
 

@@ -111,10 +111,12 @@ pub(crate) async fn retry(
     ask: &Ask,
     deadline: Instant,
 ) -> Result<(Bytes, bool), CallError> {
-    let (mut backoff, mut in_doubt) = (Backoff::until(deadline), false);
+    let (mut backoff, mut in_doubt, mut earlier) = (Backoff::until(deadline), false, String::new());
     loop {
         let answer = before(cluster, deadline, cluster.ask(ask)).await;
-        let why = match answer.unwrap_or_else(|| Answer::InDoubt("there was no answer in time".to_owned())) {
+        let why = match answer
+            .unwrap_or_else(|| Answer::InDoubt(format!("there was no answer in time{earlier}")))
+        {
             Answer::Done(reply) => return Ok((reply, in_doubt)),
             Answer::Refused(why) if !in_doubt || !matches!(ask, Ask::Call(_)) => {
                 return Err(CallError::Refused(why));
@@ -128,6 +130,7 @@ pub(crate) async fn retry(
         let Some(pause) = backoff.next(cluster.now()) else {
             return Err(if in_doubt { CallError::Unknown(why) } else { CallError::Unavailable(why) });
         };
+        earlier = format!(", after: {why}");
         cluster.sleep(pause).await;
     }
 }

@@ -125,7 +125,8 @@ impl Dialler {
             ) => *warned != Some(error),
             _ => false,
         };
-        if is_news {
+        // That is normal while a node replaces another at its address, and the receiver warns of it.
+        if is_news && error != ConnectionError::RefusedByPeer(crate::error::Refusal::Receiver) {
             tracing::warn!(?peer, ?class, name, "{error}");
             *warned = Some(error);
         } else {

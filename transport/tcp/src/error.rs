@@ -17,7 +17,7 @@ pub enum TcpError {
     },
     /// Listening on this address would let others read and forge messages.
     #[error(
-        "{listen} is not loopback, and messages are neither encrypted nor authenticated; set plaintext to Plaintext::AcceptTheRisk to listen there anyway"
+        "{listen} is not loopback, and messages are neither encrypted nor authenticated; set up TLS, or allow plaintext (Plaintext::AcceptTheRisk) to listen there anyway"
     )]
     PlaintextListen {
         /// The address.
@@ -25,7 +25,7 @@ pub enum TcpError {
     },
     /// Connecting to this address would let others read and forge messages.
     #[error(
-        "peer {peer:?} at {address} is not on loopback, and messages are neither encrypted nor authenticated; set plaintext to Plaintext::AcceptTheRisk to connect anyway"
+        "peer {peer:?} at {address} is not on loopback, and messages are neither encrypted nor authenticated; set up TLS, or allow plaintext (Plaintext::AcceptTheRisk) to connect anyway"
     )]
     PlaintextPeer {
         /// The peer.
@@ -41,6 +41,9 @@ pub enum TcpError {
         /// The system's error.
         source: io::Error,
     },
+    /// The transport was shut down.
+    #[error("the transport is closed")]
+    Closed,
     /// A peer's name is not a valid `host:port`.
     #[error("peer {peer:?} has an {source}")]
     Name {
@@ -49,9 +52,6 @@ pub enum TcpError {
         /// What [`parse_address`](crate::parse_address) says.
         source: io::Error,
     },
-    /// The transport was shut down.
-    #[error("the transport is closed")]
-    Closed,
 }
 
 /// Why a node refused a connection during the handshake.

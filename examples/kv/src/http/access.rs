@@ -55,7 +55,8 @@ fn check_origin(headers: &HeaderMap) -> Result<(), String> {
         // This also holds behind a proxy that rewrites `Host`.
         Some(site) if site == "same-origin" => true,
         Some(site) if site != "none" => false,
-        _ => headers.get_all(header::ORIGIN).iter().all(|origin| {
+        // Over plain HTTP, a script or an image of another page is marked by its referrer at most.
+        _ => headers.get_all(header::ORIGIN).iter().chain(headers.get_all(header::REFERER)).all(|origin| {
             origin.to_str().ok().zip(host.as_ref()).is_some_and(|(origin, host)| is_origin_of(origin, host))
         }),
     };
@@ -88,18 +89,17 @@ fn is_origin_of(origin: &str, host: &Authority) -> bool {
         Some(("https", rest)) => (443, rest),
         _ => return false,
     };
-    rest.parse::<Authority>().is_ok_and(|origin| {
+    rest.split('/').next().unwrap_or(rest).parse::<Authority>().is_ok_and(|origin| {
         origin.host().eq_ignore_ascii_case(host.host())
             && origin.port_u16().unwrap_or(default_port) == host.port_u16().unwrap_or(default_port)
     })
 }
 
-/// Browsers always send `Accept-Encoding`, and a page can't remove it: it is a forbidden request header in the Fetch standard. curl sends
-/// none of these, so scripts can use any name.
+/// A page may change `User-Agent` and `Accept-Language`, but without one of its own, the browser adds the latter. curl and HTTP libraries send
+/// none of these, so programs can use any name. Only Node's `fetch` does, with a lone `Sec-Fetch-Mode` that no page can send.
 fn may_be_browser(headers: &HeaderMap) -> bool {
-    ["accept-encoding", "origin", "referer", "sec-fetch-site"]
-        .into_iter()
-        .any(|name| headers.contains_key(name))
+    ["origin", "referer", "sec-fetch-site"].into_iter().any(|name| headers.contains_key(name))
+        || (headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode"))
         || headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
 

@@ -168,7 +168,13 @@ async fn respond(app: Router, request: Request<Incoming>, slot: Arc<Slot>) -> Re
         }
         at_end(Body::new(body), move || slot.set_busy())
     });
-    let response = TowerToHyperService::new(app).call(request).await?;
+    let mut response = TowerToHyperService::new(app).call(request).await?;
+    // A page can suppress its referrer, but then its browser still doesn't let it use a value as a script or an image.
+    for (name, value) in
+        [("cross-origin-resource-policy", "same-origin"), ("x-content-type-options", "nosniff")]
+    {
+        response.headers_mut().insert(name, axum::http::HeaderValue::from_static(value));
+    }
     Ok(response
         .map(|body| if body.size_hint().exact().is_some() { body } else { at_end(body, || drop(busy)) }))
 }

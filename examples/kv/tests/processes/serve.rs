@@ -235,7 +235,7 @@ fn the_released_commands_take_further_host_names() {
     for (name, status) in [("a.test", 200), ("B.test.:8080", 200), ("c.test", 403)] {
         site.wait_for(
             status,
-            &format!("-H Accept-Encoding:gzip -H Host:{name} http://127.0.0.1:{http}/status"),
+            &format!("-H Accept-Language:en -H Host:{name} http://127.0.0.1:{http}/status"),
         );
     }
 }

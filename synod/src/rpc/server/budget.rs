@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use metrics::{Gauge, gauge};
 use tokio::time::Instant;
@@ -55,6 +56,12 @@ impl<'a> Share<'a> {
         bytes.load(Relaxed) > limit && self.bytes > limit / connections.load(Relaxed).max(1)
     }
 
+    /// Whether the connection may take this much more at once. A reply can be longer than the limit, so this looks only at what is held now.
+    pub(super) fn has_room_for(&self, more: usize) -> bool {
+        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
+        bytes.load(Relaxed) / 2 <= limit || more <= limit / connections.load(Relaxed).max(1)
+    }
+
     /// Whether the connection may have this many watches.
     pub(super) fn reserve_watchers(&mut self, count: usize) -> bool {
         let (more, limit) = (count.saturating_sub(self.watchers), self.budget.limits.watchers);
@@ -88,17 +95,26 @@ impl Drop for Share<'_> {
 #[derive(Clone)]
 pub(super) struct Activity(Arc<Mutex<Option<Idle>>>);
 
-/// The least of these gives way first: connections that never made a request, and then those that have been idle longest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Idle {
+#[derive(Clone, Copy)]
+struct Idle {
     has_worked: bool,
     since: Instant,
 }
 
-impl Activity {
-    /// After this long without a request, a connection that has made some counts as idle.
-    const GRACE: std::time::Duration = std::time::Duration::from_secs(1);
+/// Which connections give way first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Unused,
+    Idle,
+    /// Its first request may be on the way.
+    New,
+}
 
+/// How long a connection is new, and after how long without a request one that has made some is idle.
+const NEW: Duration = Duration::from_millis(250);
+const IDLE: Duration = Duration::from_secs(1);
+
+impl Activity {
     pub(super) fn new() -> Self {
         Self(Arc::new(Mutex::new(Some(Idle { has_worked: false, since: Instant::now() }))))
     }
@@ -109,8 +125,13 @@ impl Activity {
     }
 
     /// `None` if it must not be closed for the sake of another one.
-    pub(super) fn idleness(&self) -> Option<Idle> {
-        let idle = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.filter(|idle| !idle.has_worked || idle.since.elapsed() >= Self::GRACE)
+    pub(super) fn idleness(&self) -> Option<(Rank, Instant)> {
+        let Idle { has_worked, since } = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let rank = match has_worked {
+            true => (since.elapsed() >= IDLE).then_some(Rank::Idle)?,
+            false if since.elapsed() >= NEW => Rank::Unused,
+            false => Rank::New,
+        };
+        Some((rank, since))
     }
 }

@@ -120,8 +120,14 @@ impl<'a> Session<'a> {
         }
         let was_full = !self.has_room();
         // Once tokio's budget is used up, each further request would be polled in vain, in every step.
+        let mut reply_bytes = 0;
         while let Poll::Ready(Some(finished)) = unconstrained(self.running.next()).poll_unpin(cx) {
-            self.hold(finished);
+            reply_bytes += self.hold(finished);
+            // Thousands of watches may copy the same long change, and other tasks must run meanwhile.
+            if reply_bytes > MAX_BYTES {
+                cx.waker().wake_by_ref();
+                break;
+            }
         }
         while self.ticks.poll_tick(cx).is_ready() {
             self.tick()?;
@@ -155,9 +161,14 @@ impl<'a> Session<'a> {
             && self.held_bytes + self.wire.queued() < MAX_BYTES
     }
 
+    /// A peer's connection is always read, because it carries the requests of many clients.
     fn is_excessive(&mut self) -> bool {
-        self.share.set_bytes(self.held_bytes + self.wire.queued() + self.wire.received().1);
+        self.count_bytes();
         self.share.is_excessive() && !self.caller.is_authenticated_peer()
+    }
+
+    fn count_bytes(&mut self) {
+        self.share.set_bytes(self.held_bytes + self.wire.queued() + self.wire.received().1);
     }
 
     fn set_busy(&mut self, is_busy: bool) {
@@ -233,17 +244,18 @@ impl<'a> Session<'a> {
         Ok(Kind::Watch)
     }
 
-    /// Keeps a response until the socket has room, or drops it if the node hasn't.
-    fn hold(&mut self, mut finished: Finished) {
+    /// Keeps a response until the socket has room, or drops it if the node hasn't. Returns the length of its reply.
+    fn hold(&mut self, mut finished: Finished) -> usize {
+        let mut len = 0;
         if let Kind::Query(reserved) = finished.kind {
             self.held_bytes -= reserved;
         }
         if let Some(Response::Done(reply)) = &finished.response {
-            let len = reply.len();
+            len = reply.len();
             if matches!(finished.kind, Kind::Query(_)) {
                 self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
             }
-            if len > REQUEST_BYTES && !self.finished.is_empty() && self.is_excessive() {
+            if len > REQUEST_BYTES && !self.has_room_for_reply(len) {
                 let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");
                 finished.response = Some(Response::InDoubt(why));
             } else {
@@ -252,6 +264,12 @@ impl<'a> Session<'a> {
             }
         }
         self.finished.push_back(finished);
+        len
+    }
+
+    fn has_room_for_reply(&mut self, len: usize) -> bool {
+        self.count_bytes();
+        if self.finished.is_empty() { self.share.has_room_for(len) } else { !self.share.is_excessive() }
     }
 
     fn finish(&mut self, Finished { id, bytes, kind, response }: Finished) -> io::Result<()> {
@@ -303,25 +321,5 @@ impl<'a> Session<'a> {
         let why = why.into();
         self.share.budget.refusals.note(reason, self.from, &why);
         why
-    }
-}
-
-/// The same for version 1 of the protocol.
-pub(super) struct OneAtATime<'a> {
-    pub(super) handler: &'a dyn Rpc,
-    pub(super) caller: Caller,
-    pub(super) activity: Activity,
-}
-
-impl OneAtATime<'_> {
-    pub(super) async fn request(&self, request: Request) -> Response {
-        let request = match authorize(&self.caller, request) {
-            Ok(request) => request,
-            Err(why) => return Response::Refused(why),
-        };
-        self.activity.set_busy(true);
-        let response = self.handler.request(request).await;
-        self.activity.set_busy(false);
-        response
     }
 }

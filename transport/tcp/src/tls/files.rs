@@ -43,8 +43,21 @@ impl File {
     }
 }
 
+const REDACTED: &str = "(a path that looks like the contents of a file)";
+
 /// Makes a path independent of the working directory. Symbolic links stay, because Kubernetes updates files by replacing one.
 pub(super) fn absolute(path: &Path) -> Result<PathBuf, TlsError> {
+    // A secret in base64 may contain slashes, which `redact` would take for directories.
+    let text = path.as_os_str().as_encoded_bytes();
+    let is_mixed = [u8::is_ascii_digit, u8::is_ascii_lowercase, u8::is_ascii_uppercase]
+        .iter()
+        .all(|is| text.iter().any(is));
+    if text.len() >= 32
+        && is_mixed
+        && text.iter().all(|it| it.is_ascii_alphanumeric() || b"+=/-_".contains(it))
+    {
+        path.metadata().map_err(|source| TlsError::Read { path: REDACTED.into(), source })?;
+    }
     std::path::absolute(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
 }
 
@@ -54,7 +67,7 @@ fn redact(path: &Path) -> PathBuf {
     let is_token =
         name.len() >= 32 && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"+=".contains(byte));
     if is_token || path.to_string_lossy().contains("-----BEGIN") {
-        return "(a path that looks like the contents of a file)".into();
+        return REDACTED.into();
     }
     path.to_owned()
 }

@@ -35,7 +35,9 @@ impl Identity {
             let hint = if parsed.clone().all(|it| it.is_ca()) {
                 "; that file has only CA certificates, so are the arguments swapped?"
             } else if parsed.any(|it| it.version() != X509Version::V3) {
-                "; that file has a certificate of X.509 version 1, which can't carry a role"
+                return Err(
+                    cert_file.invalid("it has a certificate of X.509 version 1, which can't carry a role")
+                );
             } else {
                 ""
             };

@@ -204,7 +204,7 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
         | AlertDescription::CertificateRevoked
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => {
-            "the other side refused our certificate; check its role, host names and extended key usage"
+            "the other side refused our certificate; check its role and extended key usage, and that it is not marked CA:TRUE"
         }
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => TOO_OLD,
         _ => return None,
