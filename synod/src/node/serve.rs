@@ -89,7 +89,14 @@ impl<V: Service + 'static> Rpc for Local<V> {
         if matches!(request, Request::Locks(_)) && self.lifecycle.shutdown.is_cancelled() {
             return Response::Refused("the node has stopped".to_owned());
         }
-        match self.handler.request(request.clone()).await {
+        // Commands are many, and a follower has nothing to check in them.
+        let redirect =
+            matches!(request, Request::Call(_)).then(|| self.group.require_leader().err()).flatten();
+        let own = match redirect {
+            Some(response) => response,
+            None => self.handler.request(request.clone()).await,
+        };
+        match own {
             Response::Redirect(leader) => self.forward(leader, request).await,
             own @ (Response::NotDone(_) | Response::Missed(_))
                 if matches!(request, Request::Watch { .. }) =>

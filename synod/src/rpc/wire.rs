@@ -11,11 +11,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, BytesMut};
 use futures_util::StreamExt as _;
 use synod_tcp::Stream;
 use tokio::io::AsyncWrite as _;
-use tokio_util::codec::{Encoder as _, FramedRead, LengthDelimitedCodec};
+use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::io::poll_write_buf;
 
 use super::message::{Request, Response};
@@ -115,7 +115,6 @@ impl Frame {
 /// Sends and receives length-delimited frames at the same time. All frames that are queued leave with one write.
 pub(super) struct Wire {
     input: FramedRead<Box<dyn Stream>, LengthDelimitedCodec>,
-    encoder: LengthDelimitedCodec,
     output: BytesMut,
     is_flushed: bool,
     /// How many bytes were written, and how many were received in whole frames.
@@ -126,22 +125,17 @@ pub(super) struct Wire {
 impl Wire {
     /// Receiving a frame of more than `limit` bytes is an error.
     pub(super) fn new(stream: Box<dyn Stream>, limit: usize) -> Self {
-        let codec =
-            |limit| LengthDelimitedCodec::builder().little_endian().max_frame_length(limit).new_codec();
-        let input = FramedRead::with_capacity(stream, codec(limit), READ_BYTES);
-        Self {
-            input,
-            encoder: codec(usize::MAX),
-            output: BytesMut::new(),
-            is_flushed: true,
-            sent: 0,
-            received: 0,
-        }
+        let codec = LengthDelimitedCodec::builder().little_endian().max_frame_length(limit).new_codec();
+        let input = FramedRead::with_capacity(stream, codec, READ_BYTES);
+        Self { input, output: BytesMut::new(), is_flushed: true, sent: 0, received: 0 }
     }
 
-    pub(super) fn queue(&mut self, frame: Vec<u8>) -> io::Result<()> {
+    pub(super) fn queue(&mut self, frame: impl AsRef<[u8]>) -> io::Result<()> {
         self.is_flushed = false;
-        self.encoder.encode(Bytes::from(frame), &mut self.output)
+        // The codec would need `Bytes`, and so another allocation.
+        self.output.put_u32_le(u32::try_from(frame.as_ref().len()).map_err(io::Error::other)?);
+        self.output.extend_from_slice(frame.as_ref());
+        Ok(())
     }
 
     /// How many bytes wait to be written.
