@@ -32,7 +32,7 @@ struct Cluster {
     /// the nodes of the configuration, or 127.0.0.1:7001.
     #[arg(long = "node", value_name = "ADDRESS", global = true)]
     nodes: Vec<String>,
-    /// A TOML file with the nodes and [tls]; see docs/configuration.md. Variables such as SYNOD_BOOTSTRAP override it, or replace it.
+    /// A TOML file with the nodes and their TLS settings; see docs/configuration.md. Variables such as SYNOD_BOOTSTRAP override it, or replace it.
     #[arg(long, value_name = "FILE", global = true)]
     config: Option<PathBuf>,
     /// The file with the cluster's shared secret.
