@@ -67,7 +67,7 @@ pub struct Config {
     /// number on all nodes.
     #[arg(long, value_name = "NUMBER")]
     pub lease_drift_ppm: Option<u32>,
-    /// Allow traffic to other computers, although there is no encryption or authentication.
+    /// Allow unencrypted and unauthenticated traffic to other hosts. `serve` has TLS.
     #[arg(long)]
     pub allow_plaintext: bool,
     /// Record every step of the node in this file.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::counter;
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::message::{BackupRequest, Chunk, Origin};
-use crate::environment::Environment;
+use crate::environment::{Environment, wall_time};
 use crate::node::group::Group;
 use crate::rpc::Response;
 
@@ -99,12 +99,11 @@ impl<A: App> BackupServer<A> {
         };
         let read = self.group.handle.read(Consistency::Linearizable, freeze).await;
         let (index, frozen, twin) = read.map_err(|error| self.group.unread(error))?.map_err(failed)?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let origin = Origin {
             cluster: self.cluster.0,
             term: self.group.status.borrow().term.get(),
             index,
-            time_us: u64::try_from(now.as_micros()).unwrap_or(u64::MAX),
+            time_us: wall_time(),
         };
 
         // A simulation writes the whole state before anybody reads.

@@ -13,7 +13,6 @@ pub(crate) mod inspect;
 pub(crate) mod restore;
 
 use std::net::SocketAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
 use synod_node::Service;
@@ -27,7 +26,7 @@ use synod_transport::wire::{Reader, Writer};
 
 use super::protocol::Mark;
 use super::record::{Place, Record};
-use crate::environment::Environment;
+use crate::environment::{Environment, wall_time};
 use crate::error::StartError;
 use crate::rpc::Charter;
 use crate::storage::{Log, Snapshots, Storage, Stores};
@@ -135,8 +134,7 @@ impl Directory {
         let old = self.record.place.ok_or(StartError::New)?;
         let place = Place { cluster: Mark::of(old.cluster).new_cluster(&self.environment)?, ..old };
         let (last, next_id) = (self.apply_all(&mut service)?, self.next_id()?);
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let next = LogIndex::new(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX));
+        let next = LogIndex::new(wall_time());
         if next <= last.index {
             return Err(StartError::Clock { next, last: last.index });
         }
