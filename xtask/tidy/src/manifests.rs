@@ -1,9 +1,11 @@
-//! Every package is a member of the workspace and inherits its lints. Published ones have a README and other metadata.
+//! Every package is a member of the workspace and inherits its lints. Published ones have a README, licences and
+//! other metadata, and `cargo package-published` includes them.
 
 use super::Findings;
 use super::tree::{Package, Tree};
 
 const RULE: &str = "manifest";
+const CONFIG: &str = ".cargo/config.toml";
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for package in &tree.packages {
@@ -46,15 +48,19 @@ fn check_package(tree: &Tree, package: &Package, findings: &mut Findings) {
     if !package.is_published() {
         return;
     }
-    for needed in ["README.md", "CHANGELOG.md"] {
+    for needed in ["README.md", "LICENSE-APACHE", "LICENSE-MIT"] {
         if !tree.paths.contains(&format!("{}/{needed}", package.folder)) {
             findings.add(
                 RULE,
                 at("name"),
                 format!("{name} has no {needed}"),
-                "write one, or set `publish = false`",
+                "add it (a licence is a symbolic link to the root's), or set `publish = false`",
             );
         }
+    }
+    if !tree.files.get(CONFIG).is_some_and(|config| config.contains(&format!("\"-p{name}\""))) {
+        let message = format!("`cargo package-published` omits {name}");
+        findings.add(RULE, (CONFIG, 1), message, "add it to the alias");
     }
     let about = package.manifest.get("package");
     for field in ["description", "license", "rust-version", "edition"] {
@@ -92,11 +98,21 @@ mod tests {
     const GOOD: &str = "[package]\nname = \"a\"\ndescription = \"A\"\nlicense.workspace = true\n\
                         rust-version.workspace = true\nedition.workspace = true\n[lints]\nworkspace = true\n";
 
+    /// A workspace with this root manifest and one complete package.
+    fn complete(root: &str) -> [(&str, &str); 6] {
+        [
+            ("Cargo.toml", root),
+            (super::CONFIG, "[alias]\npackage-published = [\"package\", \"-pa\"]"),
+            ("a/Cargo.toml", GOOD),
+            ("a/README.md", ""),
+            ("a/LICENSE-APACHE", ""),
+            ("a/LICENSE-MIT", ""),
+        ]
+    }
+
     #[test]
     fn complete_packages_are_accepted() {
-        let files =
-            [("Cargo.toml", ROOT), ("a/Cargo.toml", GOOD), ("a/README.md", ""), ("a/CHANGELOG.md", "")];
-        assert_eq!(findings(super::check, &files), Vec::<String>::new());
+        assert_eq!(findings(super::check, &complete(ROOT)), Vec::<String>::new());
     }
 
     #[test]
@@ -116,6 +132,7 @@ mod tests {
         let found =
             findings(super::check, &[("Cargo.toml", ROOT), ("b/Cargo.toml", bare), ("b/README.md", "")]);
         let expected = [
+            ".cargo/config.toml:1: `cargo package-published` omits b",
             "Cargo.toml:1: member a does not exist",
             "b/Cargo.toml:1: b does not inherit the workspace's lints",
             "b/Cargo.toml:1: b has no description",
@@ -123,7 +140,8 @@ mod tests {
             "b/Cargo.toml:1: b has no license",
             "b/Cargo.toml:1: b has no rust-version",
             "b/Cargo.toml:1: b is not a member",
-            "b/Cargo.toml:2: b has no CHANGELOG.md",
+            "b/Cargo.toml:2: b has no LICENSE-APACHE",
+            "b/Cargo.toml:2: b has no LICENSE-MIT",
         ];
         assert_eq!(found, expected);
     }
@@ -140,10 +158,7 @@ mod tests {
     #[test]
     fn weaker_lints_are_found() {
         let loose = ROOT.replace("forbid", "warn");
-        let found = findings(
-            super::check,
-            &[("Cargo.toml", &loose), ("a/Cargo.toml", GOOD), ("a/README.md", ""), ("a/CHANGELOG.md", "")],
-        );
+        let found = findings(super::check, &complete(&loose));
         assert_eq!(found, ["Cargo.toml:1: the lint unsafe_code is not set to forbid"]);
     }
 }
