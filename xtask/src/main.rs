@@ -55,7 +55,7 @@ enum Task {
     Loom(loom::Args),
     /// Fuzz decoders and recovery.
     Fuzz(fuzz::Args),
-    /// Generate the pages and pictures in docs/gallery.
+    /// Generate the pictures in docs/gallery, and their interactive pages.
     #[command(disable_help_flag = true)]
     Gallery(Forward),
     /// Change the code in many small ways and check that a test notices each change.

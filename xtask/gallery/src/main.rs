@@ -1,4 +1,5 @@
-//! `cargo xtask gallery`: generates the pages and pictures in docs/gallery from scripts, simulations and models.
+//! `cargo xtask gallery`: draws scripts, simulations and models. The pictures go to docs/gallery and are committed. The
+//! interactive pages go to target/pages/gallery.
 
 mod entries;
 mod uploader;
@@ -14,15 +15,15 @@ use synod_raft_check::{registry::Plant, simulate_traced};
 use synod_sim::SharedBuffer;
 use synod_transport::trace::read;
 
-use xtask::{Verdict, workspace_root, write_file};
+use xtask::{Verdict, page_path, workspace_root, write_file};
 
 use entries::{ENTRIES, Entry, Source};
 
-/// Generates the pages and pictures in docs/gallery.
+/// Generates the pictures in docs/gallery, and their interactive pages in target/pages/gallery.
 #[derive(Parser)]
 #[command(name = "cargo xtask gallery", bin_name = "cargo xtask gallery")]
 struct Args {
-    /// Write nothing, but check that all files are up to date.
+    /// Write nothing, but check that the files in docs/gallery are up to date.
     #[arg(long)]
     check: bool,
 }
@@ -34,7 +35,16 @@ fn main() -> std::process::ExitCode {
 fn run(args: &Args) -> Result<Verdict> {
     let folder = folder()?;
     let (mut stale, mut count) = (Vec::new(), 0usize);
-    for (name, text) in files()? {
+    let mut files = vec![("README.md".to_owned(), index())];
+    for entry in ENTRIES {
+        let run = draw(entry).with_context(|| entry.name)?;
+        let look = look(entry, &run);
+        files.push((format!("{}.svg", entry.name), svg(&run, &look, &entry.frame())?));
+        if !args.check {
+            write_file(&page_path(&format!("gallery/{}", entry.name))?, &page(&run, &look))?;
+        }
+    }
+    for (name, text) in files {
         count += 1;
         let path = folder.join(&name);
         if fs::read_to_string(&path).is_ok_and(|there| there == text) {
@@ -64,25 +74,12 @@ fn folder() -> Result<PathBuf> {
     Ok(workspace_root()?.join("docs/gallery"))
 }
 
-/// The names and contents of all files.
-fn files() -> Result<Vec<(String, String)>> {
-    let mut files = vec![("README.md".to_owned(), index())];
-    for entry in ENTRIES {
-        let run = draw(entry).with_context(|| entry.name)?;
-        let look = look(entry, &run);
-        files.push((format!("{}.html", entry.name), page(&run, &look)));
-        files.push((format!("{}.svg", entry.name), svg(&run, &look, &entry.frame())?));
-    }
-    Ok(files)
-}
-
 /// Files in the folder that are not generated.
 fn unknown_files(folder: &Path) -> Result<Vec<String>> {
     let mut unknown = Vec::new();
     for file in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
         let name = file?.file_name().to_string_lossy().into_owned();
-        let known =
-            |entry: &Entry| [".html", ".svg"].iter().any(|end| format!("{}{end}", entry.name) == name);
+        let known = |entry: &Entry| format!("{}.svg", entry.name) == name;
         if name != "README.md" && !ENTRIES.iter().any(known) {
             unknown.push(name);
         }
@@ -130,16 +127,12 @@ fn look(entry: &Entry, run: &Run) -> Look {
 
 /// The index page.
 fn index() -> String {
-    let mut text = "# Interesting runs\n\nEach picture shows a real execution of our code. Save the page behind it and open it in a browser to explore the \
-        run.\n`cargo xtask gallery` generates these files. For pages of your own runs, see [traces](../trace.md#drawing).\n"
+    let mut text = "# Gallery\n\nEach picture shows a real execution of our code. `cargo xtask gallery` writes an interactive page for each to \
+        `target/pages/gallery`,\nwhich also explains the run. For runs of your own, see [traces](../trace.md#drawing).\n"
         .to_owned();
-    for Entry { name, title, story, .. } in ENTRIES {
+    for Entry { name, title, .. } in ENTRIES {
         // Writing to a string cannot fail.
-        let _ = write!(text, "\n## {title}\n\n");
-        for sentence in story {
-            let _ = writeln!(text, "{sentence}");
-        }
-        let _ = write!(text, "\n[![{title}]({name}.svg)]({name}.html)\n");
+        let _ = write!(text, "\n![{title}]({name}.svg)\n");
     }
     text
 }
