@@ -2,6 +2,8 @@
 //! often, and prints how long the clients had to wait.
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
+mod tutorial;
+
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
