@@ -1,7 +1,7 @@
 //! Shows what other crates for ids do when the clock jumps, a time field ends, a process forks or a text is invalid. Each
 //! program is a few lines long and compares some of them with ours. `Cargo.toml` pins their versions.
 //!
-//! `docs/compare-idgen.md` contains the output of every program, and the tests check that it is still correct.
+//! `output.txt` contains the output of every program, and the tests check that it is still correct.
 
 mod forked;
 mod programs;

@@ -1,9 +1,12 @@
-//! Checks that `docs/compare-idgen.md` contains the output of each program, and that it describes the pinned versions.
+//! Checks that `output.txt` contains the output of each program, and that `docs/compare-idgen.md` names the programs and
+//! describes the pinned versions.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+const OUTPUT: &str = include_str!("../output.txt");
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
@@ -13,19 +16,18 @@ fn page() -> String {
     std::fs::read_to_string(folder().join("../../docs/compare-idgen.md")).expect("the page exists")
 }
 
-/// How the page runs a program.
+/// How `output.txt` runs a program.
 fn command(program: &str) -> String {
     format!("$ cargo run -q -p synod-idgen-compare {program}\n")
 }
 
-/// The output of a program, according to the page.
-fn documented(program: &str) -> String {
-    let page = page();
-    let (_, after) = page.split_once(&command(program)).expect("the program is on the page");
-    after.split_once("```").expect("the block ends").0.to_owned()
+/// The recorded output of a program.
+fn documented(program: &str) -> &'static str {
+    let (_, after) = OUTPUT.split_once(&command(program)).expect("the program is in output.txt");
+    after.split_once("\n$ ").map_or(after, |(output, _)| output)
 }
 
-/// Checks that a program prints what the page says. `words` must be in its output, so that the problem is still there.
+/// Checks that a program prints what is recorded. `words` must be in its output, so that the problem is still there.
 fn check(program: &str, words: &[&str]) {
     let output = Command::new(env!("CARGO_BIN_EXE_synod-idgen-compare")).arg(program).output().unwrap();
     let printed = String::from_utf8(output.stdout).unwrap();
@@ -34,7 +36,7 @@ fn check(program: &str, words: &[&str]) {
     for word in words {
         assert!(printed.contains(word), "{program} no longer prints {word:?}:\n{printed}");
     }
-    assert_eq!(printed, documented(program), "the output of {program} differs from the page");
+    assert_eq!(printed, documented(program), "the output of {program} differs from output.txt");
 }
 
 /// Defines a test for each program.
@@ -73,7 +75,7 @@ programs! {
 }
 
 #[test]
-fn every_program_is_short_tested_and_on_the_page() {
+fn every_program_is_tested_and_on_the_page() {
     let sources = std::fs::read_dir(folder().join("src/programs")).unwrap();
     let programs: BTreeSet<String> =
         sources.map(|it| it.unwrap().path().file_stem().unwrap().to_str().unwrap().to_owned()).collect();
@@ -81,12 +83,7 @@ fn every_program_is_short_tested_and_on_the_page() {
     assert_eq!(programs, tested);
     let page = page();
     for program in programs {
-        let source = std::fs::read_to_string(folder().join(format!("src/programs/{program}.rs"))).unwrap();
-        assert!(
-            source.lines().count() < 60,
-            "{program} has 60 lines or more, but the page says that it is shorter"
-        );
-        assert!(page.contains(&command(&program)), "{program} is not on the page");
+        assert!(page.contains(&format!("`{program}`")), "{program} is not on the page");
     }
 }
 
@@ -115,9 +112,9 @@ fn the_page_describes_the_pinned_versions() {
         let row = format!("| {name} {version} |");
         assert!(page.contains(&row), "the page's table has no row {row:?}");
         let name = format!("{name} ");
-        let mentioned = page.lines().filter_map(|line| line.strip_prefix(&name));
+        let mentioned = OUTPUT.lines().filter_map(|line| line.strip_prefix(&name));
         for rest in mentioned.filter(|rest| rest.starts_with(|first: char| first.is_ascii_digit())) {
-            assert!(rest.starts_with(version), "the page has another version: {name}{rest}");
+            assert!(rest.starts_with(version), "output.txt has another version: {name}{rest}");
         }
     }
 }

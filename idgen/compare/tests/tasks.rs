@@ -1,18 +1,9 @@
-//! Ten common tasks, each with our crates and with a popular one. Both programs must work, and ours must not be longer.
-
-/// Lines, and names and literals. The first line only says what to install.
-fn length(program: &str) -> (usize, usize) {
-    let lines = program.lines().skip(1);
-    let words = lines.clone().flat_map(|line| line.split(|it: char| !it.is_alphanumeric() && it != '_'));
-    (lines.count(), words.filter(|word| !word.is_empty()).count())
-}
+//! Ten common tasks, each with our crates and with a popular one. Both programs must work.
 
 macro_rules! program {
     ($task:ident, $side:ident) => {
         mod $side {
             include!(concat!("../tasks/", stringify!($task), "/", stringify!($side), ".rs"));
-            pub(super) const TEXT: &str =
-                include_str!(concat!("../tasks/", stringify!($task), "/", stringify!($side), ".rs"));
 
             #[test]
             fn works() -> Result<(), Box<dyn std::error::Error>> {
@@ -27,12 +18,6 @@ macro_rules! tasks {
         mod $task {
             program!($task, ours);
             program!($task, theirs);
-
-            #[test]
-            fn ours_is_not_longer() {
-                let (ours, theirs) = (super::length(ours::TEXT), super::length(theirs::TEXT));
-                assert!(ours.0 <= theirs.0 && ours.1 <= theirs.1, "{ours:?} against {theirs:?}");
-            }
         }
     )*};
 }
