@@ -28,7 +28,7 @@ pub struct Options {
     pub folder: PathBuf,
 }
 
-/// One line of the table of targets.
+/// A line of the summary, and the bound beyond which it is a regression. The report omits the bound.
 struct Target {
     what: String,
     published: &'static str,
@@ -62,6 +62,9 @@ pub fn run(options: &Options) -> Result<bool> {
     }
     let table = table(&sections);
     println!("{table}");
+    for it in sections.iter().flat_map(|section| &section.targets).filter(|it| !it.is_met) {
+        println!("missed: {} is {}, but should be {}", it.what, it.ours, it.target);
+    }
     if !options.quick {
         let mut report = format!("{INTRODUCTION}{table}");
         for section in &sections {
@@ -77,23 +80,18 @@ pub fn run(options: &Options) -> Result<bool> {
     Ok(sections.iter().flat_map(|it| &it.targets).all(|it| it.is_met || !it.is_exact))
 }
 
-const INTRODUCTION: &str = "# How groups find failed members
+const INTRODUCTION: &str = "# Failure detection
 
 `cargo xtask sim membership` runs groups of `synod-membership` in virtual time and writes this report. Each node has a link of
 1 Gbit/s, and a message takes 0.1 to 1 ms. A period is one second. `foca` 2.0 runs in the same network, with its settings for
 local networks (`new_lan`). Published figures come from the papers on SWIM (2002), Lifeguard (2018) and Rapid (2018), which
-used other networks and computers.
+used other networks and hosts.
 ";
 
 fn table(sections: &[Section]) -> String {
-    let mut out = String::from("\n| | published | foca | ours | target | |\n|---|---|---:|---:|---|---|\n");
+    let mut out = String::from("\n| | published | foca | ours |\n|---|---|---:|---:|\n");
     for it in sections.iter().flat_map(|section| &section.targets) {
-        let verdict = if it.is_met { "met" } else { "**missed**" };
-        let _ = writeln!(
-            out,
-            "| {} | {} | {} | {} | {} | {verdict} |",
-            it.what, it.published, it.foca, it.ours, it.target
-        );
+        let _ = writeln!(out, "| {} | {} | {} | {} |", it.what, it.published, it.foca, it.ours);
     }
     out
 }
@@ -152,12 +150,11 @@ fn detection(is_quick: bool) -> Result<Section> {
 
 const DETECTION: &str = "## Crashes
 
-Each member tests one other member per period, so a crashed one is soon tested by somebody. How long that takes doesn't depend
-on the size of the group.
+Each member probes one peer per period, so the time until a crash is first detected doesn't depend on the size of the group.
 
 ![Periods until a crash is noticed](membership-noticed.svg)
 
-The suspected member then has some time to object. It gets more time in a larger group, because news takes longer to reach everybody.
+The suspect then has time to refute, and more of it in a larger group, where gossip takes longer.
 
 ![Seconds until everybody knows of a crash](membership-known.svg)
 ";
@@ -263,7 +260,7 @@ const TROUBLE: &str = "## Slow members
 A member that can't send or receive for a while gets no answers, and may think that the others have failed. In a group of 128,
 some members are paused repeatedly for two minutes, all at the same time, with 0.1 s between pauses. We count how often any node
 declares a healthy member dead. Plain SWIM is our own code without Lifeguard, with the same faults and seeds. Without it, the whole
-group believes a slow member's false verdicts. `foca` has no Lifeguard either, but ignores members that it considers dead.
+group believes a slow member's false positives. `foca` has no Lifeguard either, but ignores members that it considers dead.
 The table adds up the verdicts of all nodes.
 
 ![How often a node declares healthy members dead while others are slow](membership-slow.svg)
@@ -366,8 +363,7 @@ fn cpu(is_quick: bool) -> Result<Section> {
 
 const CPU: &str = "## CPU time
 
-CPU time depends on the computer, so compare `foca` with ours, but not with results from other computers. It includes the simulated network.
-`cargo xtask bench membership` measures it alone, and [benches/README.md](../../benches/README.md#membership) explains how.
+CPU time includes the simulated network and depends on the host. `cargo xtask bench membership` measures it alone ([method](../../benches/README.md#membership)).
 ";
 
 fn line(name: &str, values: Vec<f64>) -> Line<'_> {
