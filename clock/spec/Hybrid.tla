@@ -3,8 +3,29 @@
    code adds three limits. It refuses messages that are too far ahead of the wall clock, gives no stamps that are too
    far ahead, and keeps its stamps below a bound that is already on disk.
 
-   A message is an event of its sender. It may be delivered at any later time, any number of times, or never. Hybrid.md
-   maps the operators to functions. *)
+   A message is an event of its sender. It may be delivered at any later time, any number of times, or never.
+
+   The operators in the code:
+
+   - `Pack`, `Physical`, `Logical`: `Timestamp::from_parts`, `physical`, `logical`
+   - `Next5`, `After`: `advance` in `clock/src/hybrid/clock.rs`
+   - `Stamp`, `Now`: `now`
+   - `Recv`, `Observe`: `recv`, `observe`
+   - `Store`, then `Raise`: `Keeper::extend` in `transport/src/ceiling/keeper.rs`
+   - `Crash`, `Start`: `Keeper::start`
+
+   The real clock must reach exactly as many states as `hybrid-paper`, `hybrid-carry` and `hybrid-steps`. `Causality` is
+   the paper's theorem 1, `NotBehind` and `ComesFromAWall` theorem 2, `LogicalIsAChain` theorem 3, and `BoundedDivergence`
+   corollary 1.
+
+   Differences from the paper and the code:
+
+   - The paper has no limits. A full logical part carries into the physical part here, and then `ComesFromAWall` and
+     `LogicalIsAChain` need not hold.
+   - If the wall clock is behind, a new ceiling is one tick ahead here. In the code it is a thousandth to an eighth of a
+     window ahead, and renewed later.
+   - The module leaves out jump reports, the policies that accept or restamp beyond the offset, and the last possible
+     timestamp. *)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS

@@ -3,7 +3,10 @@
    duplicated and reordered: each stays in the network for ever, and any process may receive it at any time.
 
    Each process also remembers the set of all events that happened before. The clocks don't use this set. It is there to
-   check the theorem of Mattern and Fidge: clocks order events exactly as these sets do. *)
+   check the theorem of Mattern and Fidge: clocks order events exactly as these sets do.
+
+   Counters have no limit here. Operators are named after the methods in `clock/src/vector/sparse.rs`; `Within` and
+   `Concurrent` are `compare`. The real clocks must reach exactly as many states as `vector-two` and `vector-three`. *)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS

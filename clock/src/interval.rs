@@ -13,6 +13,22 @@
 //! assert!(!now(98, 105).after(commit)); // the true time may still be before the commit, so wait
 //! assert!(now(101, 108).after(commit)); // the commit has certainly passed, so you can report it
 //! ```
+//!
+//! # When the bounds hold
+//!
+//! Error bounds are guarantees under these conditions:
+//!
+//! | bound | condition |
+//! |---|---|
+//! | `Kernel` | The time daemon reports the correct error to the kernel, and the clock drifts by at most 500 ppm |
+//! | `Page` (ClockBound) | Its daemon's error and drift are correct |
+//! | `ntp::Client` | A majority of the configured servers are within their stated error, and the oscillator drifts by at most `drift_bound_ppb` (RFC 5905's 15 ppm by default; data sheets may say 100). Leap seconds are announced, not smeared |
+//! | `Elapsed` | The host is not both suspended and slewed back between two calls of `look`. `Stopwatch::shortest` doesn't need this |
+//! | `Fixed`, `Clamped` | The caller's values are correct |
+//!
+//! The NTP interval covers everything that a majority may claim, including silent servers. Its
+//! error is at least 5 ms (`minimum_distance_ns`). If `agreeing` is less than a
+//! majority, a lying server that answers first is believed.
 
 mod anchor;
 mod bounded;

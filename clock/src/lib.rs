@@ -17,6 +17,24 @@
 //! | `smear` (feature `smear`) | leap seconds spread over a day |
 //! | [`drift`] | a monitor for the clocks of other nodes |
 //! | `source` (feature `std`) | the system's clocks, and stopwatches |
+//!
+//! ## JSON
+//!
+//! | type | in JSON |
+//! |---|---|
+//! | `UnixTime`, `smear::TaiTime`, `lamport::LamportClock`, `vector::Epoch` | `"1483228836500000000"` |
+//! | `hybrid::Timestamp`, `hybrid::NodeTimestamp` | `"2024-01-01T00:00:00.000000Z#0042"`, `{"stamp":"…","node":3}` |
+//! | `Causality`, `drift::Level` | `"before"`, `"good"` |
+//! | `lamport::LamportStamp` | `{"time":"3","node":"b"}` |
+//! | `vector::VectorClock` | `[["A","2"],["B","3"]]`, without duplicates |
+//! | `vector::DenseClock` | `{"epoch":"7","counters":["0","1"]}` |
+//! | `vector::PrunedClock` | `{"entries":[["A","2","2"]],"ceiling":"3"}`, where an entry has the id and the lower and upper bound of the counter |
+//! | `vector::Dot`, `vector::Siblings` | `{"id":"A","counter":"1"}`, `{"context":[["A","1"]],"versions":[[{"id":"A","counter":"1"},"milk"]]}` |
+//! | `itc::Stamp`, `itc::History` | `"8990"`, their encoding |
+//! | `bloom::BloomClock` | `{"hashes":1,"cells":["0","1"]}`, with the same size as the type |
+//! | `interval::Interval` | `{"earliest":"-1","latest":"5"}` |
+//! | `smear::Smeared` | `{"time":"3","part":0,"parts":1}` |
+//! | `drift::Observation`, `drift::Report` | `{"at":"0","offset_ns":"-5","error_ns":"500"}`, `{"last":{…},"observations":3,"drift_ppb":"80000","drift_error_ppb":"0","level":"good"}` |
 #![cfg_attr(not(feature = "std"), no_std)]
 
 extern crate alloc;

@@ -2,7 +2,17 @@
 (* A sequence of numbers. Processes reserve blocks of numbers from a shared counter, and ask for the next block before
    the current one runs out. A call may be lost, executed twice, or answered late, twice or never. A process that gives
    up on a call never learns whether it was executed. Processes may crash, and so may the server that keeps the counter.
-   Blocks.md maps the actions to functions. *)
+
+   The operators in `idgen/src/sequence.rs` and `sequence/`:
+
+   - `Ask`, `Take`, `Give`, `Lose`: `Sequence::request`, `answer`, `try_next`, `abandon`
+   - `Reserve`, `DoneInSilence`: `Counter::reserve`, and its errors
+   - `GapsBounded`: `Statistics`
+
+   The real sequence must reach exactly as many states as `blocks-one`, `-two`, `-two-doubled` and `-end`.
+
+   In the code, a ticket also contains the process's incarnation, and the last block is shortened instead of refused. The
+   module leaves out forks, threads, and a counter that goes back, which the code rejects. *)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS

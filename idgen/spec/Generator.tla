@@ -5,7 +5,32 @@
    A position combines a tick and a sequence number. `owner` says who has a node. It stands for a server that grants
    leases, a folder of lock files, or an operator. A process that is `up` believes that it has its node, until its own
    clock says that the lease is over. With Lies = TRUE, a clock may say so too late, and the node gets a new owner while
-   the old one continues. Generator.md maps the actions to functions. *)
+   the old one continues.
+
+   The operators in the code:
+
+   - `Pack`, `Tick`: `first_of`, `tick` of `layout::Position`
+   - `Position`, `After`, `Under`, `Give`: `first`, `take` in `idgen/src/generator/slot.rs`
+   - `Target`, `Due`: `target`, `is_due` in `transport/src/ceiling/reach.rs`
+   - `Store`, then `Raise`: `Keeper::extend` in `transport/src/ceiling/keeper.rs`; `NodeGrants::renew`, then
+     `Granted::renew`
+   - `Entitled`: the turn that `Keeper::extend` compares; rule 3 of `NodeGrants`
+   - `Begin`: `Keeper::start`, `Granted::start`, `NodeLock::acquire`
+   - `Finish`: a crash; `GrantTimer::is_held`
+   - `Expire`: `MemGrants::acquire` after a lease has ended; the kernel, for a lock
+
+   The real generator must reach exactly as many states as `generator-restarts`, `-two-nodes`, `-handed-on`, `-lies`,
+   `-lies-and-crashes` and `-end`.
+
+   Differences from the code:
+
+   - The code takes a node and raises its ceiling in one call.
+   - If the wall clock is behind, a new ceiling is one tick ahead here, and a thousandth to an eighth of a window in the
+     code.
+   - `Store` compares and writes atomically. A `StateStore` can't, so two keepers need a lock or a lease.
+   - A process that loses its lease stops here. In the code, it gets errors.
+   - The module leaves out blocks, buffers, spare nodes, forks, and the moment between checking the lease and issuing an
+     id, which is like a lying clock. *)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS

@@ -2,7 +2,22 @@
 (* One lock, holders that want it, and grantors that follow each other. When may a grantor give the lock to somebody else?
 
    Time passes in ticks, and everybody counts them. A holder's clock may miss one tick in every term. Messages take any
-   number of ticks, arrive twice, or get lost. README.md maps the actions to functions. *)
+   number of ticks, arrive twice, or get lost.
+
+   The operators in the code:
+
+   - `Ask`, `Hear`, `left`: `Holder::sent`, `Holder::renewed`, `Holder::left`
+   - `Grant`: `Grantor::renew`, or `Table::apply` if the lock is free or the lease may have ended
+   - `AskToEnd`: `Grantor::poll`
+   - `End`: `Table::maintain`
+   - `Elect`: `Upkeep::Lead`, then `Grantor::new`
+   - `Release`: `Holder::lost`, then `Operation::Release`
+
+   With punctual leaders, a crashed holder's lock is free after at most two TTLs, plus one for each new leader
+   (`lease-in-time`). That takes a last request delayed by a whole TTL; usually it takes less than one.
+
+   The replicated table is a single variable, and only a holder's clock can be slow. Queues, shared locks, lock delays and
+   checkpoints of the remaining time are left to `tests/rules`. *)
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS

@@ -3,7 +3,15 @@
 
    The autopilot looks at the configuration and at who is alive, and suggests at most one change. Nodes fail and return
    at any time, also while a change is in progress, and the view of who is alive may be wrong for a while.
-   README.md explains the differences from the code. *)
+
+   `Suggestions` lists the rules of `autopilot::advise` by priority, and they are carried out at once. Differences from
+   the code:
+
+   - The module allows every equally good node; the code picks one.
+   - A view that has been stable for a while is right. In the code it may be wrong, and a live voter may be replaced,
+     which costs time but no data.
+   - A removed node returns under the same name instead of a new id.
+   - Zones, the health of the autopilot's own node and hints are left out. *)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS

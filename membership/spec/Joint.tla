@@ -6,7 +6,28 @@
    server in common. The guards prevent that. Each can be switched off with `Fault`, to show that it is necessary.
 
    An election is one step, and so is sending an entry and hearing that it was stored. Logs are always durable. A server
-   that crashed does nothing until its next campaign. README.md maps the actions to functions. *)
+   that crashed does nothing until its next campaign.
+
+   All servers are members from the start. Snapshots, addresses and store identities are left out.
+
+   The guards:
+
+   - A leader commits an entry of its own term before it makes a change. The published algorithm lacked this until 2015.
+     The bug takes an even number of voters, so `joint-three-unguarded` finds nothing.
+   - One change happens at a time.
+   - A joint configuration needs a majority of both halves. Any leader can leave it, but only once it is committed.
+   - A voter's demotion is committed before its removal.
+   - A learner catches up before it is promoted.
+
+   The operators in the code:
+
+   - `Configuration`: incoming and outgoing voters, and learners
+   - `NextLearners`: the next learners. Here they follow from the voters.
+   - `Quorum`: the `QuorumSystem` of a configuration: one majority, or two for a joint one
+   - `Current`: `ConfigurationHistory::quorum`
+   - `Replicate`, where it drops entries: `ConfigurationHistory::truncated`
+   - `Leave`: `ConfigurationHistory::committed` returns a request to leave, and the leader carries it out
+   - `Promote`, `Demote`, `Remove`, `Enter`: `Change::Promote`, `Demote`, `RemoveLearner` and `SetVoters` *)
 EXTENDS Naturals, Sequences, FiniteSets, TLC
 
 CONSTANTS

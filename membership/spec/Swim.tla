@@ -4,7 +4,25 @@
 
    What a member knows about another one is a record: its incarnation, its version, and its state. Of two records the
    greater one is right, so the order in which they arrive doesn't matter. Only a member itself raises its incarnation,
-   when it restarts, and its version, when others suspect it. README.md maps the actions to functions. *)
+   when it restarts, and its version, when others suspect it.
+
+   The operators in the code:
+
+   - `Merged`: `Table::merge`
+   - `Refuted`: `Gossip::hear_about_self`
+   - `Gossip`, `Arrive`: `Gossip::learn`, for each member in a message
+   - `Detect`, `Mistake`: `Gossip::accuse`, after direct and indirect probes have failed
+   - `Declare`: `Gossip::judge`
+   - `Forget`: `Table::forget_one`
+   - `Restart`, `RestartWiped`: a start with a higher incarnation, or with a lower one because the clock was set back
+
+   Differences from the code:
+
+   - Any member may gossip to any other, and a suspicion may end at any moment. There are no packets, time, metadata, keys
+     or other clusters.
+   - If a trusted member is reported dead, the code first suspects it for a period.
+   - The module forgets a dead member only when nothing says that it is alive. The code forgets the longest dead once the
+     dead outnumber the living, so it can return until it is probed again. *)
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS

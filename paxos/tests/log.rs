@@ -1,4 +1,24 @@
 //! Single nodes of Multi-Paxos. `paxos/tests/scripts` contains scenarios with clusters, and `paxos/check` simulates them.
+//!
+//! Bugs that real systems had:
+//!
+//! - S11: a new leader compares logs by length or place, not by ballot (OCons 21, neon 295). See
+//!   `scripts/new_leader_adopts_the_newest_log.txt`, the fault `adopt-longest`.
+//! - S12: a node accepts an entry after a gap, and acknowledges the gap (oxia 1239). See
+//!   `scripts/gap_is_not_acknowledged.txt`, the fault `accept-gap`.
+//! - S13: the index of what is decided moves back (omnipaxos). See `scripts/decided_index_never_moves_back.txt`.
+//! - S14: a node leads without having heard that it was removed (omnipaxos 98). See
+//!   `scripts/removed_node_does_not_lead.txt`.
+//! - S15: a read returns what only a minority has (ceph 7736). See `scripts/read_ignores_what_a_minority_has.txt`, the
+//!   fault `read-alone`.
+//! - S16: the log is truncated before its entries are applied (omnipaxos 131). See
+//!   `scripts/unapplied_entries_are_not_purged.txt`, the fault `purge-too-much`.
+//! - S17: a change of members waits for commands that never come (500lines 35). See `scripts/change_needs_no_commands.txt`.
+//! - S19: the quorums before and after a change have no node in common (etcd-io/raft 372). See
+//!   `scripts/change_needs_old_and_new_quorums.txt`.
+//! - S28: after a partial network failure, no node can lead, or leaders keep replacing each other (OmniPaxos paper). See
+//!   `scripts/quorum_loss.txt`, `scripts/constrained_election.txt`, `scripts/chained.txt`,
+//!   `clusters_with_broken_links_recover_within_four_election_timeouts`.
 #![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,5 +1,19 @@
 //! One test for each rule of "Paxos Made Simple" (Lamport, 2001), and for bugs that real systems had. `paxos/check` runs them against planted
 //! faults, too.
+//!
+//! - S1: an acceptor accepts a ballot without promising it (scylladb 6139). See `accepting_is_a_promise`.
+//! - S2: a proposal needs another round trip although its ballot is high enough (MyPaxos 19). See
+//!   `an_acceptor_keeps_its_promise`.
+//! - S3: promises for an earlier ballot count (MyPaxos 18). See `a_proposer_waits_for_a_quorum_of_its_own_ballot`.
+//! - S4: a ballot is used again after a restart (phxpaxos 145). See `a_ballot_is_never_used_again`.
+//! - S5: an acceptor continues without its disk (atlasdb 1508). See `a_node_without_its_log_promises_nothing`,
+//!   `paxos_s05_*`, the model `paxos-fault-wipe`.
+//! - S6: one rejection ends an attempt that others support (paxoskv 26). See `one_rejection_does_not_end_an_attempt`.
+//! - S8: an answer counts twice. See `a_proposer_waits_for_a_quorum_of_its_own_ballot`,
+//!   `a_value_is_chosen_by_votes_for_one_proposal`.
+//! - S9: quorums without a common node. See `quorums_without_a_common_acceptor_are_refused`.
+//! - S10: Raft uses quorums with which a term could have two leaders. `two_winners_of_a_round_choose_one_value` shows
+//!   that Paxos can use them. See also `quorums_that_could_elect_two_leaders_are_rejected` in `synod-raft`.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use synod_membership::quorum::{Expression, Flexible};

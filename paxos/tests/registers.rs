@@ -1,4 +1,20 @@
 //! Registers whose messages a test controls. `paxos/check` simulates clusters with faults.
+//!
+//! Bugs that real systems had:
+//!
+//! - S7: an answer from before a restart crashes the proposer (MyPaxos 20). See `paxos_s07_*`.
+//! - S18: members change, but the data stays where it was (scylladb 5251). See `paxos_s18_*`, the faults `no-copy` and
+//!   `list-alone`.
+//! - S20: a read returns a value that nobody will choose (scylladb 6299). See `paxos_s20_*`, the fault `read-anything`.
+//! - S21: a checker expects every change to build on a chosen value. See `paxos_s21_*`, the model
+//!   `registers-shows-adopted`.
+//! - S22: the next ballot is used although nobody has promised it (gryadka). See `paxos_s22_*`, the fault
+//!   `next-without-promise`.
+//! - S23: a deleted register comes back (caspaxos). See `paxos_s23_*`, the faults `forget-with-promise` and `forget-early`.
+//! - S24: quorums grow or shrink in the wrong order (gryadka). See `paxos_s24_*`, the models `members-fault-*`.
+//! - S25: a checker accepts a cluster that is known to be broken (gryadka). See `paxos_s25_*`.
+//! - S26: a change that may have taken effect is repeated (scylladb 25602). See `paxos_s21_s26_*`, the fault
+//!   `repeat-change`.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use core::time::Duration;

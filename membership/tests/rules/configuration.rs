@@ -1,4 +1,31 @@
 //! Configurations change only when that is safe, and the log decides which one applies.
+//!
+//! Bugs that real systems had. The id is part of a rule's or a test's name.
+//!
+//! - C1: two leaders change the same configuration, and majorities of the results don't overlap (Raft's thesis, corrected
+//!   in 2015)
+//! - C2: nobody leaves a joint configuration after its leader has lost its role, or two leaders do it (etcd 12136, 11281,
+//!   12582)
+//! - C3: a joint configuration is left before it is committed (camunda 61854)
+//! - C4: a removed voter disappears, but the others still need its vote (etcd 7625, cockroach 42251)
+//! - C5: a joint configuration counts all votes together, or waits for a majority of all nodes (async-raft 62, redpanda
+//!   4187)
+//! - C6: a node that believes it is a learner refuses to vote. Here: it counts as a voter (etcd 10998)
+//! - C7: votes of removed members still count (raft-rs 221)
+//! - C8: a node ignores configurations that aren't committed, or doesn't return to the one before (NuRaft 67, jraft 1)
+//! - C9: nobody may campaign, because the only suitable node isn't in its own latest configuration (braft 432, cowsql 150)
+//! - C10: a removed server disturbs the others with higher terms. Here: members know who was removed (hashicorp/raft 524,
+//!   logcabin 56)
+//! - C11: a node becomes a voter before it has the log, and a majority can't be reached (EastGuard 150)
+//! - C12: concurrent changes keep a cluster in a joint configuration forever (openraft, `joint-consensus.md`)
+//! - C13: an id is used again, and the new node believes it votes in an old configuration (openraft,
+//!   `dynamic-membership.md`)
+//! - C14: an address is given to another node, which votes with the id of the first one (openraft 875)
+//! - C15: an impossible change becomes an empty entry instead of an error (cockroach 105797)
+//! - C16: a cluster shrinks by its live nodes and keeps the dead ones (cockroach 152604)
+//! - C17: a plan takes the vote of the leader (pd 3499)
+//! - C18: learners count in quorums (etcd, `confchange/testdata`)
+//! - C19: a snapshot contains a joint configuration, which is never left (etcd, `confchange/restore.go`)
 
 use std::net::{Ipv4Addr, SocketAddr};
 

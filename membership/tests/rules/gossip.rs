@@ -1,4 +1,26 @@
 //! What a group of gossiping nodes must get right.
+//!
+//! Bugs that real systems had. The id is part of a rule's or a test's name.
+//!
+//! - F1: a restarted node has a lower incarnation and stays dead (memberlist 311, 345)
+//! - F2: a late message revives a dead member (al8n/memberlist 197)
+//! - F3: changed metadata cause no event; very short periods leave no time to refute (al8n/memberlist 165)
+//! - F4: two clusters mix, although their names differ (al8n/memberlist 157)
+//! - F5: a rumour about a removed member adds it again (atomix 962)
+//! - F6: alive replaces dead in the same incarnation (ringpop-node 15)
+//! - F7: a suspicion seems to come from the node itself (serf 336)
+//! - F8: two nodes keep declaring each other dead (foca 25)
+//! - F9: a probe of the previous process is held against the new one (foca 0.17.1)
+//! - F10: a goodbye is ignored because a failure was noticed first (consul 3706)
+//! - F11: a NaN spreads to the whole cluster (consul 3023)
+//! - F12: a forgotten member comes back because somebody still mentions it (chitchat 155)
+//! - F13: each side of a partition removes the other (akka 25632)
+//! - F14: a restarted member waits until its old process is declared dead (scalecube 132)
+//! - F15: a node with a one-way connection comes and goes, and so does everything that depends on it (Rapid, section 7)
+//! - F16: a connection that opens revives a dead peer. Here: hints can only start a probe (pragmatica 245)
+//! - F17: a paused process declares everybody dead (Lifeguard)
+//! - F18: small groups get no protection from a single wrong accuser (memberlist)
+//! - F19: a refutation waits behind thousands of other updates (memberlist)
 
 use core::time::Duration;
 

@@ -6,6 +6,17 @@
 (* money for ever. The system has four stages. All but the last contain    *)
 (* mistakes that the checker finds.                                        *)
 (***************************************************************************)
+(* `transport/sim/examples/uploader/model.rs` is the same model in Rust, with the same properties and numbers of states.
+
+   1. The message is sent before the upload is stored, and a deleted upload is removed at once. A worker comes before the
+      upload is stored (`Found`, 2 steps), or after it is deleted (`Kept`, 4 steps). (47 states)
+   2. Uploads are stored first and kept for the workers. Workers may crash. A worker crashes again and again, so the
+      content is never processed (`Served`). Nothing bad happens, but nothing good either. With strong fairness it holds
+      (`stage2-fair`). (62 states)
+   3. Workers finish in the end, and there are two. The slower worker links an old version over a newer one (`NewerStays`,
+      8 steps). Files become orphans (`NoOrphan`, 10 steps). With a crash, the linked file is removed (`LinkWhole`, 12
+      steps). (927 states)
+   4. A version is linked only over an older one, and a cleaner removes old files. Everything holds. (413 states) *)
 EXTENDS Naturals, Sequences
 
 CONSTANT Stage
