@@ -132,7 +132,7 @@ fn index() -> String {
         .to_owned();
     for Entry { name, title, .. } in ENTRIES {
         // Writing to a string cannot fail.
-        let _ = write!(text, "\n![{title}]({name}.svg)\n");
+        let _ = write!(text, "\n## {title}\n\n![{title}]({name}.svg)\n");
     }
     text
 }
