@@ -2,6 +2,7 @@
 
 mod log;
 mod memory;
+mod slow;
 mod snapshots;
 
 use std::error::Error;
@@ -119,7 +120,7 @@ impl Stores {
                 Ok(Log::new(open(&mut context).map_err(StartError::Open)?, 0, context.threads))
             }
             (None, Opened::Memory(disk)) => {
-                Ok(Log::new(Box::new(disk.clone()), disk.writes(), context.threads))
+                Ok(Log::new(Box::new(disk.clone()), disk.writes(), context.threads).slowed(disk.sync_time()))
             }
             (None, Opened::Directory(directory)) => {
                 let options = synod_wal::Options::default();

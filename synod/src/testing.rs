@@ -20,6 +20,7 @@
 //! With `#[tokio::test(start_paused = true)]`, elections and leases take no real time.
 
 mod cluster;
+mod link;
 mod network;
 
 pub use cluster::Cluster;

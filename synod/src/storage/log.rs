@@ -9,18 +9,24 @@ use synod_transport::log::{Entry, EntryRef};
 use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, StoreError};
 
 use super::Threads;
+use super::slow::{SlowSyncs, SyncTime};
 
 /// Any log store. A protocol numbers its writes from 1, so this shifts them past the earlier ones.
 pub(crate) struct Log {
     store: Box<dyn LogStore + Send>,
     earlier: u64,
+    slow: Option<SlowSyncs>,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
 
 impl Log {
     pub(super) fn new(store: Box<dyn LogStore + Send>, earlier: u64, threads: Threads) -> Self {
-        Self { store, earlier, threads }
+        Self { store, earlier, slow: None, threads }
+    }
+
+    pub(super) fn slowed(self, time: SyncTime) -> Self {
+        Self { slow: Some(SlowSyncs::new(time)), ..self }
     }
 
     /// Blocks until the change is durable.
@@ -37,10 +43,12 @@ impl Log {
             purge_through,
         })?;
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        // A timer could never fire while this blocks the runtime.
+        let slow = self.slow.take();
         while self.poll_durable(&mut Context::from_waker(&waker))?.is_pending() {
             thread::park();
         }
-        self.earlier += 1;
+        (self.earlier, self.slow) = (self.earlier + 1, slow);
         Ok(())
     }
 }
@@ -60,7 +68,11 @@ impl LogStore for Log {
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
         loop {
-            let through = ready!(self.store.poll_durable(cx))?.through().get();
+            let receipt = match &mut self.slow {
+                Some(slow) => slow.poll_durable(&mut *self.store, cx),
+                None => self.store.poll_durable(cx),
+            };
+            let through = ready!(receipt)?.through().get();
             if through > self.earlier {
                 return Poll::Ready(Ok(Receipt::attest(WriteId::new(through - self.earlier))));
             }

@@ -12,6 +12,8 @@ use synod_transport::store::{
     SnapshotStore, StateStore, StoreError,
 };
 
+use super::slow::SyncTime;
+
 /// Takes the place of a data directory, for tests and benchmarks. Clones are the same storage, so a node can restart from it. Every write
 /// is durable at once.
 #[derive(Clone)]
@@ -21,6 +23,7 @@ struct Contents {
     state: MemStateStore,
     log: MemLogStore,
     writes: u64,
+    sync_time: SyncTime,
     snapshots: MemSnapshotStore,
     /// The lock of the node that uses it.
     owner: Weak<()>,
@@ -30,7 +33,8 @@ impl Default for MemoryStorage {
     fn default() -> Self {
         let (state, log, snapshots) =
             (MemStateStore::new(), MemLogStore::new(), MemSnapshotStore::new(u64::MAX));
-        Self(Arc::new(Mutex::new(Contents { state, log, writes: 0, snapshots, owner: Weak::new() })))
+        let (sync_time, owner) = (SyncTime::default(), Weak::new());
+        Self(Arc::new(Mutex::new(Contents { state, log, writes: 0, sync_time, snapshots, owner })))
     }
 }
 
@@ -49,6 +53,11 @@ impl MemoryStorage {
     /// Takes the storage away from its node, as if that had been killed. The node can't write any more, and another one can start.
     pub fn crash(&self) {
         self.lock().owner = Weak::new();
+    }
+
+    /// Lets each sync of the running node's log take this long, on tokio's clock.
+    pub fn set_sync_time(&self, time: std::time::Duration) {
+        self.lock().sync_time.set(time);
     }
 
     pub(super) fn open(&self) -> Result<Disk, StoreError> {
@@ -75,6 +84,10 @@ pub(super) struct Disk {
 impl Disk {
     pub(super) fn writes(&self) -> u64 {
         self.storage.lock().writes
+    }
+
+    pub(super) fn sync_time(&self) -> SyncTime {
+        self.storage.lock().sync_time.clone()
     }
 
     fn contents(&self) -> Result<MutexGuard<'_, Contents>, StoreError> {

@@ -84,6 +84,11 @@ impl<A: App> Cluster<A> {
         &self.hosts[at].network
     }
 
+    /// The storage of a node, to [slow it down](MemoryStorage::set_sync_time).
+    pub fn storage(&self, at: usize) -> &MemoryStorage {
+        &self.hosts[at].storage
+    }
+
     /// Waits for a leader that a quorum has confirmed, and returns its number.
     ///
     /// # Panics

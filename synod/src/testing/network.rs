@@ -1,7 +1,7 @@
-//! Connections in memory, with latency, partitions and crashes.
+//! Connections in memory, with latency, limited bandwidth, partitions and crashes.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -10,16 +10,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use synod_tcp::{Listener, Network, Stream};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split};
+use tokio::io::{duplex, split};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::link::{BUFFER_BYTES, Link, Links};
 use crate::endpoint::{Accepted, Backlog};
 use crate::environment::Environment;
 
-/// How many bytes a connection buffers on each side.
-const BUFFER_BYTES: usize = 64 << 10;
 /// How many connections may wait for a listener.
 const BACKLOG: usize = 128;
 
@@ -45,14 +44,6 @@ struct State {
     hosts: u64,
     records: BTreeMap<String, Vec<IpAddr>>,
     lookup_time: Duration,
-}
-
-#[derive(Default)]
-struct Links {
-    latency: Duration,
-    isolated: BTreeSet<u64>,
-    /// From which host to which.
-    cut: BTreeSet<(u64, u64)>,
 }
 
 impl Default for MemoryNetwork {
@@ -98,6 +89,16 @@ impl MemoryNetwork {
         self.shared.links.send_modify(|links| links.latency = latency);
     }
 
+    /// Limits how fast this host sends, or lifts the limit. All its connections share one queue, which drops nothing.
+    pub fn set_bandwidth(&self, bits_per_second: Option<u64>) {
+        self.shared.links.borrow().uplink(self.host, |uplink| uplink.bits_per_second = bits_per_second);
+    }
+
+    /// How many bytes this host has sent to others.
+    pub fn sent_bytes(&self) -> u64 {
+        self.shared.links.borrow().uplink(self.host, |uplink| uplink.sent_bytes)
+    }
+
     /// Holds back all bytes to and from this host until [`heal`](Self::heal). Connections stay open.
     pub fn isolate(&self) {
         self.shared.links.send_modify(|links| links.isolated.extend([self.host]));
@@ -108,9 +109,17 @@ impl MemoryNetwork {
         self.shared.links.send_modify(|links| links.cut.extend([(self.host, to.host)]));
     }
 
+    /// Closes the connections between this host and another one, and refuses new ones until [`heal`](Self::heal), as a firewall can.
+    pub fn reject(&self, other: &Self) {
+        let both = [(self.host, other.host), (other.host, self.host)];
+        self.shared.links.send_modify(|links| links.rejected.extend(both));
+    }
+
     /// Ends all partitions of the whole network.
     pub fn heal(&self) {
-        self.shared.links.send_modify(|links| *links = Links { latency: links.latency, ..Links::default() });
+        self.shared
+            .links
+            .send_modify(|links| (links.isolated, links.cut, links.rejected) = Default::default());
     }
 
     /// Closes all connections and listeners of this host, as if its process had been killed. Earlier clones can open no new ones.
@@ -157,6 +166,9 @@ impl Network for MemoryNetwork {
         let found = self.state().listeners.get(&address).cloned();
         let (host, peer, listener) = found.ok_or(io::ErrorKind::ConnectionRefused)?;
         let (mut there, mut back) = (self.link(self.host, host), self.link(host, self.host));
+        if there.is_rejected() {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         there.pass().await;
         back.pass().await;
         let ((client, near), (server, far)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
@@ -168,6 +180,7 @@ impl Network for MemoryNetwork {
                 biased;
                 () = own.cancelled() => {}
                 () = peer.cancelled() => {}
+                () = there.clone().rejected() => {}
                 _ = futures_util::future::join(there.carry(from_near, to_far), back.carry(from_far, to_near)) => {}
             }
         });
@@ -201,41 +214,4 @@ pub(crate) fn environment_of(network: &dyn Any) -> Environment {
     network
         .downcast_ref()
         .map_or_else(Environment::default, |it: &MemoryNetwork| it.shared.environment.clone())
-}
-
-/// One direction between two hosts.
-struct Link {
-    links: watch::Receiver<Links>,
-    from: u64,
-    to: u64,
-}
-
-impl Link {
-    /// Takes as long as a packet.
-    async fn pass(&mut self) {
-        let (from, to, latency) = (self.from, self.to, self.links.borrow().latency);
-        if from == to {
-            return;
-        }
-        if !latency.is_zero() {
-            sleep(latency).await;
-        }
-        let is_open = |it: &Links| {
-            !it.isolated.contains(&from) && !it.isolated.contains(&to) && !it.cut.contains(&(from, to))
-        };
-        // An error means that all hosts are gone.
-        drop(self.links.wait_for(is_open).await);
-    }
-
-    async fn carry(mut self, mut from: ReadHalf<DuplexStream>, mut to: WriteHalf<DuplexStream>) {
-        let mut bytes = Vec::with_capacity(BUFFER_BYTES);
-        while from.read_buf(&mut bytes).await.is_ok_and(|len| len > 0) {
-            self.pass().await;
-            // The receiver has gone. The sender learns that from the other direction, after everything that was sent before.
-            drop(to.write_all(&bytes).await);
-            bytes.clear();
-        }
-        self.pass().await;
-        drop(to.shutdown().await);
-    }
 }
