@@ -7,11 +7,11 @@
 //! The model checker decides itself when a timeout happens, and runs with `check_quorum` off. Under these conditions a node
 //! can drop:
 //!
-//! - clocks: `now`, `election_deadline`, `leader_heard_at`, `arrival`, `heartbeat_at` and `check_at`;
+//! - clocks: `now`, `election_deadline`, `leader_heard_at`, `arrival`, `failover`, `disks`, `heartbeat_at` and `check_at`;
 //! - randomness: `seed` and `rng` only determine the dropped deadlines;
-//! - `active`, `active_before` and `waiting_behind`, which only check-quorum reads;
-//! - `was_acknowledged` and `was_waiting` of each peer: the model checker always passes two heartbeat intervals at once, and
-//!   then a message without an answer counts as lost whatever happened before;
+//! - `active` and `active_before`, which only check-quorum reads;
+//! - the retransmission timer and the congestion window of each peer, which only delay messages: the model checker always passes two
+//!   heartbeat intervals at once, and then a message without an answer counts as lost;
 //! - the reported role, which only decides whether to report a change;
 //! - the absolute numbers of writes: only their distance from the newest durable write matters.
 //!
@@ -64,6 +64,7 @@ where
         self.election_deadline = Some(Instant::MAX);
         self.leader_heard_at = None;
         self.arrival = Arrival::default();
+        (self.failover, self.disks) = Default::default();
         self.config.seed = 0;
         self.rng = Rng::new(0);
         self.reported = (Raft::role(self), Raft::term(self), self.leader);
@@ -96,7 +97,6 @@ impl Leader {
         (self.active, self.active_before) = (NodeSet::EMPTY, NodeSet::EMPTY);
         self.heartbeat_at = Instant::ZERO;
         self.check_at = Instant::MAX;
-        self.waiting_behind = None;
         for peer in &mut self.peers {
             peer.forget_heartbeat();
         }

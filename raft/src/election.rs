@@ -35,6 +35,26 @@ impl<H: ConfigurationHistory> Raft<H> {
         self.count_votes(effects)
     }
 
+    /// Without pre-vote, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
+    pub(crate) fn on_leader_down(&mut self) {
+        if !self.config.pre_vote || !matches!(self.state, State::Follower) {
+            return;
+        }
+        self.leader = None;
+        if self.history.may_campaign(self.config.id) {
+            let at = self.failover.start(self.now, self.leader_heard_at, &self.config);
+            self.election_deadline = at.or(self.election_deadline);
+        }
+    }
+
+    /// A vote that this node asked for has arrived in this term or an earlier one.
+    pub(crate) fn note_late_vote(&mut self, term: Term) {
+        let is_running = term == self.term() && self.role() == Role::Candidate;
+        if !is_running && self.leader.is_none() {
+            self.disks.vote_was_late(&self.config);
+        }
+    }
+
     /// "To begin an election, a follower increments its current term and transitions to candidate state" (section 5.2).
     /// The requests are sent, and this node's own vote counts, once that vote is durable. `transfer` says whether the leader has
     /// asked for this.
@@ -66,7 +86,12 @@ impl<H: ConfigurationHistory> Raft<H> {
         effects: &mut EffectsOf<H>,
     ) {
         let could_vote = self.knows_members() && !self.has_live_leader();
-        let granted = could_vote && proposed > self.term() && self.is_up_to_date(last);
+        let is_better = self.failover.prefers_self(self.now, self.log.last(), (last, from), &self.config);
+        let granted = could_vote && !is_better && proposed > self.term() && self.is_up_to_date(last);
+        if granted && self.failover.stand_back(self.now, &self.config) {
+            self.state = State::Follower;
+            self.reset_election_deadline(self.now);
+        }
         self.send_after_ballot(from, Message::PreVoteReply { term: self.term(), proposed, granted }, effects);
     }
 
@@ -155,6 +180,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         let next = Progress::new(self.log.last().index.next(), self.config.max_messages_in_flight);
         let count = self.history.members().len();
         self.leader = Some(self.config.id);
+        self.disks.leader_found();
         self.state = State::Leader(Box::new(Leader {
             own: self.history.members().slot(self.config.id),
             peers: vec![next; count],
@@ -163,7 +189,6 @@ impl<H: ConfigurationHistory> Raft<H> {
             active_before: NodeSet::EMPTY,
             heartbeat_at: self.now.plus(self.config.heartbeat_interval),
             check_at: self.now.plus(self.config.election_timeout),
-            waiting_behind: None,
             round: 0,
             read_round: None,
             reads: Default::default(),

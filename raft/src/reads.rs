@@ -98,7 +98,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             return Err(Fatal("a follower answers only rounds that were started"));
         }
         if let Some(progress) = leader.peers.get_mut(slot) {
-            progress.round = progress.round.max(round);
+            progress.heartbeat_answered(self.now, round, &self.config);
         }
         self.confirm_reads(effects);
         Ok(())

@@ -53,13 +53,16 @@ impl<H: ConfigurationHistory> Raft<H> {
         let (term, commit, last) = (self.term(), self.commit, self.log.last().index);
         let Some(peer) = self.history.members().id(slot) else { return };
         while let State::Leader(leader) = &mut self.state {
-            let Some(progress) = leader.peers.get_mut(slot) else { return };
+            let Some((progress, matched)) = leader.peers.get_mut(slot).zip(leader.matched.get(slot)) else {
+                return;
+            };
             if progress.next > last || !progress.may_send() {
                 return;
             }
+            let Some(room) = progress.room(&self.log, *matched, &self.config) else { return };
             let limit = if progress.flow == Flow::Stream { self.config.max_batch } else { 1 };
             let after = progress.next.previous();
-            let Some(mut span) = self.log.span_after(after, limit, self.config.max_batch_bytes) else {
+            let Some(mut span) = self.log.span_after(after, limit, room) else {
                 return self.send_snapshot_to(slot, peer, effects);
             };
             let configuration = self.history.first_in(&span);
@@ -86,11 +89,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             leader.check_at = self.now.plus(self.config.election_timeout);
             let active = mem::take(&mut leader.active);
             leader.active_before = active;
-            let is_waiting = self.writes.last > self.writes.durable;
-            let before = mem::replace(&mut leader.waiting_behind, is_waiting.then_some(self.writes.durable));
-            // A leader whose disk has stalled for this long is useless; another node may have a working one (raft_l04).
-            let is_stalled = is_waiting && before == Some(self.writes.durable);
-            if self.config.check_quorum && (is_stalled || !self.is_quorum_with_self(active)) {
+            if self.config.check_quorum && !self.is_quorum_with_self(active) {
                 self.become_follower(self.term(), None, effects);
                 return;
             }
@@ -98,8 +97,13 @@ impl<H: ConfigurationHistory> Raft<H> {
         let State::Leader(leader) = &mut self.state else { return };
         if self.now >= leader.heartbeat_at {
             leader.heartbeat_at = self.now.plus(self.config.heartbeat_interval);
+            let indexes = [self.log.last().index, self.commit, self.writes.persisted];
+            // A leader whose disk has stalled makes way for a node with a working one (raft_l04).
+            if self.config.check_quorum && self.disks.is_stalled(self.now, indexes, &self.config) {
+                return self.become_follower(self.term(), None, effects);
+            }
             for (progress, matched) in leader.peers.iter_mut().zip(&leader.matched) {
-                progress.heartbeat_interval_passed(*matched);
+                progress.check_timeout(&self.log, *matched, &self.config);
             }
             if self.config.check_quorum {
                 leader.start_round(true, self.now);
@@ -255,8 +259,10 @@ impl<H: ConfigurationHistory> Raft<H> {
             return Err(Fatal("a term has at most one leader"));
         }
         let is_new = self.leader.is_none();
+        self.failover.end();
         self.become_follower(self.term(), Some(from), effects);
         if is_new {
+            self.disks.leader_found();
             self.arrival = Arrival::default();
         }
         let heard_at = match sent {

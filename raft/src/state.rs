@@ -8,7 +8,8 @@ use synod_transport::log::{Runs, Span};
 use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem, Situation, Static};
 use synod_transport::replication::{
-    self, Arrival, Config, ConfigError, News, Progress, ReplicatedLog, RestoreError, TermLog, Writes,
+    self, Arrival, Config, ConfigError, DiskLatency, Failover, News, Progress, ReplicatedLog, RestoreError,
+    TermLog, Writes,
 };
 use synod_transport::rng::Rng;
 use synod_transport::store::{Append, Body, HardState, LogSummary, SnapshotMeta, Write};
@@ -52,6 +53,8 @@ pub struct Raft<H = Static> {
     pub(crate) arrival: Arrival,
     /// When to start an election, unless this node leads. `None` before the first step.
     pub(crate) election_deadline: Option<Instant>,
+    pub(crate) failover: Failover,
+    pub(crate) disks: DiskLatency,
     pub(crate) now: Instant,
     pub(crate) rng: Rng,
     /// The latest snapshot here. A leader sends it to followers that are too far behind.
@@ -96,8 +99,6 @@ pub(crate) struct Leader {
     pub(crate) active: NodeSet,
     pub(crate) heartbeat_at: Instant,
     pub(crate) check_at: Instant,
-    /// The newest durable write at the last quorum check, if other writes were waiting for the disk.
-    pub(crate) waiting_behind: Option<WriteId>,
     /// The peers that sent something in the interval before that check.
     pub(crate) active_before: NodeSet,
     /// The number of the last round of heartbeats.
@@ -182,6 +183,8 @@ impl<H: ConfigurationHistory> Raft<H> {
             leader_heard_at: None,
             arrival: Arrival::default(),
             election_deadline: None,
+            failover: Failover::default(),
+            disks: DiskLatency::default(),
             now: Instant::ZERO,
             snapshot: None,
             receiving: None,
@@ -302,6 +305,8 @@ impl<H: ConfigurationHistory> Raft<H> {
         let state = self.ballot.encode();
         self.write(effects).hard_state = Some(state);
         self.writes.ballot = self.writes.last;
+        self.disks.ballot_written(self.now);
+        self.failover.end();
     }
 
     /// Appends entries with this many bytes to the log and writes them.
@@ -346,7 +351,8 @@ impl<H: ConfigurationHistory> Raft<H> {
         let timeout = self.config.election_timeout;
         let spread = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX / 2);
         let extra = Duration::from_nanos(self.rng.below(spread));
-        self.election_deadline = Some(from.plus(timeout).plus(extra).plus(self.config.election_delay));
+        let usual = from.plus(timeout).plus(extra).plus(self.config.election_delay);
+        self.election_deadline = Some(self.failover.next_attempt(self.now, &self.config).unwrap_or(usual));
     }
 
     /// Becomes a follower because of a later term, a leader of this term, or a lost election (figure 2, "all servers").

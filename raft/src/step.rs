@@ -53,6 +53,13 @@ impl<H: ConfigurationHistory> Machine for Raft<H> {
         result
     }
 
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        self.now = self.now.max(now);
+        if self.leader == Some(peer) {
+            self.on_leader_down();
+        }
+    }
+
     fn id(&self) -> NodeId {
         self.config.id
     }
@@ -109,7 +116,8 @@ impl<H: ConfigurationHistory> Raft<H> {
         } else {
             self.give_up_reads(self.now, effects);
             if self.election_deadline.is_some_and(|deadline| self.now >= deadline) {
-                if self.config.auto_campaign {
+                // Another election would only wait for the same disk.
+                if self.config.auto_campaign && self.writes.ballot <= self.writes.durable {
                     return self.campaign(effects);
                 }
                 self.leader = None;
@@ -149,6 +157,9 @@ impl<H: ConfigurationHistory> Raft<H> {
                 Some(slot) => self.on_pre_vote_reply(slot, proposed, granted, effects),
                 None => Ok(()),
             };
+        }
+        if let Message::VoteReply { term, granted: true } = message {
+            self.note_late_vote(term);
         }
         if message.term() < self.term() {
             self.reject_outdated(from, &message, effects);
@@ -216,6 +227,11 @@ impl<H: ConfigurationHistory> Raft<H> {
     fn on_persisted(&mut self, receipt: Receipt, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
         if !self.writes.confirm(receipt)? {
             return Ok(());
+        }
+        if self.writes.ballot <= self.writes.durable {
+            if let Some(from) = self.disks.ballot_durable(self.now, &self.config) {
+                self.reset_election_deadline(from);
+            }
         }
         self.count_own_vote(effects)?;
         self.advance_commit(effects);

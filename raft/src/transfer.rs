@@ -33,7 +33,7 @@ impl<H: ConfigurationHistory> Raft<H> {
     }
 
     pub(crate) fn transfer(&mut self, to: NodeId, tag: Option<Tag>, effects: &mut EffectsOf<H>) {
-        let until = self.now.plus(self.config.election_timeout);
+        let until = self.now.plus(self.config.election_timeout).plus(2 * self.disks.allowance(&self.config));
         let State::Leader(leader) = &mut self.state else { return };
         leader.transfer = Some(Transfer { to, tag, until, is_asked: false });
         self.hand_over(effects);

@@ -14,6 +14,7 @@
 //! it. The tokio node, the simulator and the benchmarks all use it. They differ only in where time, frames and disks come
 //! from.
 
+mod cells;
 mod error;
 mod frames;
 mod offered;
@@ -30,10 +31,11 @@ use crate::log::{Entry, EntryKind, EntryRef};
 use crate::machine::{Effects, Event, Fatal, Input, Machine, Message, Outgoing};
 use crate::net::{Class, Frame};
 use crate::store::snapshot::{Chunk, SnapshotMeta};
-use crate::store::{Batch, Body, Cell, CellStore, LogStore, Receipt, Sealed, StoreError};
+use crate::store::{Batch, Body, CellStore, LogStore, Receipt, Sealed, StoreError};
 use crate::time::Instant;
 use crate::trace::Recorder;
 use crate::wire::Writer;
+use cells::Cells;
 use frames::{attach, fitting, frame};
 use offered::{Offered, fill};
 use recording::Recording;
@@ -85,26 +87,10 @@ impl<M: Machine + core::fmt::Debug, S> core::fmt::Debug for Host<M, S> {
     }
 }
 
-/// The functions of a [`CellStore`], for hosts whose other stores need none.
-struct Cells<S> {
-    load: LoadCell<S>,
-    load_next: LoadCell<S>,
-    submit: fn(&mut S, Batch<'_>, &mut Vec<Cell>) -> Result<(), StoreError>,
-}
-
-type LoadCell<S> = fn(&S, &Bytes) -> Result<(Cell, WriteId), StoreError>;
-
-fn next_cell<S: CellStore>(store: &S, after: &Bytes) -> Result<(Cell, WriteId), StoreError> {
-    let mut found = Vec::new();
-    store.list_cells(Some(after), 1, &mut found)?;
-    Ok((found.pop().unwrap_or_default(), WriteId::ZERO))
-}
-
 impl<M: Machine, S: CellStore> Host<M, S> {
     /// Like [`Host::new`], for any machine, with or without cells.
     pub fn with_cells(machine: M, store: S, applied: LogIndex) -> Self {
-        let cells = Cells { load: S::cell, load_next: next_cell, submit: S::submit_cells };
-        Self { cells: Some(cells), ..Self::connect(machine, store, applied) }
+        Self { cells: Some(Cells::new()), ..Self::connect(machine, store, applied) }
     }
 }
 
@@ -150,6 +136,12 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// Tells the machine that time has passed.
     pub fn wake(&mut self, now: Instant) -> Result<(), HostError> {
         self.step(now, Input::Wake, Offered::Nothing)
+    }
+
+    /// Tells the machine that a peer's process seems to have ended.
+    pub fn peer_down(&mut self, now: Instant, peer: NodeId) -> Result<(), HostError> {
+        self.machine.peer_down(now, peer);
+        self.wake(now)
     }
 
     /// Handles a message and the entries that came with it. `entries` is empty afterwards. The bytes of a snapshot chunk are
@@ -380,6 +372,11 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// This happens when the store is full or [`MAX_SEALED`] messages wait for it.
     pub fn has_room(&self) -> bool {
         self.store.has_room() && self.sealed.len() < MAX_SEALED
+    }
+
+    /// Whether a write is waiting for its receipt.
+    pub fn is_syncing(&self) -> bool {
+        self.submitted > self.durable
     }
 
     /// The number of messages that wait for the disk.

@@ -365,6 +365,10 @@ pub trait Machine {
         Value::Null
     }
 
+    /// The network [reports](crate::net::Inbound::poll_peer_down) that a peer's process has ended. That may be wrong, so it must only shorten a wait
+    /// that safety doesn't depend on. An [`Input::Wake`] follows at once.
+    fn peer_down(&mut self, _now: Instant, _peer: NodeId) {}
+
     /// Handles one input and adds to `effects`. The same state, time and input always produce the same effects.
     ///
     /// # Errors

@@ -158,6 +158,12 @@ pub trait Inbound {
         out: &mut Vec<Received>,
         max: usize,
     ) -> Poll<Result<usize, Closed>>;
+
+    /// Returns a peer whose process seems to have ended, once all its frames are received. Call it after [`poll_recv`](Self::poll_recv). It is only a
+    /// hint: a network may be wrong, and by default it reports nothing.
+    fn poll_peer_down(&mut self, _cx: &mut Context<'_>) -> Poll<NodeId> {
+        Poll::Pending
+    }
 }
 
 impl<T: Transport + ?Sized> Transport for &mut T {
@@ -177,5 +183,8 @@ impl<T: Inbound + ?Sized> Inbound for &mut T {
         max: usize,
     ) -> Poll<Result<usize, Closed>> {
         (**self).poll_recv(cx, out, max)
+    }
+    fn poll_peer_down(&mut self, cx: &mut Context<'_>) -> Poll<NodeId> {
+        (**self).poll_peer_down(cx)
     }
 }

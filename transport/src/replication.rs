@@ -6,9 +6,13 @@
 
 mod arrival;
 mod config;
+mod disks;
+mod failover;
 mod progress;
+mod retransmission;
 mod sizes;
 mod term_log;
+mod window;
 mod writes;
 
 use core::convert::Infallible;
@@ -25,6 +29,8 @@ pub use config::{Config, ConfigError, RestoreError};
 pub use progress::{Flow, Progress};
 pub use term_log::TermLog;
 pub use writes::Writes;
+#[doc(hidden)]
+pub use {disks::DiskLatency, failover::Failover, retransmission::Retransmission};
 
 /// The most entries that a message may claim to carry.
 pub const MAX_ENTRIES: u32 = 1 << 20;

@@ -214,6 +214,10 @@ synod_plant::faults! {
     LeaseIgnoresClocks = "lease-ignores-clocks" breaks "read freshness"
         edit("log::reads::has_lease", "2 * drift", "0 * drift");
 
+    /// A node forgets that its leader relies on it, because the network reports that the leader is down.
+    ReportEndsLease = "report-ends-the-lease" breaks "read freshness"
+        edit("log::election::on_leader_down", "self.leader = None;", "(self.leader, self.heard_at) = (None, None);");
+
     /// A node promises another ballot although its leader relies on it.
     PromiseDuringLease = "promise-during-lease" breaks "read freshness"
         edit("log::election::has_recent_leader", "self.now < heard_at.plus(self.config.election_timeout)", "false");

@@ -57,7 +57,9 @@ fn test(fault: Fault) {
         Fault::LearnerKeepsLeading => {
             return assert_eq!(log_cluster::simulate_all_with_churn(0..1000, Some(&fault)).map(drop), Ok(()));
         }
-        Fault::LeaseIgnoresClocks | Fault::PromiseDuringLease => no_read_from_a_lease_is_stale,
+        Fault::LeaseIgnoresClocks | Fault::PromiseDuringLease | Fault::ReportEndsLease => {
+            no_read_from_a_lease_is_stale
+        }
         _ => return assert_eq!(log_cluster::simulate_all(0..1000, Some(&fault)).map(drop), Ok(())),
     };
     fault.during(test);

@@ -13,6 +13,9 @@ use synod_transport::store::Body as Stored;
 use super::message::{Kind, Message};
 use super::state::{EffectsOf, Leader, MultiPaxos, Preparing, Source, State};
 
+/// For how many election timeouts after its leader's last heartbeat a node ignores candidates that are far behind it. It campaigns itself by then.
+const HEAD_START: u32 = 3;
+
 impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// The leader is silent, or the caller wants an election. This node first asks whether a quorum would promise. Otherwise, a node that can't win
     /// would disturb the others.
@@ -31,14 +34,50 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let number = self.rng.next_u64();
         self.state = State::Polling { number, yes: NodeSet::EMPTY };
         for (_, peer) in self.peers() {
-            self.send(peer, self.message(Kind::Poll, number, Position::ZERO), effects);
+            self.send(peer, self.message(Kind::Poll, number, self.log.last()), effects);
         }
         self.count_poll(effects)
     }
 
-    pub(super) fn on_poll(&self, from: NodeId, number: u64, effects: &mut EffectsOf<H>) {
-        if self.knows_members() && !self.has_live_leader() {
+    /// Without the poll, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
+    pub(super) fn on_leader_down(&mut self) {
+        if !self.config.pre_vote || !matches!(self.state, State::Follower) {
+            return;
+        }
+        self.leader = None;
+        if self.history.may_campaign(self.config.id) {
+            self.deadline = self.failover.start(self.now, self.heard_at, &self.config).or(self.deadline);
+        }
+    }
+
+    /// The candidate's log ends with `end`. Earlier releases don't say so.
+    pub(super) fn on_poll(&mut self, from: NodeId, number: u64, end: Position, effects: &mut EffectsOf<H>) {
+        let is_better = self.failover.prefers_self(self.now, self.log.last(), (end, from), &self.config)
+            || end != Position::ZERO && self.has_head_start(end);
+        if self.knows_members() && !self.has_live_leader() && !is_better {
+            if self.failover.stand_back(self.now, &self.config) {
+                self.step_down(None, effects);
+            }
             self.send(from, self.message(Kind::Polled, number, Position::ZERO), effects);
+        }
+    }
+
+    /// Any node can lead, but nothing is decided while it fetches what it lacks. On a slow link, that can take minutes.
+    fn has_head_start(&self, end: Position) -> bool {
+        let is_far_ahead = end.index < self.log.base().index
+            || self.log.bytes_since(end.index) > self.config.max_batch_bytes;
+        let time = self.config.election_timeout.saturating_mul(HEAD_START);
+        is_far_ahead
+            && self.config.auto_campaign
+            && self.history.may_campaign(self.config.id)
+            && self.heard_at.is_some_and(|heard_at| self.now < heard_at.plus(time))
+    }
+
+    /// A promise for one of this node's ballots has arrived.
+    pub(super) fn note_late_promise(&mut self, ballot: Ballot) {
+        let is_running = ballot == self.promised && matches!(self.state, State::Preparing(_));
+        if !is_running && self.leader.is_none() {
+            self.disks.vote_was_late(&self.config);
         }
     }
 
@@ -70,12 +109,12 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// itself, so its own promise counts once it is durable. `agreed` is the ballot of the leader that asked this node to take over, or zero.
     pub(super) fn prepare(&mut self, agreed: Ballot, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
         let next = self.promised.next(self.config.id).ok_or(Fatal("there is a higher ballot"))?;
-        self.step_down(None, effects);
         self.promise(next, effects);
+        self.step_down(None, effects);
         self.heard_at = None;
         let retry_at = self.now.plus(self.config.heartbeat_interval);
-        let promises = BTreeMap::new();
-        self.state = State::Preparing(Preparing { promises, source: None, agreed, retry_at });
+        let (promises, fetch) = (BTreeMap::new(), Default::default());
+        self.state = State::Preparing(Preparing { promises, source: None, agreed, retry_at, fetch });
         self.ask_for_promises(effects);
         Ok(())
     }
@@ -94,7 +133,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// Phase 1b. The ballot is already promised here. The answer says how the log ends, so that must be durable too.
     pub(super) fn on_prepare(&mut self, from: NodeId, effects: &mut EffectsOf<H>) {
         if self.promised.node() == from && self.knows_members() {
-            self.reset_deadline(self.now);
+            self.reset_deadline(self.now.plus(self.disks.allowance(&self.config)));
             if self.leader != Some(from) {
                 // No leader relies on this node any more.
                 self.heard_at = None;
@@ -150,9 +189,12 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
 
     /// Asks for the next part of the log that this node adopts. Once it has everything, it promises its ballot again, with the new log.
     pub(super) fn adopt_from(&mut self, source: Source, effects: &mut EffectsOf<H>) {
-        self.reset_deadline(self.now);
         let State::Preparing(preparing) = &mut self.state else { return };
         preparing.source = Some(source);
+        let (timer, bytes) = &mut preparing.fetch;
+        timer.answered();
+        let slowness = timer.timeout(*bytes, self.config.heartbeat_interval) - self.config.heartbeat_interval;
+        self.reset_deadline(self.now.plus(slowness).plus(self.disks.allowance(&self.config)));
         if self.log.last() >= source.end {
             let promise = self.message(Kind::Promise, 0, self.log.last());
             return self.send_after_writes(self.config.id, promise, effects);
@@ -165,14 +207,20 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     pub(super) fn retry_preparing(&mut self, effects: &mut EffectsOf<H>) {
         let State::Preparing(preparing) = &mut self.state else { return };
         preparing.retry_at = self.now.plus(self.config.heartbeat_interval);
-        let source = preparing.source;
+        let (source, (timer, bytes)) = (preparing.source, &mut preparing.fetch);
+        let is_lost = timer.tick(source.map(|_| *bytes), self.config.heartbeat_interval);
+        if is_lost {
+            timer.repeated(true);
+        }
         self.ask_for_promises(effects);
         if source.is_some_and(|source| self.log.last() >= source.end) {
             return self.choose(effects);
         }
         if let Some(source) = source {
-            let stored = self.receiving.as_ref().map_or(0, |(_, stored)| *stored);
-            effects.send(source.id, self.message(Kind::Fetch, stored, source.after));
+            if is_lost {
+                let stored = self.receiving.as_ref().map_or(0, |(_, stored)| *stored);
+                effects.send(source.id, self.message(Kind::Fetch, stored, source.after));
+            }
             for (_, peer) in self.peers() {
                 let heartbeat = self.message(Kind::Heartbeat, self.now.as_nanos(), Position::ZERO);
                 effects.send(peer, Message { decided: LogIndex::ZERO, ..heartbeat });
@@ -186,6 +234,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let new = Progress::new(self.log.last().index.next(), self.config.max_messages_in_flight);
         let count = self.history.members().len();
         self.leader = Some(self.config.id);
+        self.disks.leader_found();
         self.state = State::Leading(Box::new(Leader {
             own: self.history.members().slot(self.config.id),
             peers: vec![new; count],
@@ -193,7 +242,6 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             since: self.now,
             heartbeat_at: self.now.plus(self.config.heartbeat_interval),
             round: 0,
-            stored_at: self.now,
             transfer: None,
             successor: None,
             gave_up_lease: false,

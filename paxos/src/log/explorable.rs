@@ -47,16 +47,18 @@ where
         self.deadline = Some(Instant::MAX);
         self.heard_at = None;
         self.arrival = Arrival::default();
+        (self.failover, self.disks) = Default::default();
         self.rng = Rng::new(0);
         self.reported = (ReplicatedLog::role(self), self.promised, self.leader);
         self.writes.renumber();
         match &mut self.state {
             State::Leading(leader) => {
-                (leader.since, leader.heartbeat_at, leader.stored_at) =
-                    (Instant::ZERO, Instant::ZERO, Instant::ZERO);
+                (leader.since, leader.heartbeat_at) = (Instant::ZERO, Instant::ZERO);
                 leader.peers.iter_mut().for_each(Progress::forget_heartbeat);
             }
-            State::Preparing(preparing) => preparing.retry_at = Instant::ZERO,
+            State::Preparing(preparing) => {
+                (preparing.retry_at, preparing.fetch) = (Instant::ZERO, Default::default())
+            }
             _ => {}
         }
     }

@@ -156,7 +156,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
 
     /// Asks a node to take over. This one accepts no commands until then, or until it gives up waiting.
     fn hand_over(&mut self, to: NodeId, tag: Option<Tag>, effects: &mut EffectsOf<H>) {
-        let until = self.now.plus(self.config.election_timeout);
+        let until = self.now.plus(self.config.election_timeout).plus(2 * self.disks.allowance(&self.config));
         let State::Leading(leader) = &mut self.state else { return };
         (leader.transfer, leader.successor) = (Some((tag, until)), Some(to));
         leader.gave_up_lease = true;

@@ -17,7 +17,7 @@ use synod_transport::wire::{Reader, WireError, Writer};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Kind {
-    /// Would the receiver promise a ballot now? `number` identifies the question.
+    /// Would the receiver promise a ballot now? `number` identifies the question, and the sender's log ends `at` this entry.
     Poll,
     /// Yes, the sender would. Otherwise, it doesn't answer.
     Polled,

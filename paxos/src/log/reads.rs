@@ -65,7 +65,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
         if let State::Leading(leader) = &mut self.state {
             if let Some(peer) = leader.peers.get_mut(slot).filter(|_| number <= leader.round) {
-                peer.round = peer.round.max(number);
+                peer.heartbeat_answered(self.now, number, &self.config);
             }
         }
         // Numbers of questions are random, so they can be higher than those of heartbeats.

@@ -46,17 +46,21 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     pub(super) fn replicate_to(&mut self, slot: usize, effects: &mut EffectsOf<H>) {
         let Some(peer) = self.history.members().id(slot) else { return };
         let last = self.log.last().index;
-        while let State::Leading(leader) = &self.state {
-            let Some(progress) = leader.peers.get(slot) else { return };
+        while let State::Leading(leader) = &mut self.state {
+            let Some((progress, matched)) = leader.peers.get_mut(slot).zip(leader.matched.get(slot)) else {
+                return;
+            };
             if progress.next > last || !progress.may_send() {
                 return;
             }
+            let Some(room) = progress.room(&self.log, *matched, &self.config) else { return };
             let (limit, stored) = match progress.flow {
                 Flow::Stream => (self.config.max_batch, 0),
                 Flow::Probe { .. } => (1, 0),
                 Flow::Snapshot { stored, .. } => (1, stored),
             };
-            let Some(message) = self.accept_after(progress.next.previous(), limit, stored) else { return };
+            let after = progress.next.previous();
+            let Some(message) = self.accept_after(after, (limit, room), stored) else { return };
             let State::Leading(leader) = &mut self.state else { return };
             let Some(progress) = leader.peers.get_mut(slot) else { return };
             match &message.body {
@@ -72,8 +76,13 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     }
 
     /// The entries after this index, or the latest snapshot if they are purged. `stored` says how many bytes of it the receiver has.
-    fn accept_after(&self, after: LogIndex, limit: u32, stored: u64) -> Option<Message<ConfigurationOf<H>>> {
-        let body = match self.log.span_after(after, limit, self.config.max_batch_bytes) {
+    fn accept_after(
+        &self,
+        after: LogIndex,
+        (limit, bytes): (u32, u64),
+        stored: u64,
+    ) -> Option<Message<ConfigurationOf<H>>> {
+        let body = match self.log.span_after(after, limit, bytes) {
             Some(span) if span.is_empty() => return None,
             Some(span) => match self.history.first_in(&span) {
                 None => Body::Entries(span),
@@ -141,15 +150,13 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     pub(super) fn on_leader_wake(&mut self, effects: &mut EffectsOf<H>) {
         let State::Leading(leader) = &mut self.state else { return };
         leader.heartbeat_at = self.now.plus(self.config.heartbeat_interval);
-        if self.writes.last == self.writes.durable {
-            leader.stored_at = self.now;
-        }
         for (progress, matched) in leader.peers.iter_mut().zip(&leader.matched) {
-            progress.heartbeat_interval_passed(*matched);
+            progress.check_timeout(&self.log, *matched, &self.config);
         }
         let timeout = self.config.election_timeout;
-        let (is_new, is_stalled) =
-            (self.now.since(leader.since) < timeout, self.now.since(leader.stored_at) >= timeout);
+        let is_new = self.now.since(leader.since) < timeout;
+        let indexes = [self.log.last().index, self.commit, self.writes.persisted];
+        let is_stalled = self.disks.is_stalled(self.now, indexes, &self.config);
         let is_alone = !self.is_quorum_with_self(Phase::Two, self.heard_within(timeout));
         if self.config.check_quorum && !is_new && (is_stalled || is_alone) {
             return self.step_down(None, effects);
@@ -234,6 +241,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// Follows the node that owns the current ballot, because it has sent something.
     fn follow(&mut self, leader: NodeId, effects: &mut EffectsOf<H>) {
         if self.leader != Some(leader) || !matches!(self.state, State::Follower) {
+            self.failover.end();
+            self.disks.leader_found();
             self.step_down(Some(leader), effects);
             (self.arrival, self.heard_at) = (Arrival::default(), Some(self.now));
         }
@@ -273,8 +282,11 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         bytes: u64,
         effects: &mut EffectsOf<H>,
     ) -> Result<(), Fatal> {
-        let source = match &self.state {
-            State::Preparing(preparing) => preparing.source.filter(|source| source.id == from),
+        let source = match &mut self.state {
+            State::Preparing(preparing) => {
+                preparing.fetch.1 = bytes;
+                preparing.source.filter(|source| source.id == from)
+            }
             _ => None,
         };
         match source {
@@ -368,7 +380,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// The next leader adopts this log, and asks for entries. It certainly lacks the last one.
     pub(super) fn on_fetch(&self, from: NodeId, stored: u64, after: Position, effects: &mut EffectsOf<H>) {
         let common = self.last_common(after).index.min(self.log.last().index.previous());
-        if let Some(message) = self.accept_after(common, self.config.max_batch, stored) {
+        if let Some(message) =
+            self.accept_after(common, (self.config.max_batch, self.config.max_batch_bytes), stored)
+        {
             effects.send(from, Message { at: after, ..message });
         }
     }

@@ -10,7 +10,8 @@ use synod_transport::quorum::{
     ConfigurationHistory, NodeSet, Phase, QuorumSystem, Situation, Static, Verdict,
 };
 use synod_transport::replication::{
-    self, Arrival, Config, ConfigError, News, Progress, ReplicatedLog, RestoreError, TermLog, Writes,
+    self, Arrival, Config, ConfigError, DiskLatency, Failover, News, Progress, ReplicatedLog, RestoreError,
+    Retransmission, TermLog, Writes,
 };
 use synod_transport::rng::Rng;
 use synod_transport::store::{Append, Body as Stored, HardState, LogSummary, SnapshotMeta, Write};
@@ -42,6 +43,8 @@ pub struct MultiPaxos<H = Static> {
     pub(super) arrival: Arrival,
     /// When this node campaigns if it hears from no leader. `None` before the first step.
     pub(super) deadline: Option<Instant>,
+    pub(super) failover: Failover,
+    pub(super) disks: DiskLatency,
     pub(super) now: Instant,
     pub(super) rng: Rng,
     /// The latest snapshot of this node.
@@ -78,6 +81,8 @@ pub(super) struct Preparing {
     pub(super) agreed: Ballot,
     /// When to repeat what may have been lost.
     pub(super) retry_at: Instant,
+    /// When to ask the source again, and how long its last answer was.
+    pub(super) fetch: (Retransmission, u64),
 }
 
 /// The log that the next leader adopts.
@@ -101,8 +106,6 @@ pub(super) struct Leader {
     pub(super) heartbeat_at: Instant,
     /// The number of the last heartbeat. With check-quorum, it is also the time when it was sent.
     pub(super) round: u64,
-    /// When this node's disk was last known to work.
-    pub(super) stored_at: Instant,
     /// While another node takes over: the request for this, if any, and when to give up waiting.
     pub(super) transfer: Option<(Option<Tag>, Instant)>,
     /// The last node that this one asked to take over.
@@ -169,6 +172,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             heard_at: None,
             arrival: Arrival::default(),
             deadline: None,
+            failover: Failover::default(),
+            disks: DiskLatency::default(),
             now: Instant::ZERO,
             snapshot: None,
             receiving: None,
@@ -229,6 +234,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.promised = ballot;
         self.write(effects).hard_state = Some(encode(ballot));
         self.writes.ballot = self.writes.last;
+        self.disks.ballot_written(self.now);
+        self.failover.end();
     }
 
     /// Appends entries with this many bytes to the log.
@@ -276,7 +283,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let timeout = self.config.election_timeout;
         let spread = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX / 2);
         let wait = timeout + Duration::from_nanos(self.rng.below(spread)) + self.config.election_delay;
-        self.deadline = Some(from.plus(wait));
+        self.deadline = Some(self.failover.next_attempt(self.now, &self.config).unwrap_or(from.plus(wait)));
     }
 
     /// Stops leading or campaigning.

@@ -5,7 +5,7 @@ use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Term};
 use synod_transport::machine::{Event, Fatal, Input, Machine, Message as _};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase};
 use synod_transport::replication::{Command, News, ReplicatedLog};
-use synod_transport::store::HardState;
+use synod_transport::store::{HardState, Receipt};
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
 use synod_transport::wire::Writer;
@@ -55,6 +55,13 @@ impl<H: ConfigurationHistory> Machine for MultiPaxos<H> {
         result
     }
 
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        self.now = self.now.max(now);
+        if self.leader == Some(peer) {
+            self.on_leader_down();
+        }
+    }
+
     fn configuration_at(&self, index: LogIndex) -> Option<(Position, Bytes)> {
         let (at, configuration) = self.history.at(index)?;
         let mut writer = Writer::default();
@@ -93,14 +100,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         match input {
             Input::Wake => self.on_wake(effects)?,
             Input::Message { from, message, bytes, .. } => self.on_message(from, message, bytes, effects)?,
-            Input::Persisted(receipt) => {
-                if self.writes.confirm(receipt)? {
-                    if let State::Leading(leader) = &mut self.state {
-                        leader.stored_at = self.now;
-                    }
-                    self.advance_commit(effects);
-                }
-            }
+            Input::Persisted(receipt) => self.on_persisted(receipt, effects)?,
             Input::Propose { tag, count, bytes } => self.on_propose(tag, count, bytes, effects),
             Input::Read { tag } => self.on_read(tag, effects),
             Input::Command { command: Command::Campaign, .. } if matches!(self.state, State::Leading(_)) => {}
@@ -114,15 +114,33 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         Ok(())
     }
 
+    fn on_persisted(&mut self, receipt: Receipt, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
+        if !self.writes.confirm(receipt)? {
+            return Ok(());
+        }
+        if self.writes.ballot <= self.writes.durable {
+            if let Some(from) = self.disks.ballot_durable(self.now, &self.config) {
+                self.reset_deadline(from);
+            }
+        }
+        self.advance_commit(effects);
+        Ok(())
+    }
+
     fn on_wake(&mut self, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
         match &self.state {
             State::Leading(leader) if self.now >= leader.heartbeat_at => self.on_leader_wake(effects),
             State::Leading(_) => {}
             _ if self.deadline.is_some_and(|deadline| self.now >= deadline) => {
-                if self.config.auto_campaign {
+                if self.writes.ballot > self.writes.durable {
+                    // Another election would only wait for the same disk.
+                    self.leader = None;
+                    self.reset_deadline(self.now);
+                } else if self.config.auto_campaign {
                     return self.campaign(effects);
+                } else {
+                    self.step_down(None, effects);
                 }
-                self.step_down(None, effects);
             }
             State::Preparing(preparing) if self.now >= preparing.retry_at => self.retry_preparing(effects),
             _ => {}
@@ -145,8 +163,11 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
         // A poll asks for no promise.
         if kind == Kind::Poll {
-            self.on_poll(from, number, effects);
+            self.on_poll(from, number, at, effects);
             return Ok(());
+        }
+        if kind == Kind::Promise {
+            self.note_late_promise(ballot);
         }
         // The ballot may already be promised here, because another message contained it.
         let is_agreed = self.promised <= Term::new(number).into();
@@ -155,9 +176,10 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             return Ok(());
         }
         if ballot > self.promised {
+            // An answer to a poll doesn't end the poll, unless it shows that another node has reacted faster to the leader's end.
+            let is_overtaken = self.failover.stand_back(self.now, &self.config);
             self.promise(ballot, effects);
-            // An answer to a poll doesn't end the poll.
-            if !matches!(self.state, State::Polling { .. }) || kind != Kind::Polled {
+            if !matches!(self.state, State::Polling { .. }) || kind != Kind::Polled || is_overtaken {
                 self.step_down(None, effects);
             }
         }

@@ -176,6 +176,9 @@ synod_plant::faults! {
     /// After a restart, a node forgets that a leader may rely on its promise.
     RestartForgetsLease = "restart-forgets-lease" breaks "read freshness"
         edit("step::step", "self.leader_heard_at = Some(self.now);", "");
+    /// A node forgets its promise because the network reports that the leader is down.
+    ReportEndsLease = "report-ends-lease" breaks "read freshness"
+        edit("election::on_leader_down", "self.leader = None;", "(self.leader, self.leader_heard_at) = (None, None);");
     /// A node's promise not to vote begins before it has answered the heartbeat.
     PromiseBeginsEarly = "promise-begins-early" breaks "read freshness"
         edit("replication::follow_leader", "self.config.lease_drift_ppm.is_none()", "true");

@@ -68,6 +68,10 @@ where
     let restart = if trouble == 2 { rng.below(100) } else { u64::MAX };
     cluster.is_cut = true;
     for passed in 0..600 {
+        // The others are told, wrongly, that its process has ended.
+        if trouble == 3 && seed % 2 == 0 && passed == 10 {
+            (1..NODES).try_for_each(|at| cluster.report_old_down(at))?;
+        }
         if passed == restart {
             (1..NODES).try_for_each(|at| cluster.restart(at, rng.next_u64()))?;
         }
@@ -139,6 +143,10 @@ impl<'a, M: Machine<Command = Command, News = News> + LogState> Cluster<'a, M> {
 
     fn command(&mut self, at: usize, command: Command) -> Result<(), String> {
         self.step(at, |host, now| host.command(now, Tag::ZERO, command)).map(|_| ())
+    }
+
+    fn report_old_down(&mut self, at: usize) -> Result<(), String> {
+        self.step(at, |host, now| host.peer_down(now, id(OLD))).map(|_| ())
     }
 
     /// Asks the old leader for a read. Returns what is wrong if the answer misses something that another node has applied.

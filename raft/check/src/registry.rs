@@ -123,6 +123,7 @@ pub const ENTRIES: &[Entry] = &[
     lease(Fault::LeaseDuringTransfer, "raft_s28"),
     lease(Fault::LeaseIgnoresDrift, "6.4.1"),
     lease(Fault::VoteDuringLease, "6.4.1"),
+    lease(Fault::ReportEndsLease, "6.4.1"),
     lease(Fault::RestartForgetsLease, "6.4.1"),
     lease(Fault::PromiseBeginsEarly, "6.4.1"),
     driver(DriverFault::LyingDisks, "raft_s05", "no promise before sync"),

@@ -69,6 +69,7 @@ const WITHOUT_SCENARIO: &[Fault] = &[
     Fault::LeaseBeforeOwnCommit,
     Fault::LeaseIgnoresDrift,
     Fault::VoteDuringLease,
+    Fault::ReportEndsLease,
     Fault::RestartForgetsLease,
     Fault::PromiseBeginsEarly,
 ];

@@ -201,11 +201,20 @@ fn candidates_count_their_own_vote_after_the_sync() {
     assert_eq!(node.role(), Role::Leader);
 }
 
+/// Another election would only wait for the same disk.
+#[test]
+fn candidates_wait_for_their_own_vote_however_slow_the_disk_is() {
+    let mut node = node(1).of(1).plain().start();
+    node.time_out();
+    node.persist();
+    assert_eq!((node.role(), node.term()), (Role::Leader, 1));
+}
+
 /// Candidates: the receipt for the vote in an earlier election doesn't count for this one.
 #[test]
 fn candidates_count_only_their_vote_of_this_term() {
     let mut node = node(1).of(1).plain().start();
-    node.time_out();
+    node.campaign();
     node.persist_one();
     assert_eq!((node.role(), node.term()), (Role::Candidate, 2), "the vote in term 2 is not durable yet");
     node.persist_one();

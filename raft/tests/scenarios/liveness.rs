@@ -186,6 +186,15 @@ fn raft_l04_a_leader_whose_disk_stalls_steps_down() {
     pass(&mut leader, 3000);
     assert_eq!(leader.role(), Role::Leader, "an idle disk has not stalled");
     leader.propose(1, 1);
+    let last = leader.last().1;
+    leader.ack(2, last);
+    pass(&mut leader, 3000);
+    assert_eq!(leader.role(), Role::Leader, "any quorum would need this disk, or one that is no better");
+    leader.persist();
+    pass(&mut leader, 100);
+    leader.propose(2, 1);
+    leader.ack(2, last + 1);
+    leader.ack(3, last + 1);
     pass(&mut leader, 1000);
     assert_eq!(leader.role(), Role::Leader, "a slow disk has not stalled");
     pass(&mut leader, 1000);

@@ -150,6 +150,10 @@ impl<L: ReplicatedLog<History>> Machine for Connected<L> {
         self.protocol.observe_hard_state(state)
     }
 
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        self.protocol.peer_down(now, peer);
+    }
+
     fn step(
         &mut self,
         now: Instant,

@@ -194,8 +194,10 @@ impl<V: Service + Send + 'static> Launch<V> {
         let (options, is_inline) = (&self.options, self.environment.is_simulated());
         let setup =
             Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
-        let Driven { handle, control, view, driver, threads } =
-            (self.engine.drive)(setup, &Meter::new(place))?;
+        let Driven { handle, control, view, driver, threads } = (self.engine.drive)(
+            setup,
+            &Meter::new(place).in_directory(record.sentinel.as_deref().and_then(std::path::Path::parent)),
+        )?;
         let names = Names::new(store, self.name.clone(), names);
         let group = Group {
             changes: Changes { id: place.id, control, view, status: handle.watch(), peers, names },

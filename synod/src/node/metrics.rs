@@ -5,6 +5,7 @@
 
 pub(super) mod meter;
 pub(crate) mod names;
+mod slow_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

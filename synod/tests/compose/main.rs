@@ -7,14 +7,18 @@
 )]
 
 mod clients;
+mod failover;
 mod lifecycle;
 mod parts;
 mod services;
+mod slow_disks;
+mod slow_links;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use synod::{App, Node, NodeOptions, Queries, Query, Replica};
+use synod::testing::Cluster;
+use synod::{App, Node, NodeOptions, Protocol, Queries, Query, Replica};
 
 /// Appends numbers, and replies with the new length.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -78,6 +82,18 @@ impl Query<List> for Slow {
 fn quick(options: &mut NodeOptions) {
     options.consensus.election_timeout = Duration::from_millis(400);
     options.consensus.heartbeat_interval = Duration::from_millis(40);
+}
+
+const PROTOCOLS: &[Protocol] = &[
+    Protocol::Raft,
+    #[cfg(feature = "paxos")]
+    Protocol::Paxos,
+];
+
+/// Nodes in memory, with the default timeouts.
+async fn cluster_of<A: App + Default>(nodes: usize, protocol: Protocol) -> Cluster<A> {
+    let build = move |storage| Node::builder(storage, A::default()).options(|it| it.protocol = protocol);
+    Cluster::start_with(nodes, build).await.unwrap()
 }
 
 async fn soon<F: Future>(future: F) -> F::Output {

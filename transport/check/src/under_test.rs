@@ -59,6 +59,13 @@ where
         }
     }
 
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        match self {
+            Self::Product(machine) => machine.peer_down(now, peer),
+            Self::Copy { machine, fault } => with(*fault, || machine.peer_down(now, peer)),
+        }
+    }
+
     fn id(&self) -> NodeId {
         on_either!(self, machine => machine.id())
     }

@@ -37,6 +37,7 @@ use crate::background::Background;
 use crate::control::{Commands, Control};
 use crate::error::{NodeError, ReadError};
 use crate::handle::Requests;
+use crate::intake::Intake;
 use crate::options::Options;
 use crate::request::{Proposal, Read};
 use crate::status::Counters;
@@ -66,6 +67,7 @@ pub struct Driver<M: Machine, S, N, V> {
     frames: Vec<Received>,
     new_proposals: Vec<Proposal>,
     new_reads: Vec<Read<V>>,
+    intake: Intake,
     /// Reused in every step.
     payloads: Vec<Bytes>,
     events: Vec<Event<M::News>>,
@@ -127,6 +129,7 @@ where
             frames: Vec::new(),
             new_proposals: Vec::new(),
             new_reads: Vec::new(),
+            intake: Intake::default(),
             payloads: Vec::new(),
             events: Vec::new(),
             proposals: Proposals::default(),
@@ -226,6 +229,7 @@ where
         let now = self.now();
         let mut busy = self.take_receipts(now, cx)?;
         busy |= self.take_frames(cx)?;
+        busy |= self.take_peer_down(now, cx)?;
         busy |= self.take_proposals(now, cx)?;
         busy |= self.take_reads(cx)?;
         busy |= self.take_commands(now, cx)?;
@@ -259,6 +263,9 @@ where
             }
             busy = true;
             self.counters.receipts += 1;
+        }
+        if busy || !self.host.is_syncing() {
+            self.intake.synced();
         }
         Ok(busy)
     }
@@ -303,6 +310,15 @@ where
         outcome.map(|()| taken > 0)
     }
 
+    /// A late frame of the peer would make it look alive again, so those come first.
+    fn take_peer_down(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, HostError> {
+        if !self.frames.is_empty() || !self.host.has_room() {
+            return Ok(false);
+        }
+        let Poll::Ready(peer) = self.network.poll_peer_down(cx) else { return Ok(false) };
+        self.host.peer_down(now, peer).map(|()| true)
+    }
+
     fn take_proposals(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, HostError> {
         if !self.host.has_room() {
             return Ok(false);
@@ -314,7 +330,7 @@ where
             // If the channel is closed, the stop channel will say so.
             let _ = self.requests.proposals.poll_recv_many(cx, &mut self.new_proposals, more);
         }
-        let take = batch_len(&self.new_proposals, limit, self.options.max_batch_bytes);
+        let take = self.intake.take(&self.new_proposals, limit, self.options.max_batch_bytes);
         if take == 0 {
             return Ok(false);
         }
@@ -542,18 +558,6 @@ fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
 fn check_log<M: Machine, S: LogStore>(host: &Host<M, S>, applied: LogIndex) -> Result<(), HostError> {
     let (first, last) = (applied.next(), host.store().summary().base.index);
     if last < first { Ok(()) } else { Err(StoreError::Missing { first, last }.into()) }
-}
-
-/// How many of the proposals fit into one step.
-fn batch_len(proposals: &[Proposal], most: usize, max_bytes: usize) -> usize {
-    let mut bytes = 0usize;
-    for (count, proposal) in proposals.iter().take(most).enumerate() {
-        bytes = bytes.saturating_add(proposal.command.len());
-        if bytes > max_bytes && count > 0 {
-            return count;
-        }
-    }
-    proposals.len().min(most)
 }
 
 /// Passes a frame to the network. If the network rejects it, the frame is lost, and the protocol will send it again. Returns

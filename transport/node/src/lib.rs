@@ -6,10 +6,12 @@
 //! reads. The [`Driver`] runs the node.
 
 mod background;
+mod chunk_sizes;
 mod control;
 mod driver;
 mod error;
 mod handle;
+mod intake;
 mod options;
 mod request;
 pub mod saving;

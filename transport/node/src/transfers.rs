@@ -21,6 +21,7 @@ use synod_transport::time::Instant;
 use synod_transport::wire::Writer;
 
 use crate::background::Background;
+use crate::chunk_sizes::ChunkSizes;
 use crate::error::{NodeError, SnapshotError};
 use crate::options::Options;
 use crate::request::SnapshotReply;
@@ -40,6 +41,7 @@ pub(crate) struct Transfers<T> {
     jobs: VecDeque<Job>,
     /// Messages that wait for their chunk, in the order of the jobs that read them.
     requests: VecDeque<Outgoing<T>>,
+    sizes: ChunkSizes,
     /// What the machine has to learn: how many bytes of a snapshot are stored.
     reports: VecDeque<(SnapshotMeta, u64)>,
     /// Whether the service must be restored from the store before it applies anything.
@@ -64,6 +66,7 @@ impl<T: Message> Transfers<T> {
                 .map(|store| Background::new(StoreWork { store: Some(store), job: None, outcome: None })),
             jobs: VecDeque::new(),
             requests: VecDeque::new(),
+            sizes: ChunkSizes::default(),
             reports: VecDeque::new(),
             freeze: false,
             saving: false,
@@ -140,7 +143,7 @@ impl<T: Message> Transfers<T> {
         options: &Options,
         send: impl FnOnce(NodeId, Class, Frame),
     ) -> Result<bool, NodeError> {
-        self.add_jobs(host, options);
+        self.add_jobs(host, now, options);
         let Some(work) = &mut self.work else { return Ok(false) };
         let mut busy = false;
         if let Poll::Ready(ended) = work.poll(cx) {
@@ -151,6 +154,7 @@ impl<T: Message> Transfers<T> {
                     if let Some((Outgoing { to, message }, part)) = self.requests.pop_front().zip(part) {
                         let pause = part.len() as u64 * 1_000_000_000 / options.max_snapshot_rate;
                         self.sent_until = self.sent_until.max(now).plus(Duration::from_nanos(pause));
+                        self.sizes.sent(to, now);
                         let limit = options.max_frame_bytes;
                         send(
                             to,
@@ -182,15 +186,21 @@ impl<T: Message> Transfers<T> {
     }
 
     /// Takes what the machine wants to store and to send. What exceeds the limit is dropped.
-    fn add_jobs<M: Machine<Message = T>>(&mut self, host: &mut Host<M, impl LogStore>, options: &Options) {
+    fn add_jobs<M: Machine<Message = T>>(
+        &mut self,
+        host: &mut Host<M, impl LogStore>,
+        now: Instant,
+        options: &Options,
+    ) {
         let (mut requests, mut received) = (Vec::new(), Vec::new());
         host.take_chunk_requests(&mut requests);
         host.take_received_chunks(&mut received);
         let limit = if self.work.is_some() { options.max_chunks } else { 0 };
         let room = limit.saturating_sub(self.jobs.len());
         for request in requests.into_iter().take(room) {
-            if let Some(chunk) = request.message.chunk() {
-                self.jobs.push_back(Job::Read(chunk.clone(), options.max_frame_bytes));
+            let Some(chunk) = request.message.chunk() else { continue };
+            if let Some(bytes) = self.sizes.admit(request.to, chunk, now, options.max_frame_bytes) {
+                self.jobs.push_back(Job::Read(chunk.clone(), bytes));
                 self.requests.push_back(request);
             }
         }

@@ -1,8 +1,14 @@
 //! What a leader knows about one peer.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 
+use super::config::Config;
+use super::retransmission::Retransmission;
+use super::term_log::TermLog;
+use super::window::Window;
 use crate::ids::LogIndex;
+use crate::time::Instant;
 
 /// How the leader sends entries to a peer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -26,6 +32,11 @@ pub enum Flow {
 /// After how many acknowledgements in a row another message may be in flight.
 const CALM: u32 = 32;
 
+/// How many bytes are repeated for a peer that doesn't even answer heartbeats. They pile up in the network's queue.
+const UNHEARD_BYTES: u64 = 32 << 10;
+/// About how long a message is without its entries.
+const MESSAGE_BYTES: u64 = 64;
+
 /// Invariants: `matched < next`, and `in_flight` is empty unless streaming.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Progress {
@@ -42,10 +53,10 @@ pub struct Progress {
     calm: u32,
     /// The last round of heartbeats that the peer answered.
     pub round: u64,
-    /// Whether the peer has acknowledged anything since the last heartbeat.
-    was_acknowledged: bool,
-    /// Whether a message was unanswered at the last heartbeat.
-    was_waiting: bool,
+    timer: Retransmission,
+    /// How many bytes were repeated since the peer was last heard.
+    unheard: u64,
+    bytes: Window,
 }
 
 impl Progress {
@@ -58,8 +69,9 @@ impl Progress {
             window,
             calm: 0,
             round: 0,
-            was_acknowledged: false,
-            was_waiting: false,
+            timer: Retransmission::default(),
+            unheard: 0,
+            bytes: Window::default(),
         }
     }
 
@@ -69,6 +81,15 @@ impl Progress {
             Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => !waiting,
             Flow::Stream => self.in_flight.len() < self.window as usize,
         }
+    }
+
+    /// About how many bytes of entries the next message may have, or `None` if the link can't take it yet.
+    #[inline]
+    pub fn room(&mut self, log: &TermLog, matched: LogIndex, config: &Config) -> Option<u64> {
+        if self.flow != Flow::Stream {
+            return Some(config.max_batch_bytes);
+        }
+        self.bytes.room(log, (matched, self.next.previous()), self.window, config)
     }
 
     /// An append message was sent whose last entry has the index `last`.
@@ -84,7 +105,8 @@ impl Progress {
 
     /// The peer's log matches up to `matched`. An old answer to an earlier message says nothing about a later probe.
     pub fn acknowledged(&mut self, matched: LogIndex, window: u32) {
-        self.was_acknowledged = true;
+        self.timer.answered();
+        self.unheard = 0;
         if self.flow != Flow::Stream {
             if matched.next() < self.next {
                 return;
@@ -123,7 +145,7 @@ impl Progress {
         self.next = next;
         self.flow = Flow::Probe { waiting: false };
         self.in_flight.clear();
-        self.was_waiting = false;
+        self.timer.restart();
     }
 
     /// The next entry is purged, so the peer needs a snapshot.
@@ -139,34 +161,66 @@ impl Progress {
         match &mut self.flow {
             Flow::Snapshot { stored, waiting } if *stored != bytes => {
                 (*stored, *waiting) = (bytes, false);
-                self.was_acknowledged = true;
+                self.timer.answered();
+                self.unheard = 0;
                 true
             }
             _ => false,
         }
     }
 
-    /// Called at every heartbeat. A message that was already unanswered at the last one counts as lost if the peer has
-    /// acknowledged nothing since. Then the leader sends again: a stream from the last match, anything else as before.
-    pub fn heartbeat_interval_passed(&mut self, matched: LogIndex) {
-        let is_waiting = match self.flow {
-            Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => waiting,
-            Flow::Stream => !self.in_flight.is_empty(),
-        };
-        let is_silent = !core::mem::take(&mut self.was_acknowledged);
-        let is_lost = is_waiting && is_silent && self.was_waiting;
-        self.was_waiting = is_waiting && !is_lost;
-        match &mut self.flow {
-            Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => *waiting &= !is_lost,
-            Flow::Stream if is_lost => self.probe_from(matched.next()),
-            Flow::Stream => {}
+    /// The peer has answered this round of heartbeats. With check-quorum, its number is the time at which it began.
+    pub fn heartbeat_answered(&mut self, now: Instant, round: u64, config: &Config) {
+        self.unheard = 0;
+        if round > self.round && config.check_quorum {
+            self.bytes.heartbeat_answered(now, Instant::from_nanos(round), config);
+        }
+        self.round = self.round.max(round);
+    }
+
+    /// Called at every heartbeat. If the peer has acknowledged nothing for longer than usual, the oldest message counts as lost. Then the leader
+    /// sends again: a stream from the last match, anything else as before. After 32 KiB, it waits until the peer
+    /// [answers](Self::heartbeat_answered) a heartbeat.
+    pub fn check_timeout(&mut self, log: &TermLog, matched: LogIndex, config: &Config) {
+        let unanswered = self.oldest_unanswered(matched).map(|(after, last)| log.bytes_between(after, last));
+        if self.timer.tick(unanswered, config.heartbeat_interval) && self.unheard < UNHEARD_BYTES {
+            self.repeat(matched, self.unheard == 0 && self.round > 0);
+            self.unheard += match self.flow {
+                Flow::Snapshot { .. } => UNHEARD_BYTES,
+                _ => MESSAGE_BYTES + log.bytes_between(self.next.previous(), self.next),
+            };
         }
     }
 
-    /// Forgets what only the next heartbeat would use.
+    /// Like [`check_timeout`](Self::check_timeout), for a protocol that reports neither the lengths of entries nor answers to heartbeats.
+    pub fn heartbeat_interval_passed(&mut self, matched: LogIndex) {
+        if self.timer.tick(self.oldest_unanswered(matched).map(|_| 0), Duration::from_secs(1)) {
+            self.repeat(matched, false);
+        }
+    }
+
+    /// The entries of that message follow the first index, and end with the second.
+    fn oldest_unanswered(&self, matched: LogIndex) -> Option<(LogIndex, LogIndex)> {
+        match self.flow {
+            Flow::Probe { waiting } => waiting.then_some((self.next.previous(), self.next)),
+            // Only the driver knows how long a part is.
+            Flow::Snapshot { waiting, .. } => waiting.then_some((matched, matched)),
+            Flow::Stream => self.in_flight.front().map(|last| (matched, *last)),
+        }
+    }
+
+    fn repeat(&mut self, matched: LogIndex, is_reachable: bool) {
+        self.timer.repeated(is_reachable);
+        self.bytes.restart();
+        match &mut self.flow {
+            Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => *waiting = false,
+            Flow::Stream => self.probe_from(matched.next()),
+        }
+    }
+
+    /// Forgets everything that depends on time.
     pub fn forget_heartbeat(&mut self) {
-        self.was_acknowledged = false;
-        self.was_waiting = false;
+        (self.timer, self.unheard, self.bytes) = Default::default();
     }
 }
 
@@ -229,6 +283,23 @@ mod tests {
         assert!(!peer.may_send());
         peer.heartbeat_interval_passed(at(0));
         assert_eq!((peer.next, peer.may_send()), (at(1000), true));
+    }
+
+    #[test]
+    fn nothing_piles_up_for_a_peer_that_is_down() {
+        let (mut log, config) = (TermLog::default(), Config::new(crate::ids::NodeId::new(1)));
+        log.push(crate::ids::Term::new(1), 1);
+        log.add_bytes(10 << 10);
+        let mut peer = Progress::new(at(1), WINDOW);
+        let is_sent = |peer: &mut Progress| {
+            peer.check_timeout(&log, at(0), &config);
+            let may_send = peer.may_send();
+            peer.sent(at(1));
+            may_send
+        };
+        assert_eq!((0..1000).filter(|_| is_sent(&mut peer)).count(), 5);
+        peer.heartbeat_answered(Instant::ZERO, 0, &config);
+        assert!(is_sent(&mut peer), "it is back");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use crate::ids::LogIndex;
 
 /// The distance between two marks, in bytes.
-const STEP: u64 = 64 << 10;
+pub(super) const STEP: u64 = 64 << 10;
 
 /// An index, and the length of the log up to there. Lengths count from an arbitrary point.
 type Mark = (LogIndex, u64);
@@ -83,7 +83,7 @@ impl Sizes {
     }
 
     /// The length of the log up to this index.
-    fn length(&self, index: LogIndex) -> u64 {
+    pub(super) fn length(&self, index: LogIndex) -> u64 {
         let (below, above) = self.around(|mark| mark.0 <= index);
         below.1 + scale(index.since(below.0), above.0.since(below.0), above.1 - below.1)
     }

@@ -106,6 +106,19 @@ impl TermLog {
         self.sizes.since(index)
     }
 
+    /// By how many bytes [`bytes_since`](Self::bytes_since) can be too high.
+    pub(super) const PRECISION: u64 = super::sizes::STEP;
+
+    /// About how many bytes the entries after `after` and up to `through` have.
+    pub(super) fn bytes_between(&self, after: LogIndex, through: LogIndex) -> u64 {
+        self.sizes.length(through).saturating_sub(self.sizes.length(after))
+    }
+
+    /// The last entry within about so many bytes after this index.
+    pub(super) fn reach(&self, after: LogIndex, bytes: u64) -> LogIndex {
+        self.sizes.reach(after, bytes).unwrap_or(self.last)
+    }
+
     /// Removes the entries from this index on.
     pub fn truncate(&mut self, from: LogIndex) {
         self.last = self.last.min(from.previous()).max(self.base.index);

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::batch::Batch;
 use crate::connect::{Connected, Connector};
+use crate::down::Reporter;
 use crate::error::ConnectionError;
 use crate::handshake::connection_error;
 use crate::network::{Network, Stream};
@@ -38,6 +39,7 @@ impl Outgoing {
         options: &Arc<TcpOptions>,
         status: &Arc<Status>,
         network: &Arc<dyn Network>,
+        down: &Reporter,
         runtime: &Handle,
     ) -> Self {
         let (frames, bytes) = (options.queue_frames, options.queue_bytes);
@@ -48,7 +50,8 @@ impl Outgoing {
             let (route, network) = (Arc::clone(route), Arc::clone(network));
             let connector =
                 Connector { peer, class: queue.class, route, options: Arc::clone(&options), network };
-            tasks.spawn_on(Dialler { queue, connector, options, status }.run(), runtime);
+            let down = (queue.class == Class::Control).then(|| down.clone());
+            tasks.spawn_on(Dialler { queue, connector, options, status, down }.run(), runtime);
         }
         Self { queues, tasks }
     }
@@ -74,6 +77,7 @@ struct Dialler {
     connector: Connector,
     options: Arc<TcpOptions>,
     status: Arc<Status>,
+    down: Option<Reporter>,
 }
 
 impl Dialler {
@@ -86,10 +90,11 @@ impl Dialler {
         let mut wait = shortest;
         let mut batch = Batch::default();
         let (mut warned, mut last, mut failures) = (None, None, 0_usize);
+        let mut was_connected = false;
         loop {
             let error = match self.connector.connect(last, failures).await {
                 Ok(Connected { mut stream, address, lookup_error }) => {
-                    (wait, last) = (shortest, Some(address));
+                    (wait, last, was_connected) = (shortest, Some(address), true);
                     if let Some(error) = lookup_error {
                         self.log(error, &mut warned);
                         self.status.set_error(peer, error);
@@ -100,6 +105,9 @@ impl Dialler {
                 }
                 Err(error) => {
                     failures = failures.wrapping_add(1);
+                    if std::mem::take(&mut was_connected) {
+                        self.down.iter().for_each(|down| down.report(peer));
+                    }
                     error
                 }
             };

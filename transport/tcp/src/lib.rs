@@ -7,6 +7,7 @@ mod batch;
 mod compat;
 mod connect;
 mod dial;
+mod down;
 mod error;
 mod handshake;
 mod inbound;

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use crate::accept::{Acceptor, Source};
 use crate::admission::{Admission, Connection as _};
 use crate::dial::Outgoing;
+use crate::down::Suspects;
 use crate::error::{ConnectionError, TcpError};
 use crate::inbound::Incoming;
 use crate::network::Network;
@@ -35,6 +36,7 @@ pub struct TcpTransport {
     status: Arc<Status>,
     acceptor: JoinSet<()>,
     incoming: Vec<Incoming>,
+    suspects: Suspects,
     turn: usize,
     closed: bool,
 }
@@ -73,9 +75,10 @@ impl TcpTransport {
         let listener = listener.map_err(|source| TcpError::Listen { listen, source })?;
         options.listen = listener.local_addr().map_err(|source| TcpError::Listen { listen, source })?;
         let (options, status, runtime) = (Arc::new(options), Arc::new(Status::new()), Handle::current());
+        let (suspects, down) = Suspects::new();
         let start = {
             let (options, status) = (Arc::clone(&options), Arc::clone(&status));
-            move |peer, route| Outgoing::start(peer, &route, &options, &status, &network, &runtime)
+            move |peer, route| Outgoing::start(peer, &route, &options, &status, &network, &down, &runtime)
         };
         let admission = Admission::new(Arc::clone(&status), options.max_learned_peers, Box::new(start));
         let admission = Arc::new(admission);
@@ -90,6 +93,7 @@ impl TcpTransport {
             status,
             acceptor: JoinSet::new(),
             incoming: Vec::new(),
+            suspects,
             turn: 0,
             closed: false,
             options,
@@ -268,6 +272,11 @@ impl Inbound for TcpTransport {
                 return Poll::Pending;
             }
         }
+    }
+
+    fn poll_peer_down(&mut self, cx: &mut Context<'_>) -> Poll<NodeId> {
+        let is_reached = |peer| self.status.is_connected(peer, Class::Control);
+        self.suspects.poll_down(cx, is_reached, |peer| self.incoming.iter().any(|it| it.peer == peer))
     }
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::{A, B, options, pair, receive, send, text, within};
 use synod_tcp::{ConnectionError, TcpError, TcpOptions, TcpTransport};
-use synod_transport::ids::Incarnation;
-use synod_transport::net::{Class, Frame, SendError, Transport};
+use synod_transport::ids::{Incarnation, NodeId};
+use synod_transport::net::{Class, Frame, Inbound, Received, SendError, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -210,4 +210,47 @@ async fn shutdown_ends_all_tasks_and_closes_all_sockets() {
     for closed in [a.set_peer(B, address), peers.set(A, address)] {
         assert!(matches!(closed, Err(TcpError::Closed)), "{closed:?}");
     }
+}
+
+/// Receives like a driver does, until a peer is reported down.
+async fn next_down(at: &mut TcpTransport, frames: &mut Vec<Received>) -> NodeId {
+    std::future::poll_fn(|cx| {
+        while at.poll_recv(cx, frames, 8).is_ready() {}
+        at.poll_peer_down(cx)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_peer_that_has_ended_is_reported_after_its_last_frame() {
+    let (mut a, mut b) = pair(options(A), options(B)).await;
+    a.wait_for(|it| it.is_connected(B, Class::Control)).await;
+    send(&mut b, A, Class::Data, text("first")).await;
+    receive(&mut a).await;
+    send(&mut b, A, Class::Data, text("last")).await;
+    while b.stats().frames_sent < 2 {
+        tokio::task::yield_now().await;
+    }
+    b.shutdown().await;
+    let mut frames = Vec::new();
+    assert_eq!(within("the report", next_down(&mut a, &mut frames)).await, B);
+    assert_eq!(frames.iter().map(|it| &it.bytes[..]).collect::<Vec<_>>(), [b"last"]);
+}
+
+#[tokio::test]
+async fn a_broken_connection_is_not_reported_if_the_peer_accepts_a_new_one() {
+    let (mut a, mut b) = pair(options(A), options(B)).await;
+    a.wait_for(|it| it.stats().dialled == 3).await;
+    b.peers().remove(A);
+    b.peers().set(A, a.local_addr()).unwrap();
+    let (mut frames, reconnected) = (Vec::new(), Duration::from_millis(300));
+    // B closes the old connections when it next receives.
+    let both = async {
+        tokio::select! {
+            _ = next_down(&mut a, &mut frames) => {}
+            _ = receive(&mut b) => {}
+        }
+    };
+    assert!(tokio::time::timeout(reconnected, both).await.is_err());
+    within("new connections", a.wait_for(|it| it.stats().dialled == 6)).await;
 }

@@ -1,6 +1,7 @@
 //! Times what any protocol and any store do, from the outside.
 
 use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -15,6 +16,7 @@ use synod_transport::time::Instant;
 use super::names::{
     COMMIT_DURATION, FSYNC_DURATION, LEADER_CHANGES, SNAPSHOT_BYTES, SNAPSHOT_DURATION, SNAPSHOTS,
 };
+use super::slow_disk::SlowDisk;
 use crate::node::record::Place;
 
 /// How many batches are timed at once. Further ones aren't.
@@ -22,15 +24,18 @@ const MAX_PENDING: usize = 4096;
 
 /// The labels of one node.
 #[derive(Clone)]
-pub(in crate::node) struct Meter([Label; 2]);
+pub(in crate::node) struct Meter([Label; 2], SlowDisk);
 
 impl Meter {
     pub(in crate::node) fn new(place: Place) -> Self {
         let label = |key, value: String| Label::new(key, Arc::<str>::from(value));
-        Self([
-            label("cluster_id", format!("{:x}", place.cluster.0)),
-            label("node", place.id.get().to_string()),
-        ])
+        let cluster = label("cluster_id", format!("{:x}", place.cluster.0));
+        Self([cluster, label("node", place.id.get().to_string())], SlowDisk::default())
+    }
+
+    /// Warnings name this data directory.
+    pub(in crate::node) fn in_directory(self, directory: Option<&Path>) -> Self {
+        Self(self.0, SlowDisk::in_directory(directory))
     }
 
     pub(in crate::node) fn protocol(&self) -> ProtocolMeter {
@@ -111,6 +116,9 @@ impl<S: LogStore> LogStore for MeteredLog<S> {
 
     /// One sync can cover many writes. The oldest of them counts.
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
+        if let Some((_, submitted)) = self.pending.front() {
+            self.meter.1.check(*submitted);
+        }
         let receipt = ready!(self.store.poll_durable(cx))?;
         let durable = self.pending.partition_point(|(id, _)| *id <= receipt.through());
         if let Some((_, submitted)) = self.pending.drain(..durable).next() {

@@ -35,6 +35,11 @@ pub(super) enum SimEvent {
         at: usize,
         incarnation: Incarnation,
     },
+    /// A node's network reports that a peer is down, rightly or not.
+    PeerDown {
+        at: usize,
+        peer: NodeId,
+    },
     Faults,
     HealPartition,
     Flap {
@@ -72,6 +77,7 @@ impl SimEvent {
             Self::Synced { at, .. } => 4 | (*at as u64) << 8,
             Self::Crash { at, .. } => 5 | (*at as u64) << 8,
             Self::Resume { at, .. } => 6 | (*at as u64) << 8,
+            Self::PeerDown { at, .. } => 20 | (*at as u64) << 8,
             Self::Faults => 7,
             Self::HealPartition => 8,
             Self::Flap { a, b, .. } => 9 | (*a as u64) << 8 | (*b as u64) << 16,

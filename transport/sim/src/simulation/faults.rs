@@ -18,6 +18,9 @@ use crate::options::{DriverFault, Fault};
 
 const SECOND: u64 = 1000 * MILLISECOND;
 
+/// In larger clusters, nodes have no connections to all others.
+const MOST_CONNECTED: usize = 9;
+
 impl<M: Machine> Simulation<M> {
     /// Stalls one traffic class of a link, like a congested connection: what `from` sends to `to` during this time arrives at its end, in a
     /// burst. The delay ends with all other faults at the latest.
@@ -150,10 +153,22 @@ impl<M: Machine> Simulation<M> {
             let long = self.rng_faults.between(10 * MILLISECOND, 3 * SECOND);
             if strikes && self.strike(fault, at, long) {
                 self.count(fault.name());
+                if matches!(fault, Fault::Crash | Fault::Flap) && long % 2 == 0 {
+                    self.report_down(at, long);
+                }
                 touched = Some(at);
             }
         }
         touched
+    }
+
+    /// Tells the others within 20 ms that this node is down. Half of all crashes close connections, and a link that flaps can look the same.
+    fn report_down(&mut self, down: usize, random: u64) {
+        let count = Some(self.nodes.len()).filter(|count| *count <= MOST_CONNECTED).unwrap_or(0);
+        for at in (0..count).filter(|at| *at != down) {
+            let delay = random.wrapping_mul(at as u64 + 1) % (20 * MILLISECOND);
+            self.heap.push(self.now + delay, SimEvent::PeerDown { at, peer: id(down) });
+        }
     }
 
     /// Injects a fault. Returns false if that isn't possible right now.

@@ -88,6 +88,7 @@ impl<M: Machine> Simulation<M> {
         let (SimEvent::Deliver { at, .. }
         | SimEvent::Wake { at, .. }
         | SimEvent::Synced { at, .. }
+        | SimEvent::PeerDown { at, .. }
         | SimEvent::Ask { at, .. }) = what
         else {
             return None;
@@ -135,6 +136,7 @@ impl<M: Machine> Simulation<M> {
                 node.wake_in_heap = None;
                 if now < host.wake_at() { Ok(()) } else { host.wake(now) }
             }
+            SimEvent::PeerDown { peer, .. } => host.peer_down(now, peer),
             SimEvent::Synced { incarnation: of, .. } if of == incarnation => {
                 host.store_mut().finish_sync();
                 let result = take_receipts(host, now);

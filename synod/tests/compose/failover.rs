@@ -1,0 +1,93 @@
+//! When the leader's process dies, nobody waits for the election timeout of a second. Time is virtual.
+
+use std::time::Duration;
+
+use synod::Node;
+use synod::testing::Cluster;
+use tokio::time::Instant;
+
+use crate::{List, PROTOCOLS, cluster_of, stays_pending};
+
+/// Kills the leader, and returns how long the next write takes.
+async fn outage(cluster: &mut Cluster<List>) -> Duration {
+    let client = cluster.remote().client::<List>();
+    client.call(&1).await.unwrap();
+    let (leader, start) = (cluster.leader().await, Instant::now());
+    cluster.crash(leader);
+    client.call(&2).await.unwrap();
+    let outage = start.elapsed();
+    cluster.restart(leader).await.unwrap();
+    stays_pending(Duration::from_secs(2), std::future::pending::<()>()).await;
+    outage
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_leader_is_replaced_at_once() {
+    for &protocol in PROTOCOLS {
+        for nodes in [3, 5] {
+            let mut cluster = cluster_of(nodes, protocol).await;
+            cluster.network(0).set_latency(Duration::from_millis(1));
+            for _ in 0..5 {
+                let outage = outage(&mut cluster).await;
+                assert!(outage < Duration::from_millis(200), "{protocol:?}, {nodes} nodes: {outage:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_lease_is_waited_out_but_no_longer() {
+    for &protocol in PROTOCOLS {
+        let build = move |storage| {
+            Node::builder(storage, List::default()).options(|it| {
+                it.protocol = protocol;
+                it.consensus.lease_drift_ppm = Some(1000);
+            })
+        };
+        let mut cluster = Cluster::start_with(3, build).await.unwrap();
+        for _ in 0..5 {
+            let outage = outage(&mut cluster).await.as_millis();
+            assert!((900..1250).contains(&outage), "{protocol:?}: {outage} ms");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_follower_disturbs_nobody() {
+    for &protocol in PROTOCOLS {
+        let mut cluster = cluster_of::<List>(3, protocol).await;
+        let leader = cluster.leader().await;
+        let before = cluster.node(leader).status();
+        cluster.crash((leader + 1) % 3);
+        stays_pending(Duration::from_secs(5), std::future::pending::<()>()).await;
+        let after = cluster.node((leader + 2) % 3).status();
+        assert_eq!((after.term, after.leader), (before.term, before.leader), "{protocol:?}");
+    }
+}
+
+/// To the follower, this looks exactly like the leader's death.
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_loses_its_connections_does_not_disturb_a_healthy_leader() {
+    for &protocol in PROTOCOLS {
+        for nodes in [3, 5] {
+            let cluster = cluster_of::<List>(nodes, protocol).await;
+            let leader = cluster.leader().await;
+            let before = cluster.node(leader).status();
+            (1..=nodes / 2)
+                .for_each(|at| cluster.network((leader + at) % nodes).reject(cluster.network(leader)));
+            stays_pending(Duration::from_millis(100), std::future::pending::<()>()).await;
+            assert_eq!(cluster.node((leader + 1) % nodes).status().leader, None, "it has noticed");
+            stays_pending(Duration::from_secs(3), std::future::pending::<()>()).await;
+            cluster.network(0).heal();
+            stays_pending(Duration::from_secs(2), std::future::pending::<()>()).await;
+            for at in 0..nodes {
+                let after = cluster.node(at).status();
+                assert_eq!(
+                    (after.term, after.leader),
+                    (before.term, before.leader),
+                    "{protocol:?}, {nodes} nodes"
+                );
+            }
+        }
+    }
+}

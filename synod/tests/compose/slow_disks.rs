@@ -1,0 +1,116 @@
+//! Syncs that take longer than the election timeout. Time is virtual.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synod::testing::Cluster;
+use tokio::time::Instant;
+
+use crate::{List, PROTOCOLS, cluster_of, soon};
+
+const SLOW: Duration = Duration::from_millis(1200);
+
+/// Several clients write at once. Each call must succeed within its default timeout.
+async fn write(cluster: &Cluster<List>, rounds: u64) {
+    let client = cluster.remote().client::<List>();
+    let writer = async || {
+        for number in 0..rounds {
+            client.call(&number).await.unwrap();
+        }
+    };
+    futures_util::future::join_all((0..3).map(|_| writer())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn if_all_disks_are_slow_the_leader_stays_and_writes_go_on() {
+    for &protocol in PROTOCOLS {
+        for nodes in [1, 3, 5] {
+            let cluster = cluster_of(nodes, protocol).await;
+            let term = cluster.node(cluster.leader().await).status().term;
+            (0..nodes).for_each(|at| cluster.storage(at).set_sync_time(SLOW));
+            write(&cluster, 20).await;
+            assert_eq!(cluster.node(0).status().term, term, "{protocol:?}, {nodes} nodes");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_with_slow_disks_elect_a_leader() {
+    let cases: [&[u32]; 6] = [&[1], &[1, 1, 1], &[1, 1, 1, 1, 1], &[0, 0, 4], &[0, 0, 0, 3, 3], &[2, 2, 2]];
+    for &protocol in PROTOCOLS {
+        for slowness in cases {
+            let mut cluster = cluster_of::<List>(slowness.len(), protocol).await;
+            assert_eq!(cluster.leader().await, 0);
+            for (at, times) in slowness.iter().enumerate() {
+                cluster.storage(at).set_sync_time(SLOW * *times);
+            }
+            // The others must notice that by their timeouts.
+            cluster.network(0).isolate();
+            if slowness.len() == 1 {
+                soon(cluster.restart(0)).await.unwrap();
+            }
+            let client = cluster.node(slowness.len() - 1).client().with_timeout(Duration::from_secs(60));
+            assert_eq!(client.call(&1).await.ok(), Some(1), "{protocol:?}, {slowness:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_the_only_slow_disk_is_replaced() {
+    for &protocol in PROTOCOLS {
+        let cluster = cluster_of(3, protocol).await;
+        let slow = cluster.leader().await;
+        cluster.storage(slow).set_sync_time(SLOW);
+        write(&cluster, 5).await;
+        assert_ne!(cluster.leader().await, slow, "{protocol:?}");
+        let start = Instant::now();
+        write(&cluster, 5).await;
+        assert!(start.elapsed() < SLOW, "{protocol:?}: {:?}", start.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leadership_can_be_transferred_between_slow_disks() {
+    for &protocol in PROTOCOLS {
+        let cluster = cluster_of(3, protocol).await;
+        (0..3).for_each(|at| cluster.storage(at).set_sync_time(SLOW));
+        write(&cluster, 2).await;
+        let (leader, next) = (cluster.node(cluster.leader().await), cluster.node(2).place().id.get());
+        soon(leader.transfer(Some(next))).await.unwrap();
+        assert_eq!(soon(cluster.leader()).await, 2, "{protocol:?}");
+    }
+}
+
+/// What the nodes of this thread log.
+#[derive(Clone, Default)]
+struct Logged(Arc<Mutex<Vec<u8>>>);
+
+impl io::Write for Logged {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_disk_causes_one_warning_per_minute() {
+    let logged = Logged::default();
+    // With only one subscriber, tracing would let another thread decide that nobody listens.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    let writer = logged.clone();
+    let _guard = tracing::subscriber::set_default(
+        tracing_subscriber::fmt().with_writer(move || writer.clone()).finish(),
+    );
+    let warnings =
+        || String::from_utf8_lossy(&logged.0.lock().unwrap()).matches("is slow: a write has waited").count();
+    let cluster = cluster_of(1, PROTOCOLS[0]).await;
+    write(&cluster, 3).await;
+    assert_eq!(warnings(), 0);
+    cluster.storage(0).set_sync_time(SLOW);
+    write(&cluster, 3).await;
+    assert_eq!(warnings(), 1);
+}

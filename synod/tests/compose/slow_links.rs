@@ -1,0 +1,139 @@
+//! A node catches up while all hosts send slowly. Heartbeats wait in the same queue as entries and snapshots. Time is virtual.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use synod::testing::Cluster;
+use synod::{App, Node, Protocol};
+use tokio::time::{Instant, timeout};
+
+use crate::{PROTOCOLS, cluster_of, stays_pending};
+
+const MIB: usize = 1 << 20;
+const MBIT: u64 = 1_000_000;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Files(Vec<Bytes>);
+
+impl App for Files {
+    type Command = Bytes;
+    type Reply = usize;
+
+    fn apply(&mut self, file: Bytes, _index: u64) -> usize {
+        self.0.push(file);
+        self.0.len()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Source {
+    Snapshot,
+    Log,
+    /// The leader has read its log from the disk.
+    RestoredLog,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    source: Source,
+    payload: usize,
+    entry: usize,
+    bits_per_second: u64,
+    round_trip_ms: u64,
+}
+
+fn slow_down(cluster: &Cluster<Files>, bits_per_second: u64, round_trip_ms: u64) {
+    (0..3).for_each(|at| cluster.network(at).set_bandwidth(Some(bits_per_second)));
+    cluster.network(0).set_latency(Duration::from_millis(round_trip_ms / 2));
+}
+
+/// Node 2 is down, and has missed the payload.
+async fn with_a_lagging_node(protocol: Protocol, case: Case) -> Cluster<Files> {
+    let build = move |storage| {
+        Node::builder(storage, Files::default()).options(|it| {
+            it.protocol = protocol;
+            it.consensus.keep_entries = 0;
+        })
+    };
+    let mut cluster = Cluster::start_with(3, build).await.unwrap();
+    cluster.crash(2);
+    let (client, file) = (cluster.remote().client::<Files>(), Bytes::from(vec![7; case.entry]));
+    for _ in 0..case.payload / case.entry {
+        client.call(&file).await.unwrap();
+    }
+    for at in 0..2 {
+        match case.source {
+            Source::Snapshot => drop(cluster.node(at).handle().snapshot().await.unwrap()),
+            Source::Log => {}
+            Source::RestoredLog => cluster.restart(at).await.unwrap(),
+        }
+    }
+    // Nothing may pile up for the node meanwhile.
+    stays_pending(Duration::from_secs(10), std::future::pending::<()>()).await;
+    cluster
+}
+
+async fn catches_up(case: Case) {
+    for &protocol in PROTOCOLS {
+        let mut cluster = with_a_lagging_node(protocol, case).await;
+        let leader = cluster.leader().await;
+        slow_down(&cluster, case.bits_per_second, case.round_trip_ms);
+        let (before, sent) = (cluster.node(leader).status(), cluster.network(leader).sent_bytes());
+        let start = Instant::now();
+        cluster.restart(2).await.unwrap();
+        let mut status = cluster.node(2).handle().watch();
+        let caught_up = status.wait_for(|it| it.applied_index.get() >= before.committed);
+        let is_done = timeout(Duration::from_secs(120), caught_up).await.is_ok();
+        let ratio = (cluster.network(leader).sent_bytes() - sent) as f64 / case.payload as f64;
+        let result = format!("{protocol:?}, {case:?}: {ratio:.2} times the payload in {:?}", start.elapsed());
+        println!("{result}");
+        assert!(is_done && ratio <= 1.2, "{result}");
+        let after = cluster.node(leader).status();
+        assert_eq!((after.term, after.leader), (before.term, before.leader), "{result}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_of_20_mib_arrives_at_20_mbit() {
+    let (payload, bits_per_second) = (20 * MIB, 20 * MBIT);
+    catches_up(Case { source: Source::Snapshot, payload, entry: MIB / 2, bits_per_second, round_trip_ms: 2 })
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_of_10_mib_arrives_at_8_mbit() {
+    let (payload, bits_per_second) = (10 * MIB, 8 * MBIT);
+    catches_up(Case { source: Source::Log, payload, entry: MIB / 16, bits_per_second, round_trip_ms: 2 })
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn little_is_sent_twice_on_any_link() {
+    for source in [Source::Snapshot, Source::Log, Source::RestoredLog] {
+        for (mbit, round_trip_ms) in [(2, 2), (2, 200), (1000, 200)] {
+            catches_up(Case {
+                source,
+                payload: 2 * MIB,
+                entry: MIB / 64,
+                bits_per_second: mbit * MBIT,
+                round_trip_ms,
+            })
+            .await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_writes_than_the_link_can_carry_cause_no_election() {
+    for &protocol in PROTOCOLS {
+        let cluster = cluster_of::<Files>(3, protocol).await;
+        let leader = cluster.node(cluster.leader().await);
+        slow_down(&cluster, 2 * MBIT, 200);
+        let (term, file) = (leader.status().term, Bytes::from(vec![7; MIB / 128]));
+        let client = leader.client().with_timeout(Duration::from_secs(60));
+        let calls = futures_util::future::join_all((0..96).map(|_| client.call(&file))).await;
+        assert_eq!(calls.into_iter().map(Result::unwrap).max(), Some(96), "{protocol:?}");
+        assert_eq!(leader.status().term, term, "{protocol:?}");
+    }
+}

@@ -1,0 +1,135 @@
+//! How many bytes of entries may be on their way to a peer.
+//!
+//! Heartbeats have a connection of their own, but they share the link. If entries fill its queues, heartbeats are late, and followers
+//! start an election. So the window grows by a quarter per round trip while heartbeats are answered as fast as ever, and is halved when they
+//! take an eighth of the election timeout longer.
+
+use super::arrival::Arrival;
+use super::config::Config;
+use super::term_log::TermLog;
+use crate::ids::LogIndex;
+use crate::time::Instant;
+
+const FIRST_BYTES: u64 = 32 << 10;
+const LEAST_BYTES: u64 = 16 << 10;
+
+/// Into how many messages a full window is divided, so that the link isn't idle while an acknowledgement travels.
+const MESSAGES: u32 = 4;
+
+/// A congestion window that reacts to delay.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct Window {
+    bytes: u64,
+    /// Once the peer has this entry, it has acknowledged a full window.
+    grows_at: Option<LogIndex>,
+    is_congested: bool,
+    /// Heartbeats from before this time say nothing about the current size.
+    halved_at: Instant,
+    answers: Arrival,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        let (halved_at, answers) = (Instant::ZERO, Arrival::default());
+        Self { bytes: FIRST_BYTES, grows_at: None, is_congested: false, halved_at, answers }
+    }
+}
+
+impl Window {
+    /// How long the next message may be, if the entries after `matched` and up to `sent` are in flight, and `messages` messages may be. `None` if
+    /// the window is full.
+    #[inline]
+    pub(super) fn room(
+        &mut self,
+        log: &TermLog,
+        (matched, sent): (LogIndex, LogIndex),
+        messages: u32,
+        config: &Config,
+    ) -> Option<u64> {
+        // Within the precision of that number, everything fits.
+        if log.bytes_since(matched) <= self.bytes + TermLog::PRECISION {
+            return Some(config.max_batch_bytes);
+        }
+        self.grow(log, matched, config);
+        let message = (self.bytes / u64::from(messages.clamp(1, MESSAGES))).min(config.max_batch_bytes);
+        (log.bytes_between(matched, sent) + message <= self.bytes).then_some(message)
+    }
+
+    fn grow(&mut self, log: &TermLog, matched: LogIndex, config: &Config) {
+        if self.grows_at.is_some_and(|index| matched < index) {
+            return;
+        }
+        // A message has at least one entry, so it can be longer than the limit for batches.
+        let most = config.max_batch_bytes.saturating_mul(4 * u64::from(config.max_messages_in_flight));
+        if self.grows_at.is_some() && !self.is_congested && self.bytes < most.min(u64::MAX / 4) {
+            self.bytes += self.bytes / 4;
+        }
+        self.grows_at = Some(log.reach(matched, self.bytes));
+    }
+
+    /// The peer has answered the heartbeat that was sent at this time.
+    pub(super) fn heartbeat_answered(&mut self, now: Instant, sent: Instant, config: &Config) {
+        let delay = now.since(self.answers.heard(now, sent.as_nanos()));
+        self.is_congested = delay > config.election_timeout / 8;
+        if self.is_congested && sent > self.halved_at {
+            (self.bytes, self.halved_at, self.grows_at) = ((self.bytes / 2).max(LEAST_BYTES), now, None);
+        }
+    }
+
+    /// After a timeout, nothing is known about the link.
+    pub(super) fn restart(&mut self) {
+        (self.bytes, self.grows_at) = (self.bytes.min(FIRST_BYTES), None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{NodeId, Term};
+
+    /// A long log with entries of 1 KiB.
+    fn log() -> TermLog {
+        let mut log = TermLog::default();
+        log.push(Term::new(1), 1 << 20);
+        log.add_bytes(1 << 30);
+        log
+    }
+
+    /// Lets the peer acknowledge full windows. Returns the size afterwards.
+    fn send(window: &mut Window, matched: &mut LogIndex, round_trips: usize) -> u64 {
+        let (log, config) = (log(), Config::new(NodeId::new(1)));
+        for _ in 0..round_trips {
+            let mut sent = *matched;
+            while let Some(bytes) = window.room(&log, (*matched, sent), 8, &config) {
+                sent = log.reach(sent, bytes);
+            }
+            assert!(log.bytes_between(*matched, sent) <= window.bytes);
+            *matched = log.reach(*matched, window.bytes);
+        }
+        window.bytes
+    }
+
+    #[test]
+    fn the_window_grows_until_heartbeats_are_late() {
+        let (mut window, mut matched, config) =
+            (Window::default(), LogIndex::ZERO, Config::new(NodeId::new(1)));
+        let answer = |window: &mut Window, sent, took| {
+            window.heartbeat_answered(Instant::from_millis(sent + took), Instant::from_millis(sent), &config);
+        };
+        answer(&mut window, 100, 200);
+        answer(&mut window, 200, 320);
+        let grown = send(&mut window, &mut matched, 10);
+        assert!(grown > 7 * FIRST_BYTES, "a long round trip is no congestion");
+        answer(&mut window, 300, 400);
+        answer(&mut window, 400, 400);
+        assert_eq!(
+            send(&mut window, &mut matched, 10),
+            grown / 2,
+            "halved once per round trip, and no growth"
+        );
+        answer(&mut window, 900, 200);
+        assert!((8 << 20..10 << 20).contains(&send(&mut window, &mut matched, 40)));
+        (1..100).for_each(|second| answer(&mut window, 1000 * second, 900));
+        assert_eq!(window.bytes, LEAST_BYTES);
+    }
+}
