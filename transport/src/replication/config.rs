@@ -6,8 +6,8 @@ use crate::ids::NodeId;
 
 use super::MAX_ENTRIES;
 
-/// The settings of one node. The defaults suit a local network. Both times must be much longer than a message's round
-/// trip plus a sync of the disk.
+/// The settings of one node. The defaults suit a local network. The election timeout must be much longer than a message's round
+/// trip. Retransmissions and elections adapt to slower links and disks: see `docs/timeouts.md`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Config {
     /// The id of this node. It must be a member of the cluster.
