@@ -85,7 +85,7 @@ struct Forward {
     args: Vec<OsString>,
 }
 
-const DEMO: Tool = tool("synod-demo", Some("synod-kv"), "one to two minutes");
+const DEMO: Tool = tool("synod-demo", None, "one to two minutes");
 const DEPLOY: Tool = tool("synod-deploy", None, "one to two minutes");
 const VERIFY: Tool = tool("synod-verify", None, "about a minute");
 const PICTURE: Tool = tool("synod-picture", None, "about a minute");

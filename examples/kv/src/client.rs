@@ -7,6 +7,7 @@ use synod::{CallError, Remote};
 
 use crate::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
 
+#[cfg(feature = "server")]
 #[doc(hidden)]
 #[allow(deprecated, reason = "its old path")]
 pub use crate::compat::Patience;

@@ -19,13 +19,11 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Finds the server beside this program: `cargo xtask demo` builds both together.
+    /// The servers run this program too.
     pub(super) fn find() -> anyhow::Result<Self> {
-        let this = std::env::current_exe()?;
-        let server = this.with_file_name("synod-kv");
-        ensure!(server.exists(), "{} is missing; run `cargo xtask demo`", server.display());
-        let target = this.ancestors().nth(2).context("programs are in a folder of the target folder")?;
-        Ok(Self { server, folder: target.join("demo") })
+        let server = std::env::current_exe()?;
+        let target = server.ancestors().nth(2).context("programs are in a folder of the target folder")?;
+        Ok(Self { folder: target.join("demo"), server })
     }
 }
 
@@ -63,7 +61,7 @@ pub(super) struct Cluster {
     /// How often each node was started.
     starts: Vec<u32>,
     killed: usize,
-    addresses: Vec<(SocketAddr, SocketAddr)>,
+    addresses: Vec<SocketAddr>,
     nodes: Vec<Option<Child>>,
     /// The nodes that belong to the cluster.
     members: Vec<usize>,
@@ -93,7 +91,7 @@ impl Cluster {
     /// Starts a new node, which founds the cluster or joins it.
     pub(super) fn add(&mut self) -> anyhow::Result<usize> {
         let node = self.nodes.len();
-        self.addresses.push((free_address()?, free_address()?));
+        self.addresses.push(free_address()?);
         self.nodes.push(None);
         self.starts.push(0);
         self.run(node)?;
@@ -116,7 +114,7 @@ impl Cluster {
 
     /// The address of a node, for other nodes and clients.
     pub(super) fn address(&self, node: usize) -> String {
-        self.addresses.get(node).map_or(String::new(), |(address, _)| address.to_string())
+        self.addresses.get(node).map_or(String::new(), SocketAddr::to_string)
     }
 
     /// The addresses of all members.
@@ -130,20 +128,15 @@ impl Cluster {
         let log =
             OpenOptions::new().create(true).append(true).open(self.folder.join(format!("{name}.log")))?;
         let mut command = Command::new(&self.server);
-        match node {
-            0 => command.arg("found"),
-            _ => command
-                .arg("join")
-                .args(self.members.iter().filter(|other| **other != node).map(|it| self.address(*it))),
-        };
-        let (address, http) = self.addresses.get(node).with_context(|| format!("there is no {name}"))?;
-        command.args(["--address", &address.to_string(), "--http", &http.to_string()]);
-        command.arg("--exit-with-parent").arg("--data").arg(self.folder.join("data").join(&name));
-        command.args(["--protocol", &self.protocol.to_string()]);
-        command.args(["--election-timeout-ms", "500", "--heartbeat-interval-ms", "50"]);
+        let address = self.addresses.get(node).with_context(|| format!("there is no {name}"))?;
+        command.args(["--role", "kv-node", "--engine", &self.protocol.to_string(), "--"]);
+        command.arg(self.folder.join("data").join(&name)).arg(address.to_string());
         let start = self.starts.get_mut(node).with_context(|| format!("there is no {name}"))?;
         *start += 1;
-        command.arg("--trace").arg(self.trace.join(format!("{name}.life-{start}.ndjson")));
+        command.arg(self.trace.join(format!("{name}.life-{start}.ndjson")));
+        if node > 0 {
+            command.args(self.members.iter().filter(|other| **other != node).map(|it| self.address(*it)));
+        }
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
         let child = child.with_context(|| format!("cannot start {}", self.server.display()))?;
         *self.slot(node)? = Some(child);

@@ -9,6 +9,7 @@ mod calls;
 mod cluster;
 mod faults;
 mod locks;
+mod node;
 mod page;
 mod registers;
 mod report;
@@ -68,7 +69,7 @@ struct Args {
     /// Break something on purpose. The demo must notice it and end with status 1.
     #[arg(long)]
     plant: Option<Plant>,
-    /// Be one of the processes of the scenario `locks`.
+    /// Be one of the processes that a scenario starts.
     #[arg(long, hide = true)]
     role: Option<locks::Role>,
     /// What this process needs to know.

@@ -28,6 +28,8 @@ pub(in super::super) enum Role {
     LockWorker,
     /// It has registers.
     RegisterNode,
+    /// It is a node of the key-value service.
+    KvNode,
 }
 
 impl Role {
@@ -47,6 +49,9 @@ impl Role {
             (Self::LockWorker, [_, number, file, nodes @ ..]) => work(number, file, nodes).await?,
             (Self::RegisterNode, [folder, number, port, nodes @ ..]) => {
                 crate::registers::serve(folder, number.parse()?, port, nodes).await?;
+            }
+            (Self::KvNode, [data, address, trace, seeds @ ..]) => {
+                crate::node::serve(engine, data, address, trace, seeds).await?;
             }
             _ => anyhow::bail!("arguments are missing"),
         }

@@ -1,0 +1,36 @@
+//! A node of the key-value service, without the HTTP interface, TLS and configuration files of `synod-kv`, which take long to build.
+
+use std::time::Duration;
+
+use anyhow::Error;
+use synod::{Node, Protocol, Start};
+use synod_kv::service::KeyValue;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Runs until SIGTERM. Without seeds, the node bootstraps the cluster.
+pub(super) async fn serve(
+    protocol: Protocol,
+    data: &str,
+    address: &str,
+    trace: &str,
+    seeds: &[String],
+) -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let builder = Node::builder(data, KeyValue::default()).listen(address).options(|options| {
+        options.protocol = protocol;
+        options.consensus.election_timeout = Duration::from_millis(500);
+        options.consensus.heartbeat_interval = Duration::from_millis(50);
+        options.driver.fast_service = true;
+        options.trace = Some(trace.into());
+    });
+    let node = tokio::select! {
+        node = builder.start(if seeds.is_empty() { Start::Found } else { Start::join(seeds) }) => node?,
+        _ = terminate.recv() => return Ok(()),
+    };
+    tokio::select! {
+        _ = terminate.recv() => node.stop().await,
+        _ = node.stopped() => {}
+    }
+    node.stopped().await.map_or(Ok(()), |reason| Err(Error::msg(reason)))
+}
