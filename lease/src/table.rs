@@ -30,6 +30,7 @@
 //! # Ok::<(), Refused>(())
 //! ```
 
+mod chunks;
 mod limits;
 mod operation;
 mod slots;
@@ -39,6 +40,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synod_transport::cow_map::CowMap;
+
 use limits::check_owner;
 pub use limits::{
     MAX_CLAIMS, MAX_ITEM, MAX_ITEMS, MAX_NAME, MAX_QUEUE, MAX_TERM, MIN_TERM, Refused, check_len,
@@ -47,13 +50,15 @@ pub use operation::{Acquire, Claim, Id, Mode, Operation, Timer, Upkeep};
 use slots::Slots;
 
 /// All claims. Everything takes at most `O(log n)` for n names, and `O(q)` for the q claims on the same name.
+///
+/// A clone shares its memory with the original, and copies one pointer for 128 claims. So a snapshot doesn't pause a large table.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Table {
     entries: Slots<Entry>,
     grantor: u64,
     /// The claims on each name, in order. Invariant: no queue is empty.
-    queues: BTreeMap<Arc<str>, Vec<u32>>,
+    queues: CowMap<Arc<str>, Vec<u32>>,
 }
 
 /// What a request for a lock leads to.
@@ -316,7 +321,10 @@ impl Table {
         };
         let claim = entry.claim(self.entries.next_slot());
         self.entries.insert(entry);
-        self.queues.entry(name).or_default().push(claim.id.slot);
+        match self.queues.get_mut(&name) {
+            Some(queue) => queue.push(claim.id.slot),
+            None => drop(self.queues.insert(name, vec![claim.id.slot])),
+        }
         changed.push(claim.id.slot);
         Ok(claim)
     }

@@ -35,3 +35,20 @@ fn a_restored_table_behaves_like_the_original() {
         assert_eq!(here, there);
     }
 }
+
+#[test]
+fn a_clone_for_a_snapshot_shares_its_claims_and_misses_later_operations() {
+    let mut table = Table::default();
+    let acquire = |index: u64| {
+        let wanted = Acquire::new(index.to_string(), "owner", Duration::from_secs(10));
+        table.apply(index, &Operation::Acquire(wanted), &mut Vec::new()).unwrap().id
+    };
+    let ids: Vec<_> = (1..=1000).map(acquire).collect();
+    let (frozen, before) = (table.clone(), postcard::to_stdvec(&table).unwrap());
+    for (index, id) in (1001..).zip(&ids[..300]) {
+        table.apply(index, &Operation::Release(*id), &mut Vec::new()).unwrap();
+    }
+    assert_eq!(postcard::to_stdvec(&frozen).unwrap(), before);
+    assert!(std::ptr::eq(frozen.get(ids[999]).unwrap(), table.get(ids[999]).unwrap()), "it was copied");
+    assert_eq!(postcard::from_bytes::<Table>(&postcard::to_stdvec(&table).unwrap()).unwrap(), table);
+}

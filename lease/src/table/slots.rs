@@ -1,20 +1,24 @@
 //! A vector whose elements keep their position.
 
+use super::chunks::Chunks;
+
 /// Elements by slot. The same operations lead to the same slots, so all copies of a table agree on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(try_from = "Saved<T>"))]
+#[cfg_attr(feature = "serde", serde(bound(deserialize = "T: serde::Deserialize<'de> + Clone")))]
 pub(super) struct Slots<T> {
-    elements: Vec<Option<T>>,
+    elements: Chunks<Option<T>>,
     /// Invariant: the positions of all empty elements.
-    free: Vec<u32>,
+    free: Chunks<u32>,
 }
 
 /// What a snapshot contains, perhaps damaged.
 #[cfg(feature = "serde")]
 #[derive(serde::Deserialize)]
+#[serde(bound = "T: serde::Deserialize<'de> + Clone")]
 struct Saved<T> {
-    elements: Vec<Option<T>>,
-    free: Vec<u32>,
+    elements: Chunks<Option<T>>,
+    free: Chunks<u32>,
 }
 
 #[cfg(feature = "serde")]
@@ -22,9 +26,9 @@ impl<T> TryFrom<Saved<T>> for Slots<T> {
     type Error = &'static str;
 
     fn try_from(saved: Saved<T>) -> Result<Self, Self::Error> {
-        let mut free = saved.free.clone();
+        let mut free: Vec<u32> = saved.free.iter().copied().collect();
         free.sort_unstable();
-        let empty = (0..).zip(&saved.elements).filter(|(_, element)| element.is_none());
+        let empty = (0..).zip(saved.elements.iter()).filter(|(_, element)| element.is_none());
         if empty.map(|(slot, _)| slot).eq(free) {
             Ok(Self { elements: saved.elements, free: saved.free })
         } else {
@@ -35,11 +39,11 @@ impl<T> TryFrom<Saved<T>> for Slots<T> {
 
 impl<T> Default for Slots<T> {
     fn default() -> Self {
-        Self { elements: Vec::new(), free: Vec::new() }
+        Self { elements: Chunks::default(), free: Chunks::default() }
     }
 }
 
-impl<T> Slots<T> {
+impl<T: Clone> Slots<T> {
     pub(super) fn get(&self, slot: u32) -> Option<&T> {
         self.elements.get(slot as usize)?.as_ref()
     }
