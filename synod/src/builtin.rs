@@ -1,13 +1,13 @@
 //! The services that share the log of an application: locks and registers. Everything is postcard, behind a version.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::io::Read;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_service::internal::Extension;
-use synod_service::{App as _, Frozen, StoreError};
+use synod_service::internal::{Extension, stream_own};
+use synod_service::{App as _, CowMap, Frozen, StoreError};
 
 use crate::locks::table::{LockCommand, LockTable};
 use crate::register_client::operation::Operation;
@@ -18,7 +18,7 @@ const VERSION: u8 = 1;
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Builtins {
     pub(crate) locks: LockTable,
-    pub(crate) registers: BTreeMap<Bytes, Bytes>,
+    pub(crate) registers: CowMap<Bytes, Bytes>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -65,6 +65,12 @@ impl Extension for Builtins {
         Ok(())
     }
 
+    fn restore_streaming(&mut self, section: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        let Some((VERSION, state)) = stream_own(section, len)? else { return Ok(false) };
+        *self = state;
+        Ok(true)
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }
@@ -79,5 +85,52 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
         },
         Some((version, _)) => Err(format!("has version {version}, and this program reads version {VERSION}")),
         None => Err("is empty".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use synod_lease::table::{Acquire, Operation as LockOperation};
+    use synod_service::Replica;
+    use synod_service::internal::extension_request;
+    use synod_transport::ids::Position;
+    use synod_transport::log::{Entry, EntryKind};
+    use synod_transport::service::Service;
+
+    use super::*;
+    use crate::register_client::operation::Change;
+
+    fn replica_with(commands: impl Iterator<Item = Command>) -> Replica<LockTable> {
+        let mut replica =
+            Replica::new(LockTable::default()).unwrap().with_extension(Builtins::default()).unwrap();
+        for (index, command) in (1..).zip(commands) {
+            let (position, payload) = (Position::new(1, index), extension_request(command.encode().unwrap()));
+            replica.apply(&[Entry { position, kind: EntryKind::Command, payload }], &mut Vec::new()).unwrap();
+        }
+        replica
+    }
+
+    fn snapshot(replica: &Replica<LockTable>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        replica.snapshot().unwrap()(&mut bytes).unwrap();
+        bytes
+    }
+
+    #[test]
+    fn locks_and_registers_are_restored_from_a_stream() {
+        let commands = (0..2000).flat_map(|number: u32| {
+            let wanted = Acquire::new(number.to_string(), "owner", Duration::from_secs(60));
+            let write =
+                Operation { key: number.to_string().into(), change: Change::Write(Some("value".into())) };
+            [Command::Lock(LockCommand::Do(LockOperation::Acquire(wanted))), Command::Register(write)]
+        });
+        let mut restored = replica_with([].into_iter());
+        for (stored, len) in [(snapshot(&replica_with(commands)), 2000), (snapshot(&restored), 0)] {
+            assert_eq!(restored.restore_streaming(&mut stored.as_slice(), stored.len() as u64), Ok(true));
+            assert_eq!(restored.extension::<Builtins>().unwrap().registers.len(), len);
+            assert_eq!(snapshot(&restored), stored);
+        }
     }
 }

@@ -43,6 +43,14 @@ pub trait Service {
     fn restore(&mut self, _snapshot: &mut dyn Read) -> Result<(), StoreError> {
         Err(StoreError::Misuse("this service takes no snapshots"))
     }
+
+    /// Like [`restore`](Self::restore), for a service that can stream only some snapshots, and finds that out on the way. `len` is the length
+    /// of the snapshot. Drivers call this first. If it returns `false`, they call `restore` with the snapshot from its start.
+    ///
+    /// Implement it only for that case, or to forward it to a service that you wrap.
+    fn restore_streaming(&mut self, snapshot: &mut dyn Read, _len: u64) -> Result<bool, StoreError> {
+        self.restore(snapshot).map(|()| true)
+    }
 }
 
 /// For protocols without a log, which have nothing to apply.

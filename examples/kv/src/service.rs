@@ -1,9 +1,8 @@
 //! The replicated state: a map whose values have versions.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use synod::CowMap;
 
 /// The version of a value: the log index of its write. Versions are never reused, even after a delete.
 pub type Version = u64;
@@ -18,8 +17,10 @@ pub struct Versioned {
 }
 
 /// The map. All nodes apply the same commands in the same order, so they have the same contents.
+///
+/// A snapshot begins with a clone. That of a [`CowMap`] takes constant time, whereas a `BTreeMap` would pause the node to copy every key.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct KeyValue(BTreeMap<Bytes, Versioned>);
+pub struct KeyValue(CowMap<Bytes, Versioned>);
 
 /// What clients can do.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -128,6 +129,23 @@ impl synod::App for KeyValue {
 mod tests {
     use super::*;
     use synod::App as _;
+
+    #[test]
+    fn a_frozen_map_shares_its_keys_and_misses_later_writes() {
+        let put = |key: u64| Command::Write {
+            key: key.to_string().into(),
+            value: Some(Bytes::new()),
+            expect: Expect::Anything,
+        };
+        let mut map = KeyValue::default();
+        for key in 0..1000 {
+            map.apply(put(key), key);
+        }
+        let frozen = map.clone();
+        map.apply(put(1), 1000);
+        assert_eq!((frozen.get(b"1").unwrap().version, map.get(b"1").unwrap().version), (1, 1000));
+        assert!(std::ptr::eq(frozen.get(b"999").unwrap(), map.get(b"999").unwrap()), "it was copied");
+    }
 
     #[test]
     fn conditions_are_checked_and_versions_are_never_reused() {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use synod_lease::table::{Claim, Id, MAX_ITEM, Mode, Operation, Refused, Table, Upkeep, check_len};
-use synod_service::{App, Fence};
+use synod_service::{App, CowMap, Fence};
 use tokio::sync::Notify;
 
 /// How many changed claims are remembered until the leader looks at them.
@@ -110,7 +110,7 @@ impl App for LockTable {
 
 /// What holders have left for the next ones, by the name of the lock.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub(super) struct SavedValues(BTreeMap<String, Saved>);
+pub(super) struct SavedValues(CowMap<String, Saved>);
 
 /// The value, who saved it, and how many values the same holder had saved before.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -143,7 +143,10 @@ impl SavedValues {
         }
         if before.is_none() && self.0.len() >= MAX_SAVED {
             // Deleted values stay until now, so that late requests can't bring back earlier ones.
-            self.0.retain(|_, saved| !saved.value.is_empty());
+            let deleted = self.0.iter().filter(|(_, saved)| saved.value.is_empty());
+            for name in deleted.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+                self.0.remove(&name);
+            }
             check_len("the number of saved values", self.0.len() + 1, MAX_SAVED)?;
         }
         self.0.insert(entry.name().to_owned(), Saved { by, number, value });

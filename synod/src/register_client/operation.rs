@@ -1,9 +1,8 @@
 //! A single step on a register, as it is sent and logged.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use synod_service::CowMap;
 
 use crate::rpc::Response;
 
@@ -49,7 +48,7 @@ impl Operation {
         self.key.len().saturating_add(value)
     }
 
-    pub(crate) fn apply(self, registers: &mut BTreeMap<Bytes, Bytes>) -> Outcome {
+    pub(crate) fn apply(self, registers: &mut CowMap<Bytes, Bytes>) -> Outcome {
         let current = registers.get(&self.key).cloned();
         let new = match self.change {
             Change::Read => return Outcome::Done { value: current, is_applied: true },

@@ -15,6 +15,11 @@ use crate::error::NodeError;
 pub(crate) trait Work: Send + 'static {
     /// Does everything that the driver has put into it. After an error, the node stops.
     fn run(&mut self) -> Result<(), NodeError>;
+
+    /// Whether the next run may take time that grows with the service's state.
+    fn is_long(&self) -> bool {
+        true
+    }
 }
 
 type Ended<W> = Result<Box<W>, NodeError>;
@@ -27,11 +32,21 @@ pub(crate) struct Background<W> {
     ended: Option<Ended<W>>,
     /// Whether the driver does the work itself.
     pub(crate) is_inline: bool,
+    /// Whether it does so unless the work [is long](Work::is_long).
+    pub(crate) is_inline_if_short: bool,
+    has_used_threads: bool,
 }
 
 impl<W: Work> Background<W> {
     pub(crate) fn new(work: W) -> Self {
-        Self { here: Some(Box::new(work)), task: None, ended: None, is_inline: false }
+        Self {
+            here: Some(Box::new(work)),
+            task: None,
+            ended: None,
+            is_inline: false,
+            is_inline_if_short: false,
+            has_used_threads: false,
+        }
     }
 
     /// The work, unless a task has it.
@@ -42,15 +57,14 @@ impl<W: Work> Background<W> {
     /// Moves the work to a blocking task, or does it while the driver waits.
     pub(crate) fn start(&mut self) {
         let Some(mut work) = self.here.take() else { return };
-        if self.is_inline {
+        if self.is_inline || (self.is_inline_if_short && !work.is_long()) {
             self.ended = Some(work.run().map(|()| work));
             return;
         }
-        // Tokio panics if it has no thread and can't start one.
-        let spawn = || spawn_blocking(move || work.run().map(|()| work));
-        match catch_unwind(AssertUnwindSafe(spawn)) {
+        self.has_used_threads = true;
+        match spawn(move || work.run().map(|()| work)) {
             Ok(task) => self.task = Some(task),
-            Err(_) => self.ended = Some(Err(NodeError::NoThread)),
+            Err(error) => self.ended = Some(Err(error)),
         }
     }
 
@@ -74,6 +88,21 @@ impl<W: Work> Background<W> {
         }
         poll_fn(|cx| self.poll(cx)).await
     }
+
+    /// Drops the work on a blocking task, because freeing a large state takes seconds. Work that has never left the driver stays there.
+    pub(crate) async fn release(&mut self) {
+        let Some(work) = self.here.take_if(|_| self.has_used_threads) else { return };
+        // Without a thread, or in a runtime that shuts down, tokio drops it instead.
+        let Ok(task) = spawn(move || drop(work)) else { return };
+        if let Some(error) = task.await.err().filter(JoinError::is_panic) {
+            tracing::error!(%error, "the service has panicked while it was dropped");
+        }
+    }
+}
+
+/// Tokio panics if it has no thread and can't start one.
+fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<JoinHandle<T>, NodeError> {
+    catch_unwind(AssertUnwindSafe(|| spawn_blocking(work))).map_err(|_| NodeError::NoThread)
 }
 
 /// Only a runtime that shuts down cancels a blocking task.

@@ -116,7 +116,7 @@ where
         let applied = last_applied(&host);
         let status = requests.status.borrow().clone();
         let mut service = Background::new(Turn::new(service, applied));
-        service.is_inline = options.fast_service;
+        service.is_inline_if_short = options.fast_service;
         Self {
             host,
             network,
@@ -187,6 +187,7 @@ where
             tracing::error!(node = %self.host.machine().id(), %error, "the node has failed");
         }
         self.publish_status(outcome.as_ref().err());
+        self.service.release().await;
         outcome
     }
 

@@ -57,8 +57,8 @@ pub struct Options {
     /// Default: 1024. News are rare and small, and a reader that is so far behind has to look at the current state anyway.
     pub max_news: usize,
     /// Whether the driver waits for the service instead of moving it to another thread. A command or a read that arrives alone is
-    /// then answered several times as fast. But heartbeats wait too, so every command, read and snapshot must take microseconds,
-    /// and a service that panics takes the driver's task with it.
+    /// then answered several times as fast. But heartbeats wait too, so every command and read must take microseconds,
+    /// and a service that panics takes the driver's task with it. Snapshots are still taken and restored on another thread.
     ///
     /// Default: false, because a service can be slow without its author knowing.
     pub fast_service: bool,

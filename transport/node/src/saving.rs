@@ -53,9 +53,13 @@ pub fn restore(
     let newest = store.newest()?;
     if let Some(snapshot) = newest.as_ref().filter(|newest| newest.at.index > applied) {
         let mut source = Source::new(store);
-        let restored = service.restore(&mut source);
+        let streamed = service.restore_streaming(&mut source, snapshot.len);
         // The service may not need the last bytes, but the checksum does. Damage also explains why a service has failed.
-        source.finish(snapshot).and(restored)?;
+        if !source.finish(snapshot).and(streamed)? {
+            let mut source = Source::new(store);
+            let restored = service.restore(&mut source);
+            source.finish(snapshot).and(restored)?;
+        }
     }
     Ok(newest)
 }

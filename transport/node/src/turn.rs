@@ -68,6 +68,10 @@ impl<V: Service> Turn<V> {
 }
 
 impl<V: Service + Send + 'static> Work for Turn<V> {
+    fn is_long(&self) -> bool {
+        self.restore_from.is_some() || self.freeze
+    }
+
     fn run(&mut self) -> Result<(), NodeError> {
         if let Some(store) = &self.restore_from {
             let newest = restore(&mut self.service, self.applied.index, store.as_ref());

@@ -6,6 +6,7 @@ mod common;
 use std::convert::Infallible;
 use std::io::Read;
 use std::sync::{Arc, Mutex, mpsc};
+use std::thread::ThreadId;
 
 use bytes::Bytes;
 use common::toy::ToyCommand;
@@ -349,4 +350,65 @@ async fn a_node_that_has_lost_its_log_but_not_its_snapshot_stops() {
     let ended = promptly(driver.with_snapshots(snapshots).run()).await;
     let (applied, log) = (LogIndex::new(5), LogIndex::ZERO);
     assert_eq!(ended, Err(NodeError::LogBehind { applied, log }));
+}
+
+/// Reports the thread of everything that takes longer with a larger state.
+struct Large(mpsc::Sender<(&'static str, ThreadId)>);
+
+impl Large {
+    fn report(&self, what: &'static str) {
+        self.0.send((what, std::thread::current().id())).unwrap();
+    }
+}
+
+impl Service for Large {
+    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        ().apply(commands, replies)
+    }
+
+    fn snapshot(&self) -> Result<Frozen, StoreError> {
+        self.report("freeze");
+        Ok(Box::new(|out| out.write_all(b"state")))
+    }
+
+    fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        snapshot.read_exact(&mut [0; 2])?;
+        assert_eq!(len, 5);
+        self.report("stream");
+        Ok(false)
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        assert_eq!(std::io::read_to_string(snapshot)?, "state", "the second attempt starts over");
+        self.report("restore");
+        Ok(())
+    }
+}
+
+impl Drop for Large {
+    fn drop(&mut self) {
+        self.report("drop");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn even_a_fast_service_is_frozen_restored_and_dropped_off_the_runtime() {
+    let (snapshots, (report, reports), mut stored) = (Shared::new(), mpsc::channel(), log(None, vec![]));
+    for _ in 0..2 {
+        let (disk, options) = (Disk::new(stored), Options { fast_service: true, ..Options::default() });
+        let host = Host::new(Toy::restored(&disk.summary()), disk.clone(), LogIndex::ZERO);
+        let (handle, driver) =
+            synod_node::start(host, Hub::default().join(1), Large(report.clone()), options);
+        let run = tokio::spawn(driver.with_snapshots(snapshots.clone()).run());
+        handle.propose(bytes("x")).await.unwrap();
+        handle.snapshot().await.unwrap();
+        handle.propose(bytes("x")).await.unwrap();
+        handle.stop().await;
+        assert_eq!(run.await.unwrap(), Ok(()));
+        stored = reopened(&disk);
+    }
+    let runtime = std::thread::current().id();
+    let elsewhere: Vec<_> =
+        reports.try_iter().filter(|(_, thread)| *thread != runtime).map(|(what, _)| what).collect();
+    assert_eq!(elsewhere, ["freeze", "drop", "stream", "restore", "freeze", "drop"]);
 }

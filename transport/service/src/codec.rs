@@ -5,8 +5,10 @@ mod error;
 mod limits;
 mod order;
 mod positional;
+mod window;
 
 use core::borrow::Borrow;
+use std::io::{self, Read};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,6 +17,7 @@ use cbor::Origin;
 pub(crate) use error::CodecError;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
 pub use limits::{MAX_DEPTH, MAX_STATE_DEPTH};
+use window::with_window;
 
 /// The first bytes of a CBOR value where postcard could stand instead: a state, a query, or the answer to one. They are no valid varint,
 /// length or variant of postcard. The last byte is the format version.
@@ -143,6 +146,31 @@ impl Format {
             _ => error.to_string(),
         }
     }
+}
+
+/// Decodes a state of `len` bytes, with its [mark](Format::mark), and buffers little more than its longest string.
+///
+/// `None` if it takes [`Format::decode`] to judge the state: the bytes are invalid, they may have been written with other types, or a type
+/// insists on borrowing from them. A state that is accepted here is accepted there too.
+pub(crate) fn stream_state<T: Serialize + DeserializeOwned + Send>(
+    stream: &mut dyn Read,
+    len: u64,
+) -> io::Result<Option<T>> {
+    with_window(stream, len, |window| match Format::of(window.ahead(MARK.len())).ok()?.0 {
+        Format::Postcard => positional::stream(window, Limits::STATE),
+        Format::Cbor => {
+            window.take(MARK.len())?;
+            cbor::stream(window, MARK, Limits::STATE)
+        }
+    })
+}
+
+/// Decodes `len` bytes of postcard from a stream, into a type that isn't recursive. `None` if they are invalid.
+///
+/// # Errors
+/// If the stream fails, or no thread can be started.
+pub fn stream_own<T: DeserializeOwned + Send>(stream: &mut dyn Read, len: u64) -> io::Result<Option<T>> {
+    with_window(stream, len, |window| positional::stream_unchecked(window).ok())
 }
 
 /// Encodes one of this crate's own types. They are postcard in every format.

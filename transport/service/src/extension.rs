@@ -3,6 +3,7 @@
 use core::any::Any;
 use core::fmt;
 use core::panic::{RefUnwindSafe, UnwindSafe};
+use std::io::Read;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use synod_transport::store::StoreError;
 use crate::state::Note;
 
 /// The key of the note with the extension's state.
-const SECTION_NOTE: u64 = (u64::MAX >> 1) - 1;
+pub(crate) const SECTION_NOTE: u64 = (u64::MAX >> 1) - 1;
 /// Added to the index of a command that a database stores after that state. No log index is as high.
 const JOURNAL_NOTES: u64 = 1 << 62;
 /// A shorter journal isn't worth compacting.
@@ -55,6 +56,14 @@ pub trait Extension: fmt::Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// # Errors
     /// If this version can't read it.
     fn restore(&mut self, section: Option<&[u8]>) -> Result<(), StoreError>;
+
+    /// Like [`restore`](Self::restore), from a stream of `len` bytes. After `false`, the caller uses `restore`.
+    ///
+    /// # Errors
+    /// If the stream fails.
+    fn restore_streaming(&mut self, _section: &mut dyn Read, _len: u64) -> Result<bool, StoreError> {
+        Ok(false)
+    }
 
     /// For reads.
     fn as_any(&self) -> &dyn Any;
@@ -137,6 +146,13 @@ impl Hosted {
             frozen(&mut section)?;
             Ok(vec![(SECTION_NOTE, Some(section))])
         })
+    }
+
+    /// Only for a replica without a database, which keeps no journal.
+    pub(crate) fn restore_streaming(&mut self, section: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        let Some(extension) = &mut self.extension else { return Ok(false) };
+        self.is_used = true;
+        extension.restore_streaming(section, len)
     }
 
     pub(crate) fn restore(&mut self, notes: Vec<Note>) -> Result<(), StoreError> {

@@ -16,6 +16,7 @@ mod reply;
 mod request;
 mod sessions;
 mod slots;
+mod snapshot_head;
 mod state;
 mod watch;
 
@@ -31,6 +32,7 @@ pub use query::{Queries, Query};
 pub use replica::Replica;
 pub use sessions::MAX_SESSIONS;
 pub use state::{Note, State, from_snapshot};
+pub use synod_transport::cow_map::CowMap;
 pub use synod_transport::service::Frozen;
 pub use synod_transport::store::StoreError;
 pub use watch::{Change, Watch};
@@ -39,6 +41,7 @@ pub use watch::{Change, Watch};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::cluster::Backoff;
+    pub use crate::codec::stream_own;
     pub use crate::connection::Connection;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;

@@ -19,6 +19,7 @@ use crate::query::Queries;
 use crate::reply::{Reply, failure, fenced, outcome, read_outcome};
 use crate::request::{Call, Request};
 use crate::sessions::Sessions;
+use crate::snapshot_head;
 use crate::state::Note;
 use crate::watch::Watch;
 
@@ -293,6 +294,12 @@ impl<A: App> Replica<A> {
         })
     }
 
+    /// Takes over what a snapshot holds besides the states.
+    fn continue_after(&mut self, last: u64, sessions: Sessions, format: Format) {
+        self.feed.restart(last);
+        (self.last, self.sessions, self.format) = (last, sessions, format);
+    }
+
     /// Makes everything that was applied so far survive a restart, if the state is in a database.
     fn commit_changes(&mut self) -> Result<(), StoreError> {
         if self.stored.is_some() {
@@ -377,14 +384,32 @@ impl<A: App> Service for Replica<A> {
         let before = self.sessions.notes()?.into_iter().map(|(key, _)| key).chain(self.extension.keys());
         let gone: Vec<Note> = before.map(|key| (key, None)).collect();
         self.extension.restore(extension)?;
-        self.last = last;
-        self.feed.restart(last);
-        (self.sessions, self.format) = (sessions, format);
+        self.continue_after(last, sessions, format);
         if self.stored.is_some() {
             self.sessions.take_changes()?;
             self.commit(&[gone, notes].concat())?;
         }
         Ok(())
+    }
+
+    fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        if self.stored.is_some() {
+            // A database needs all notes as bytes, and `restore` lets it read the stream itself.
+            return self.restore(snapshot).map(|()| true);
+        }
+        let mut snapshot = snapshot.take(len);
+        let Some(head) = snapshot_head::read(&mut snapshot, A::VERSION, &mut self.extension)? else {
+            return Ok(false);
+        };
+        let ((sessions, _, format), len) = (read_notes(head.notes)?, snapshot.limit());
+        if !self.app.restore_streaming(&mut snapshot, len)? {
+            return Ok(false);
+        }
+        if !head.has_section {
+            self.extension.restore(Vec::new())?;
+        }
+        self.continue_after(head.last, sessions, format);
+        Ok(true)
     }
 }
 

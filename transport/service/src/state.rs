@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 
-use crate::codec::{CodecError, Format, Limits, with_large_stack};
+use crate::codec::{CodecError, Format, Limits, stream_state, with_large_stack};
 use crate::digest::{Fingerprint, FrozenFingerprint};
 
 /// The state of an [`App`](crate::App): how it gets into snapshots, and out of them.
@@ -15,7 +15,10 @@ use crate::digest::{Fingerprint, FrozenFingerprint};
 /// Every type with `Clone`, `Serialize` and `Deserialize` has this trait. Such a state is read back before it becomes a snapshot, and may nest
 /// [`MAX_STATE_DEPTH`](crate::MAX_STATE_DEPTH) levels deep. See [`App::VERSION`](crate::App::VERSION) for how it may change.
 ///
-/// Implement the trait yourself if the state is so large that copying it takes long, or if it lives in a database. A node then checks only
+/// It freezes by `Clone`, and no command is applied meanwhile. So keep large collections in a [`CowMap`](crate::CowMap), whose clone takes
+/// constant time.
+///
+/// Implement the trait yourself if the state lives in a database. A node then checks only
 /// that the bytes read back, so test [`restore`](Self::restore), for example with `synod::sim`.
 pub trait State: Send + 'static {
     /// Freezes the current state. This must be fast, because no command is applied meanwhile. The result is written out on another
@@ -48,6 +51,12 @@ pub trait State: Send + 'static {
     /// If the database fails. The node stops then.
     fn commit(&mut self, _applied: u64, _notes: &[Note]) -> Result<(), StoreError> {
         Ok(())
+    }
+
+    /// See [`Service::restore_streaming`](synod_transport::service::Service::restore_streaming).
+    #[doc(hidden)]
+    fn restore_streaming(&mut self, snapshot: &mut dyn Read, _len: u64) -> Result<bool, StoreError> {
+        self.restore(snapshot).map(|()| true)
     }
 
     /// Like [`freeze`](Self::freeze), in the format of the cluster.
@@ -86,6 +95,12 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
         let unreadable = |error| StoreError::Fatal(format!("this program can't read the state: {error}"));
         *self = read(&bytes).map_err(unreadable)?;
         Ok(())
+    }
+
+    fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        let Some(state) = stream_state(snapshot, len)? else { return Ok(false) };
+        *self = state;
+        Ok(true)
     }
 
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {

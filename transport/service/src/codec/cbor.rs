@@ -2,6 +2,7 @@
 //!
 //! The mapping is our own because the usual ones lose data: they read `Some(None)` as `None`, and they drop a field that was renamed.
 
+mod input;
 mod lost;
 mod names;
 mod read;
@@ -15,6 +16,7 @@ use serde::de::DeserializeOwned;
 use super::error::CodecError;
 use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
+use super::window::Window;
 
 pub(super) use lost::Origin;
 
@@ -51,6 +53,17 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
         lost::RoundTrip { stored: bytes, kept: &kept, repeat: &repeat }.check_vanished(origin)?;
     }
     Ok(value)
+}
+
+/// Like [`decode`], as far as that is possible without the stored bytes. The window has already consumed `prefix`.
+pub(super) fn stream<T: Serialize + DeserializeOwned>(
+    window: &mut Window,
+    prefix: &[u8],
+    limits: Limits,
+) -> Option<T> {
+    let (value, doubts) = read::read_from::<T>(&mut *window, limits.depth).ok()?;
+    let kept = || write::write(&value, Histogram::of(prefix), limits.depth).ok();
+    (doubts.is_none() || kept()? == window.histogram).then_some(value)
 }
 
 /// Like [`decode`], without a way to encode the value again. This doesn't notice a variant that `#[serde(other)]` takes in.

@@ -14,10 +14,18 @@ pub(super) fn same_but_for_order(left: &[u8], right: &[u8]) -> bool {
 pub(super) struct Histogram([u32; 256]);
 
 impl Histogram {
-    fn of(bytes: &[u8]) -> Self {
+    pub(super) fn of(bytes: &[u8]) -> Self {
         let mut histogram = Self::default();
-        let Ok(()) = histogram.write_all(bytes);
+        histogram.add(bytes);
         histogram
+    }
+
+    pub(super) fn add(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            if let Some(count) = self.0.get_mut(usize::from(*byte)) {
+                *count = count.wrapping_add(1);
+            }
+        }
     }
 }
 
@@ -31,11 +39,24 @@ impl Write for Histogram {
     type Error = Infallible;
 
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
-        for byte in bytes {
-            if let Some(count) = self.0.get_mut(usize::from(*byte)) {
-                *count = count.wrapping_add(1);
-            }
-        }
+        self.add(bytes);
         Ok(())
+    }
+}
+
+impl postcard::ser_flavors::Flavor for Histogram {
+    type Output = Self;
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.try_extend(&[byte])
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.add(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Self> {
+        Ok(self)
     }
 }

@@ -7,7 +7,8 @@ use serde::de::DeserializeOwned;
 use super::cbor::summarize;
 use super::error::CodecError;
 use super::limits::Limits;
-use super::order::same_but_for_order;
+use super::order::{Histogram, same_but_for_order};
+use super::window::Window;
 
 pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
     postcard::to_stdvec(value).map_err(explain)
@@ -17,9 +18,7 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
 /// that one when it writes the number of a variant, but not when it reads it.
 pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
     let mut is_too_deep = false;
-    let (start, budget) = (stack_address(), limits.stack_bytes);
-    let input = Bounded { input: Slice::new(bytes), start, budget, is_too_deep: &mut is_too_deep };
-    let read = read(input);
+    let read = read(Bounded::new(Slice::new(bytes), limits, &mut is_too_deep));
     if is_too_deep {
         return Err(CodecError::too_deep(limits.depth));
     }
@@ -29,6 +28,18 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], limits: Limi
         return Err(CodecError::new("it reads back as another value"));
     }
     Ok(value)
+}
+
+/// Like [`decode`], from a stream.
+pub(super) fn stream<T: Serialize + DeserializeOwned>(window: &mut Window, limits: Limits) -> Option<T> {
+    let value = read(Bounded::new(Streamed(window), limits, &mut false)).ok()?;
+    summarize(&value, limits).ok()?;
+    let kept: Histogram = postcard::serialize_with_flavor(&value, Histogram::default()).ok()?;
+    (kept == window.histogram).then_some(value)
+}
+
+pub(super) fn stream_unchecked<T: DeserializeOwned>(window: &mut Window) -> Result<T, CodecError> {
+    read(Streamed(window))
 }
 
 /// Checks only that all bytes are read.
@@ -66,14 +77,20 @@ fn explain(error: postcard::Error) -> CodecError {
 
 /// An input that ends when the decoder has used too much stack. A type can only recurse behind a variant, an option or a length, and
 /// postcard reads each of them with `pop`.
-struct Bounded<'a> {
-    input: Slice<'a>,
+struct Bounded<'a, F> {
+    input: F,
     start: usize,
     budget: usize,
     is_too_deep: &'a mut bool,
 }
 
-impl<'de> Flavor<'de> for Bounded<'de> {
+impl<'a, F> Bounded<'a, F> {
+    fn new(input: F, limits: Limits, is_too_deep: &'a mut bool) -> Self {
+        Self { input, start: stack_address(), budget: limits.stack_bytes, is_too_deep }
+    }
+}
+
+impl<'de, F: Flavor<'de, Remainder = &'de [u8]>> Flavor<'de> for Bounded<'de, F> {
     type Remainder = &'de [u8];
     type Source = &'de [u8];
 
@@ -93,8 +110,46 @@ impl<'de> Flavor<'de> for Bounded<'de> {
         self.input.try_take_n(count)
     }
 
+    fn try_take_n_temp<'a>(&'a mut self, count: usize) -> postcard::Result<&'a [u8]>
+    where
+        'de: 'a,
+    {
+        self.input.try_take_n_temp(count)
+    }
+
     fn finalize(self) -> postcard::Result<&'de [u8]> {
         self.input.finalize()
+    }
+}
+
+/// An input that lends its bytes only briefly. That suffices unless a type asks for a `&str` or a `&[u8]`.
+struct Streamed<'a>(&'a mut Window);
+
+impl<'de> Flavor<'de> for Streamed<'de> {
+    type Remainder = &'de [u8];
+    type Source = &'de [u8];
+
+    fn pop(&mut self) -> postcard::Result<u8> {
+        self.0.take(1).and_then(<[u8]>::first).copied().ok_or(postcard::Error::DeserializeUnexpectedEnd)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.0.remaining())
+    }
+
+    fn try_take_n(&mut self, _: usize) -> postcard::Result<&'de [u8]> {
+        Err(postcard::Error::WontImplement)
+    }
+
+    fn try_take_n_temp<'a>(&'a mut self, count: usize) -> postcard::Result<&'a [u8]>
+    where
+        'de: 'a,
+    {
+        self.0.take(count).ok_or(postcard::Error::DeserializeUnexpectedEnd)
+    }
+
+    fn finalize(self) -> postcard::Result<&'de [u8]> {
+        Ok(self.0.ahead(1))
     }
 }
 

@@ -1,11 +1,11 @@
 //! The comparison of states raises an alarm if they differ, and only then.
 
-use std::collections::{BinaryHeap, HashMap, HashSet};
+use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use synod_service::{App, Format};
+use synod_service::{App, CowMap, Format};
 
 use super::support::{Data, Keep, Single};
 
@@ -40,6 +40,12 @@ fn the_order_of_maps_and_sets_is_no_difference() {
     };
     assert!(!alarm_between(Format::Cbor, state(), state()));
     assert!(!alarm_between(Format::Postcard, state(), state()));
+}
+
+#[test]
+fn nor_is_the_type_of_a_map() {
+    assert!(!alarm(BTreeMap::from([(1, 2), (3, 4)]), CowMap::from_iter([(1, 2), (3, 4)])));
+    assert!(alarm(BTreeMap::from([(1, 2), (3, 4)]), CowMap::from_iter([(1, 2), (3, 5)])));
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -5,4 +5,5 @@ pub(crate) mod changes;
 mod comparing;
 mod failures;
 pub(crate) mod shapes;
+mod streaming;
 mod support;

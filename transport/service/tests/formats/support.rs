@@ -104,9 +104,15 @@ pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
+/// Restores like a driver: from a stream if possible.
 pub(crate) fn restore<T: Data, const V: u32>(snapshot: &[u8]) -> Result<Vec<T>, String> {
     let mut replica = Replica::new(Keep::<T, V>(Vec::new())).unwrap();
-    replica.restore(&mut &*snapshot).map_err(|error| error.to_string())?;
+    let streamed = replica.restore_streaming(&mut &*snapshot, snapshot.len() as u64);
+    let is_streamed = streamed.map_err(|error| error.to_string())?;
+    let mut other = Replica::new(Keep::<T, V>(Vec::new())).unwrap();
+    let buffered = if is_streamed { &mut other } else { &mut replica }.restore(&mut &*snapshot);
+    assert!(buffered.is_ok() || !is_streamed, "only the stream was accepted: {buffered:?}");
+    buffered.map_err(|error| error.to_string())?;
     Ok(replica.app().0.clone())
 }
 

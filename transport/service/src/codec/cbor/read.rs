@@ -1,10 +1,13 @@
 //! The deserializer.
 
+use std::borrow::Cow;
+
 use minicbor::Decoder;
 use minicbor::data::Type;
-use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer};
+use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer, StrDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
+use super::input::Input;
 use super::tags;
 use crate::codec::error::CodecError;
 
@@ -15,7 +18,7 @@ type Read<T> = Result<T, CodecError>;
 pub(super) struct Doubts {
     /// Where the values begin that it has ignored, in order.
     pub(super) ignored: Vec<usize>,
-    /// Whether it has buffered a value, or accepted a variant that it doesn't know.
+    /// Whether it has buffered a value, accepted a variant that it doesn't know, or ignored a value in a stream.
     is_unseen: bool,
 }
 
@@ -26,32 +29,39 @@ impl Doubts {
 }
 
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Read<(T, Doubts)> {
-    let mut reader = Reader { input: Decoder::new(bytes), depth: 0, max_depth, doubts: Doubts::default() };
+    read_from(Decoder::new(bytes), max_depth)
+}
+
+pub(super) fn read_from<'de, T: DeserializeOwned>(
+    input: impl Input<'de>,
+    max_depth: usize,
+) -> Read<(T, Doubts)> {
+    let mut reader = Reader { input, depth: 0, max_depth, doubts: Doubts::default() };
     let value = T::deserialize(&mut reader)?;
-    match reader.remaining() {
+    match reader.input.remaining() {
         0 => Ok((value, reader.doubts)),
         count => Err(CodecError::left_over(count)),
     }
 }
 
-struct Reader<'de> {
-    input: Decoder<'de>,
+struct Reader<I> {
+    input: I,
     depth: usize,
     max_depth: usize,
     doubts: Doubts,
 }
 
-impl<'de> Reader<'de> {
+impl<'de, I: Input<'de>> Reader<I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        match self.input.datatype()? {
+        match self.datatype()? {
             Type::Array | Type::ArrayIndef => {
-                let mut items = Items { left: self.input.array()?, reader: self };
+                let mut items = Items { left: self.input.next(|input| input.array())?, reader: self };
                 let value = visitor.visit_seq(&mut items)?;
                 items.finish().map(|()| value)
             }
             Type::Map | Type::MapIndef => {
-                let mut items = Items { left: self.input.map()?, reader: self };
+                let mut items = Items { left: self.input.next(|input| input.map())?, reader: self };
                 let value = visitor.visit_map(&mut items)?;
                 items.finish().map(|()| value)
             }
@@ -62,21 +72,23 @@ impl<'de> Reader<'de> {
 
     fn scalar<V: Visitor<'de>>(&mut self, kind: Type, visitor: V) -> Read<V::Value> {
         match kind {
-            Type::U8 | Type::U16 | Type::U32 | Type::U64 => visitor.visit_u64(self.input.u64()?),
+            Type::U8 | Type::U16 | Type::U32 | Type::U64 => {
+                visitor.visit_u64(self.input.next(|input| input.u64())?)
+            }
             Type::I8 | Type::I16 | Type::I32 | Type::I64 | Type::Int => {
-                let value = self.input.i128()?;
+                let value = self.input.next(|input| input.i128())?;
                 match i64::try_from(value) {
                     Ok(value) => visitor.visit_i64(value),
                     Err(_) => visitor.visit_i128(value),
                 }
             }
-            Type::String => visitor.visit_borrowed_str(self.input.str()?),
-            Type::Bytes => visitor.visit_borrowed_bytes(self.input.bytes()?),
-            Type::Bool => visitor.visit_bool(self.input.bool()?),
-            Type::F32 => visitor.visit_f32(self.input.f32()?),
-            Type::F64 => visitor.visit_f64(self.input.f64()?),
+            Type::String => self.input.visit_str(visitor),
+            Type::Bytes => self.input.visit_bytes(visitor),
+            Type::Bool => visitor.visit_bool(self.input.next(|input| input.bool())?),
+            Type::F32 => visitor.visit_f32(self.input.next(|input| input.f32())?),
+            Type::F64 => visitor.visit_f64(self.input.next(|input| input.f64())?),
             Type::Null => {
-                self.input.null()?;
+                self.input.next(|input| input.null())?;
                 visitor.visit_unit()
             }
             other => Err(CodecError::new(format_args!("unexpected CBOR item: {other}"))),
@@ -84,15 +96,15 @@ impl<'de> Reader<'de> {
     }
 
     fn tagged<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        match self.input.probe().tag()?.as_u64() {
-            tags::BIG => visitor.visit_u128(self.input.u128()?),
-            tags::BIG_NEGATIVE => visitor.visit_i128(self.input.i128()?),
+        match self.tag()? {
+            tags::BIG => visitor.visit_u128(self.input.next(|input| input.u128())?),
+            tags::BIG_NEGATIVE => visitor.visit_i128(self.input.next(|input| input.i128())?),
             tags::U8_ARRAY => {
-                self.input.tag()?;
+                self.input.next(|input| input.tag())?;
                 self.byte_sequence(visitor)
             }
             tags::SOME => {
-                self.input.tag()?;
+                self.input.next(|input| input.tag())?;
                 self.nested(|reader| visitor.visit_some(reader))
             }
             other => Err(CodecError::new(format_args!("unexpected CBOR tag {other}"))),
@@ -100,7 +112,7 @@ impl<'de> Reader<'de> {
     }
 
     fn byte_sequence<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        SeqDeserializer::new(self.input.bytes()?.iter().copied()).deserialize_any(visitor)
+        SeqDeserializer::new(self.input.byte_string()?.iter().copied()).deserialize_any(visitor)
     }
 
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
@@ -113,8 +125,13 @@ impl<'de> Reader<'de> {
         value
     }
 
-    fn remaining(&self) -> usize {
-        self.input.input().len().saturating_sub(self.input.position())
+    fn datatype(&mut self) -> Read<Type> {
+        self.input.peek(|input| input.datatype())
+    }
+
+    /// The tag of the next item, which must have one.
+    fn tag(&mut self) -> Read<u64> {
+        Ok(self.input.peek(|input| input.tag())?.as_u64())
     }
 }
 
@@ -126,7 +143,7 @@ macro_rules! items {
     )*};
 }
 
-impl<'de> Deserializer<'de> for &mut Reader<'de> {
+impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
     type Error = CodecError;
 
     items! {
@@ -145,7 +162,10 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        self.doubts.ignored.push(self.input.position());
+        match self.input.offset() {
+            Some(offset) => self.doubts.ignored.push(offset),
+            None => self.doubts.is_unseen = true,
+        }
         let count = self.doubts.ignored.len();
         let ignored = self.item(visitor);
         // Everything inside is ignored too, and needs no note of its own.
@@ -155,7 +175,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     /// Some types write bytes and ask for a `Vec<u8>`, which postcard doesn't tell apart.
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.input.datatype()? {
+        match self.datatype()? {
             Type::Bytes => self.byte_sequence(visitor),
             _ => self.item(visitor),
         }
@@ -163,8 +183,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     /// Others write a `Vec<u8>` and ask for bytes.
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        if self.input.datatype()? == Type::Tag && self.input.probe().tag()?.as_u64() == tags::U8_ARRAY {
-            self.input.tag()?;
+        if self.datatype()? == Type::Tag && self.tag()? == tags::U8_ARRAY {
+            self.input.next(|input| input.tag())?;
         }
         self.item(visitor)
     }
@@ -174,12 +194,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.input.datatype()? {
+        match self.datatype()? {
             Type::Null => {
-                self.input.null()?;
+                self.input.next(|input| input.null())?;
                 visitor.visit_none()
             }
-            Type::Tag if self.input.probe().tag()?.as_u64() == tags::SOME => self.tagged(visitor),
+            Type::Tag if self.tag()? == tags::SOME => self.tagged(visitor),
             _ => self.nested(|reader| visitor.visit_some(reader)),
         }
     }
@@ -198,12 +218,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Read<V::Value> {
-        let has_data = self.input.datatype()? != Type::String;
-        if has_data && self.input.map()? != Some(1) {
+        let has_data = self.datatype()? != Type::String;
+        if has_data && self.input.next(|input| input.map())? != Some(1) {
             return Err(CodecError::new("expected a variant, found a map"));
         }
-        let name = self.input.str()?;
-        self.doubts.is_unseen |= !variants.contains(&name);
+        let name = self.input.variant_name()?;
+        self.doubts.is_unseen |= !variants.contains(&&*name);
         visitor.visit_enum(Variant { reader: self, name, has_data })
     }
 
@@ -214,9 +234,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 }
 
 /// Counts off an item of an array or a map. `left` is `None` if a break will end it.
-pub(super) fn has_next(input: &mut Decoder<'_>, left: &mut Option<u64>) -> Read<bool> {
-    if left.is_none() && input.datatype()? == Type::Break {
-        input.set_position(input.position() + 1);
+pub(super) fn has_next<'de>(input: &mut impl Input<'de>, left: &mut Option<u64>) -> Read<bool> {
+    if left.is_none() && input.peek(|input| input.datatype())? == Type::Break {
+        input.next(|input| {
+            input.set_position(input.position() + 1);
+            Ok(())
+        })?;
         *left = Some(0);
     }
     let has_next = *left != Some(0);
@@ -225,12 +248,12 @@ pub(super) fn has_next(input: &mut Decoder<'_>, left: &mut Option<u64>) -> Read<
 }
 
 /// An array or a map that is being read.
-struct Items<'a, 'de> {
-    reader: &'a mut Reader<'de>,
+struct Items<'a, I> {
+    reader: &'a mut Reader<I>,
     left: Option<u64>,
 }
 
-impl<'de> Items<'_, 'de> {
+impl<'de, I: Input<'de>> Items<'_, I> {
     fn next<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         if !has_next(&mut self.reader.input, &mut self.left)? {
             return Ok(None);
@@ -240,7 +263,9 @@ impl<'de> Items<'_, 'de> {
 
     /// Every item takes at least a byte, so a false length can't reserve much memory.
     fn hint(&self) -> Option<usize> {
-        self.left.and_then(|left| usize::try_from(left).ok()).map(|left| left.min(self.reader.remaining()))
+        self.left
+            .and_then(|left| usize::try_from(left).ok())
+            .map(|left| left.min(self.reader.input.remaining()))
     }
 
     fn finish(mut self) -> Read<()> {
@@ -251,7 +276,7 @@ impl<'de> Items<'_, 'de> {
     }
 }
 
-impl<'de> de::SeqAccess<'de> for Items<'_, 'de> {
+impl<'de, I: Input<'de>> de::SeqAccess<'de> for Items<'_, I> {
     type Error = CodecError;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
@@ -263,7 +288,7 @@ impl<'de> de::SeqAccess<'de> for Items<'_, 'de> {
     }
 }
 
-impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
+impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, I> {
     type Error = CodecError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
@@ -279,14 +304,14 @@ impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
     }
 }
 
-struct Variant<'a, 'de> {
-    reader: &'a mut Reader<'de>,
-    name: &'de str,
+struct Variant<'a, 'de, I> {
+    reader: &'a mut Reader<I>,
+    name: Cow<'de, str>,
     has_data: bool,
 }
 
-impl<'a, 'de> Variant<'a, 'de> {
-    fn data(self) -> Read<&'a mut Reader<'de>> {
+impl<'a, I> Variant<'a, '_, I> {
+    fn data(self) -> Read<&'a mut Reader<I>> {
         if !self.has_data {
             return Err(CodecError::new(format_args!("the variant `{}` is stored without data", self.name)));
         }
@@ -294,16 +319,20 @@ impl<'a, 'de> Variant<'a, 'de> {
     }
 }
 
-impl<'de> de::EnumAccess<'de> for Variant<'_, 'de> {
+impl<'de, I: Input<'de>> de::EnumAccess<'de> for Variant<'_, 'de, I> {
     type Error = CodecError;
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<(S::Value, Self)> {
-        seed.deserialize(BorrowedStrDeserializer::new(self.name)).map(|variant| (variant, self))
+        let variant = match &self.name {
+            Cow::Borrowed(name) => seed.deserialize(BorrowedStrDeserializer::new(name)),
+            Cow::Owned(name) => seed.deserialize(StrDeserializer::new(name)),
+        };
+        variant.map(|variant| (variant, self))
     }
 }
 
-impl<'de> de::VariantAccess<'de> for Variant<'_, 'de> {
+impl<'de, I: Input<'de>> de::VariantAccess<'de> for Variant<'_, 'de, I> {
     type Error = CodecError;
 
     fn unit_variant(self) -> Read<()> {

@@ -1,0 +1,116 @@
+//! Where the deserializer gets its items: from a slice, or from a stream.
+
+use std::borrow::Cow;
+
+use minicbor::Decoder;
+use minicbor::decode::Error;
+use serde::de::Visitor;
+
+use crate::codec::error::CodecError;
+use crate::codec::window::Window;
+
+type Read<T> = Result<T, CodecError>;
+
+/// Enough for every head and scalar that we write. The longest is a 128-bit integer.
+const SCALAR_BYTES: usize = 32;
+
+pub(super) trait Input<'de> {
+    /// Consumes a scalar other than a string, or the head of an array, a map or a tagged item.
+    fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T>;
+
+    /// Like [`next`](Self::next), but consumes nothing.
+    fn peek<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T>;
+
+    fn visit_str<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value>;
+
+    fn visit_bytes<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value>;
+
+    fn variant_name(&mut self) -> Read<Cow<'de, str>>;
+
+    fn byte_string(&mut self) -> Read<&[u8]>;
+
+    /// Where the next item begins. `None` in a stream, to which nobody can return.
+    fn offset(&self) -> Option<usize>;
+
+    fn remaining(&self) -> usize;
+}
+
+impl<'de> Input<'de> for Decoder<'de> {
+    fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
+        Ok(read(self)?)
+    }
+
+    fn peek<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
+        Ok(read(&mut self.probe())?)
+    }
+
+    fn visit_str<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
+        visitor.visit_borrowed_str(self.str()?)
+    }
+
+    fn visit_bytes<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
+        visitor.visit_borrowed_bytes(self.bytes()?)
+    }
+
+    fn variant_name(&mut self) -> Read<Cow<'de, str>> {
+        Ok(self.str()?.into())
+    }
+
+    fn byte_string(&mut self) -> Read<&[u8]> {
+        Ok(self.bytes()?)
+    }
+
+    fn offset(&self) -> Option<usize> {
+        Some(self.position())
+    }
+
+    fn remaining(&self) -> usize {
+        self.input().len().saturating_sub(self.position())
+    }
+}
+
+impl<'de> Input<'de> for &mut Window {
+    fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
+        let (value, len) = self.peek(|input| Ok((read(input)?, input.position())))?;
+        self.take(len).ok_or_else(Error::end_of_input)?;
+        Ok(value)
+    }
+
+    fn peek<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
+        Ok(read(&mut Decoder::new(self.ahead(SCALAR_BYTES)))?)
+    }
+
+    fn visit_str<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
+        visitor.visit_str(string(self)?.str()?)
+    }
+
+    fn visit_bytes<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
+        visitor.visit_bytes(string(self)?.bytes()?)
+    }
+
+    fn variant_name(&mut self) -> Read<Cow<'de, str>> {
+        Ok(string(self)?.str()?.to_owned().into())
+    }
+
+    fn byte_string(&mut self) -> Read<&[u8]> {
+        Ok(string(self)?.bytes()?)
+    }
+
+    fn offset(&self) -> Option<usize> {
+        None
+    }
+
+    fn remaining(&self) -> usize {
+        Window::remaining(self)
+    }
+}
+
+/// Consumes a whole string. Without its major type, the head is the length as an unsigned integer (RFC 8949, section 3.1).
+fn string(window: &mut Window) -> Result<Decoder<'_>, Error> {
+    let mut head = [0; 9];
+    head.iter_mut().zip(window.ahead(9)).for_each(|(copy, byte)| *copy = *byte);
+    head[0] &= 0x1f;
+    let mut head = Decoder::new(&head);
+    let len = usize::try_from(head.u64()?).unwrap_or(usize::MAX).saturating_add(head.position());
+    window.take(len).map(Decoder::new).ok_or_else(Error::end_of_input)
+}
