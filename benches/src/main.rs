@@ -15,7 +15,7 @@ use synod_benches::table::render;
 #[derive(Parser, Debug)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Args {
-    /// The primitive. Without it, all are measured, except for `locks`.
+    /// The primitive. Without it, all are measured, except for `large` and `locks`.
     name: Option<Name>,
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
@@ -37,6 +37,8 @@ struct Args {
 enum Name {
     Clock,
     Idgen,
+    /// Needs Linux and 16 GiB of memory.
+    Large,
     Lease,
     /// Needs `protoc`, because that builds etcd's client.
     Locks,
@@ -53,6 +55,7 @@ impl Name {
         match self {
             Self::Clock => "clock",
             Self::Idgen => "idgen",
+            Self::Large => "large",
             Self::Lease => "lease",
             Self::Locks => "locks",
             Self::Membership => "membership",
@@ -72,6 +75,11 @@ impl Name {
             Self::Idgen => {
                 "Ids: CPU time per id of one thread, and ids per second of two threads that share one generator. A \
                  burst\nfits into a single millisecond, and `steady` runs for a whole second."
+            }
+            Self::Large => {
+                "Large states: three processes, and a client that writes all the time. CPU time of all nodes, and memory of \
+                 the\nlargest. The pause is the client's slowest write, and the step is the most CPU time that a node's runtime \
+                 has\nused without a timer firing. A transfer of leadership counts as one election."
             }
             Self::Lease => {
                 "Leases in memory: CPU time of one thread. Ours also checks the lease; the others only move a timer."
@@ -120,6 +128,7 @@ impl Name {
                 let fast = Run { features: "idgen-fast-rng", ..run("bench-idgen", &["--uuids"]) };
                 vec![run("bench-idgen", &[]), fast]
             }
+            Self::Large => vec![run("bench-large", &[])],
             Self::Lease => vec![run("bench-lease", &[])],
             Self::Locks => {
                 let mut run = run("bench-locks", &[]);
@@ -141,7 +150,13 @@ impl Name {
                 Self::Clock => runs.push(run("bench-clock", &["--instructions"])),
                 Self::Paxos => runs.push(run("bench-raft", &["--paxos", "--instructions"])),
                 Self::Raft => runs.push(run("bench-raft", &["--instructions"])),
-                Self::Idgen | Self::Lease | Self::Locks | Self::Membership | Self::Node | Self::Wal => {}
+                Self::Idgen
+                | Self::Large
+                | Self::Lease
+                | Self::Locks
+                | Self::Membership
+                | Self::Node
+                | Self::Wal => {}
             }
         }
         runs
@@ -159,7 +174,13 @@ struct Run<'a> {
 
 fn main() -> Result<()> {
     let args = Args::parse();
-    let all = || Name::value_variants().iter().copied().filter(|name| *name != Name::Locks).collect();
+    let all = || {
+        Name::value_variants()
+            .iter()
+            .copied()
+            .filter(|name| !matches!(name, Name::Large | Name::Locks))
+            .collect()
+    };
     let names = args.name.map_or_else(all, |name| vec![name]);
     let create =
         |path: &PathBuf| File::create(path).with_context(|| format!("can't create {}", path.display()));
@@ -206,7 +227,7 @@ fn output(run: &Run<'_>) -> Result<String> {
 }
 
 fn criterion(name: Name) -> Result<()> {
-    if matches!(name, Name::Lease | Name::Locks | Name::Membership | Name::Paxos) {
+    if matches!(name, Name::Large | Name::Lease | Name::Locks | Name::Membership | Name::Paxos) {
         eprintln!("there is no criterion benchmark for this");
         return Ok(());
     }
