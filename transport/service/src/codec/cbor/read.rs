@@ -1,4 +1,8 @@
 //! The deserializer.
+#![allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "a path to a method would fix the lifetime of the decoder"
+)]
 
 use std::borrow::Cow;
 
