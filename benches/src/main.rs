@@ -37,7 +37,7 @@ struct Args {
 enum Name {
     Clock,
     Idgen,
-    /// Needs Linux and 16 GiB of memory.
+    /// Needs Linux and about 20 GiB of memory.
     Large,
     Lease,
     /// Needs `protoc`, because that builds etcd's client.
