@@ -27,6 +27,7 @@ use proptest::prelude::*;
 use synod_membership::configuration::{Configuration, History, Member, StoreId};
 use synod_paxos::log::{Body, Kind, Message, MultiPaxos};
 use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag, WriteId};
+use synod_transport::log::{Runs, Span};
 use synod_transport::machine::{Effects, Input, Machine, Message as _};
 use synod_transport::quorum::{Members, Static};
 use synod_transport::replication::{Command, Config, ConfigError, RestoreError};
@@ -91,6 +92,33 @@ pub(crate) fn answers_to_a_poll_do_not_count_for_other_members() {
         paxos.step(Instant::ZERO, input, &mut effects).unwrap();
     }
     assert_eq!(paxos.promised(), at.term.into(), "nodes 1 and 5 are no quorum");
+}
+
+/// The log had five durable entries. A snapshot replaces it, and nothing of that is durable yet.
+#[test]
+pub(crate) fn old_receipts_do_not_count_after_a_snapshot() {
+    let (id, from) = (NodeId::new(1), NodeId::new(2));
+    let members = Static::new(Members::new([id, from, NodeId::new(3)]).unwrap());
+    let mut paxos = MultiPaxos::new(Config::new(id), members, &LogSummary::default()).unwrap();
+    let old = Ballot::ZERO.next(from).unwrap();
+    let new = old.next(from).unwrap();
+    let message = |kind, ballot, body| {
+        Input::message(from, Message { kind, ballot, at: Position::ZERO, decided: LogIndex::ZERO, body })
+    };
+    let entries = Body::Entries(Span { after: Position::ZERO, runs: Runs::one(old.into(), 5) });
+    let at = Position { term: new.into(), index: LogIndex::new(3) };
+    let mut step = |input| {
+        paxos.step(Instant::ZERO, input, &mut Effects::default()).unwrap();
+        paxos.persisted().get()
+    };
+    step(message(Kind::Accept, old, entries));
+    assert_eq!(step(Input::Persisted(Receipt::attest(WriteId::new(1)))), 5);
+    step(message(Kind::Prepare, new, Body::Number(u64::MAX)));
+    assert_eq!(
+        step(Input::Snapshot { snapshot: SnapshotMeta { at, ..SnapshotMeta::default() }, stored: 0 }),
+        0
+    );
+    assert_eq!(step(Input::Persisted(Receipt::attest(WriteId::new(3)))), 3);
 }
 
 #[test]

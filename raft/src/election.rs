@@ -15,6 +15,9 @@ impl<H: ConfigurationHistory> Raft<H> {
     /// The election timeout has passed, or the caller asked for an election. With pre-vote, this node first asks
     /// whether it could win. A node that doesn't vote can't.
     pub(crate) fn campaign(&mut self, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
+        if self.role() == Role::Candidate {
+            self.disks.election_timed_out();
+        }
         self.reset_election_deadline(self.now);
         if self.is_bound_by_lease() {
             return Ok(());
@@ -49,8 +52,7 @@ impl<H: ConfigurationHistory> Raft<H> {
 
     /// A vote that this node asked for has arrived in this term or an earlier one.
     pub(crate) fn note_late_vote(&mut self, term: Term) {
-        let is_running = term == self.term() && self.role() == Role::Candidate;
-        if !is_running && self.leader.is_none() {
+        if term != self.term() || self.role() != Role::Candidate {
             self.disks.vote_was_late(&self.config);
         }
     }

@@ -229,7 +229,9 @@ impl<H: ConfigurationHistory> Raft<H> {
             return Ok(());
         }
         if self.writes.ballot <= self.writes.durable {
-            if let Some(from) = self.disks.ballot_durable(self.now, &self.config) {
+            // A new term alone must not restart the timer, or candidates that can't win would keep this node from campaigning.
+            let from = self.disks.ballot_durable(self.now, &self.config);
+            if let Some(from) = from.filter(|_| self.ballot.vote.is_some()) {
                 self.reset_election_deadline(from);
             }
         }

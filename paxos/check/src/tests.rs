@@ -48,6 +48,7 @@ fn test(fault: Fault) {
         }
         Fault::PromiseWithoutDisk => log_alone::a_node_without_its_log_promises_nothing,
         Fault::PollAcrossChanges => log_alone::answers_to_a_poll_do_not_count_for_other_members,
+        Fault::KeepOldReceipts => log_alone::old_receipts_do_not_count_after_a_snapshot,
         Fault::CountOldLogs
         | Fault::DecideOldEntries
         | Fault::OldHeartbeats

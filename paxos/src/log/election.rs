@@ -24,6 +24,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             self.reset_deadline(self.now);
             return Ok(());
         }
+        if matches!(self.state, State::Preparing(_)) {
+            self.disks.election_timed_out();
+        }
         self.step_down(None, effects);
         if !self.history.may_campaign(self.config.id) {
             return Ok(());
@@ -75,8 +78,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
 
     /// A promise for one of this node's ballots has arrived.
     pub(super) fn note_late_promise(&mut self, ballot: Ballot) {
-        let is_running = ballot == self.promised && matches!(self.state, State::Preparing(_));
-        if !is_running && self.leader.is_none() {
+        if ballot != self.promised || !matches!(self.state, State::Preparing(_)) {
             self.disks.vote_was_late(&self.config);
         }
     }

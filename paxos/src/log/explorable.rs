@@ -57,7 +57,7 @@ where
                 leader.peers.iter_mut().for_each(Progress::forget_heartbeat);
             }
             State::Preparing(preparing) => {
-                (preparing.retry_at, preparing.fetch) = (Instant::ZERO, Default::default())
+                (preparing.retry_at, preparing.fetch) = (Instant::ZERO, Default::default());
             }
             _ => {}
         }

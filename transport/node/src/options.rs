@@ -44,7 +44,8 @@ pub struct Options {
     ///
     /// Default: 64 MiB. A restart replays that in about a second.
     pub snapshot_after_bytes: u64,
-    /// Take a snapshot after this many commands, however short they are.
+    /// Take a snapshot after this many commands, however short they are. If the last one is longer than `snapshot_after_bytes`, also wait
+    /// for one command per 64 bytes of it.
     ///
     /// Default: one million.
     pub snapshot_after_commands: u64,

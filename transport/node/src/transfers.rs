@@ -23,7 +23,7 @@ use synod_transport::wire::Writer;
 use crate::background::Background;
 use crate::chunk_sizes::ChunkSizes;
 use crate::error::{NodeError, SnapshotError};
-use crate::options::Options;
+use crate::options::{COST_BYTES, Options};
 use crate::request::SnapshotReply;
 use crate::store_work::{Job, Outcome, Store, StoreWork};
 use crate::sync::mpsc;
@@ -116,7 +116,10 @@ impl<T: Message> Transfers<T> {
         let is_due = if is_sending {
             self.grown.1 >= most.saturating_mul(4)
         } else {
-            self.grown.0 >= options.snapshot_after_commands || self.grown.1 >= most
+            // Otherwise, filling a large state with short commands would take quadratic time.
+            let is_large = self.newest_len > options.snapshot_after_bytes;
+            let least = if is_large { self.newest_len / COST_BYTES as u64 } else { 0 };
+            self.grown.0 >= options.snapshot_after_commands.max(least) || self.grown.1 >= most
         };
         if is_due && !self.saving && self.work.is_some() {
             self.start();
@@ -303,5 +306,17 @@ mod tests {
         assert!(starts(Instant::ZERO, 10, 0));
         assert!(!starts(now, 1_000_000, 3999));
         assert!(starts(now, 0, 4000));
+    }
+
+    #[test]
+    fn a_large_state_needs_more_commands_for_its_next_snapshot() {
+        let starts = |newest_len, commands| {
+            let mut transfers = Transfers::<Infallible>::new(Some(Box::new(MemSnapshotStore::new(1))));
+            transfers.newest_len = newest_len;
+            transfers.grow(commands, 0, Instant::ZERO, &Options::default());
+            transfers.saving
+        };
+        assert!(starts(64 << 20, 1_000_000));
+        assert!(!starts(640_000_000, 9_999_999) && starts(640_000_000, 10_000_000));
     }
 }

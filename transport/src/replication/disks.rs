@@ -25,9 +25,10 @@ pub struct DiskLatency {
     ballot_since: Option<Instant>,
     /// How long the last write took that was timed.
     own: Duration,
-    /// The allowance that late votes have shown to be necessary, and whether it was raised since the last ballot.
+    /// The allowance that late votes have shown to be necessary.
     voters: Duration,
-    is_raised: bool,
+    /// Whether an election of this node has timed out since that was raised.
+    has_timed_out: bool,
     /// On a leader: an entry that isn't durable here yet.
     watched: Option<Watched>,
 }
@@ -43,7 +44,7 @@ impl DiskLatency {
     /// A new term or vote is being written.
     pub fn ballot_written(&mut self, now: Instant) {
         self.ballot_since.get_or_insert(now);
-        (self.is_raised, self.watched) = (false, None);
+        self.watched = None;
     }
 
     /// The current term and vote are durable. Returns when the election timeout begins anew, if disks are slow.
@@ -53,16 +54,21 @@ impl DiskLatency {
         Some(self.allowance(config)).filter(|it| !it.is_zero()).map(|it| now.plus(it))
     }
 
-    /// A vote has arrived for an election that this node has given up, and there is still no leader.
+    /// An election of this node has ended without a result.
+    pub fn election_timed_out(&mut self) {
+        self.has_timed_out = true;
+    }
+
+    /// A vote has arrived for an election that this node has given up.
     pub fn vote_was_late(&mut self, config: &Config) {
-        if !core::mem::replace(&mut self.is_raised, true) {
+        if core::mem::take(&mut self.has_timed_out) {
             self.voters = self.allowance(config).saturating_mul(2).max(config.election_timeout);
         }
     }
 
     /// An election has succeeded.
     pub fn leader_found(&mut self) {
-        (self.voters, self.watched) = (self.voters / 2, None);
+        (self.voters, self.has_timed_out, self.watched) = (self.voters / 2, false, None);
     }
 
     /// How much longer than usual to wait for something that needs a peer's disk. Zero while syncs are short.
@@ -137,7 +143,7 @@ mod tests {
     fn late_votes_double_the_allowance_once_per_election() {
         let mut disks = DiskLatency::default();
         for expected in [1, 2, 4, 8, 16, 16] {
-            disks.ballot_written(Instant::ZERO);
+            disks.election_timed_out();
             (0..2).for_each(|_| disks.vote_was_late(&config()));
             assert_eq!(disks.allowance(&config()).as_secs(), expected);
         }

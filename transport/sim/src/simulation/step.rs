@@ -83,6 +83,21 @@ impl<M: Machine> Simulation<M> {
         }
     }
 
+    /// Keeps an event until the node can handle it.
+    fn defer(&mut self, at: usize, what: SimEvent) {
+        let Some(node) = self.nodes.get_mut(at) else { return };
+        let paused = node.paused;
+        if node.deferred.len() < self.options.in_flight {
+            node.deferred.push(what);
+        } else if let SimEvent::Deliver { from, frame, .. } = &what {
+            let why = Some("message-to-overloaded-node");
+            self.note(|| frame_note::<M>("Drop", (*from, id(at)), frame, why));
+        }
+        if !paused {
+            self.count("waited-for-disk");
+        }
+    }
+
     /// Passes an event to a node. If the node is paused or its disk is too slow, the event has to wait.
     fn at_node(&mut self, what: SimEvent) -> Option<usize> {
         let (SimEvent::Deliver { at, .. }
@@ -110,16 +125,7 @@ impl<M: Machine> Simulation<M> {
         let room = host.store().unsynced() < self.soft_window && host.has_room();
         let wants_room = !matches!(what, SimEvent::Synced { .. });
         if node.paused || (wants_room && !room && !host.store().is_failed()) {
-            let (held, paused) = (node.deferred.len(), node.paused);
-            if held < self.options.in_flight {
-                node.deferred.push(what);
-            } else if let SimEvent::Deliver { from, frame, .. } = &what {
-                let why = Some("message-to-overloaded-node");
-                self.note(|| frame_note::<M>("Drop", (*from, id(at)), frame, why));
-            }
-            if !paused {
-                self.count("waited-for-disk");
-            }
+            self.defer(at, what);
             return None;
         }
         let now = node.clock.reading(self.now);
