@@ -24,7 +24,7 @@ VARIABLES
     promises,       \* For each ballot, who has promised it, with what they had accepted.
     proposed,       \* For each ballot, a set with its value, if it has one.
     votes,          \* For each ballot, who has accepted it.
-    absent          \* Who has listed its registers in version 2, and didn't have this one.
+    absent          \* Who didn't have the register at some time in version 2, and leaves it out of its list.
 
 vars == <<usedIn, latest, version, promised, accepted, promises, proposed, votes, absent>>
 
@@ -67,11 +67,13 @@ Propose(b) ==
     /\ promises' = [promises EXCEPT ![b] = {}]
     /\ UNCHANGED <<usedIn, latest, version, promised, accepted, votes, absent>>
 
-Accept(a, b) ==
+Vote(a, b) ==
     /\ Hears(a, usedIn[b]) /\ b >= promised[a] /\ proposed[b] # {}
     /\ promised' = [promised EXCEPT ![a] = b] /\ accepted' = [accepted EXCEPT ![a] = b]
     /\ votes' = [votes EXCEPT ![b] = @ \cup {a}]
-    /\ UNCHANGED <<usedIn, latest, promises, proposed, absent>>
+    /\ UNCHANGED <<usedIn, latest, promises, proposed>>
+
+Accept(a, b) == Vote(a, b) /\ UNCHANGED absent
 
 Forget(a, b) ==
     /\ b \in Deletes /\ accepted[a] = b /\ votes[b] = Members(usedIn[b])
@@ -79,9 +81,16 @@ Forget(a, b) ==
     /\ UNCHANGED <<usedIn, latest, version, promised, promises, proposed, votes, absent>>
 
 List(a) ==
-    /\ latest = 2 /\ a \in Old /\ Hears(a, 2) /\ accepted[a] = 0
+    /\ latest = 2 /\ a \in Old /\ Hears(a, 2)
+    /\ accepted[a] = 0 \/ (Fault = "omit-rewritten" /\ accepted[a] # 0 /\ usedIn[accepted[a]] = 2)
     /\ absent' = absent \cup {a}
     /\ UNCHANGED <<usedIn, latest, promised, accepted, promises, proposed, votes>>
+
+(* An acceptor that gets its first value in version 2 leaves the register out of all its lists. So registers that are created during the change
+   don't prolong it. It must not leave out one that it has merely written again: the new value may never be chosen. *)
+Create(a, b) ==
+    /\ latest = 2 /\ a \in Old /\ usedIn[b] = 2 /\ accepted[a] = 0
+    /\ Vote(a, b) /\ absent' = absent \cup {a}
 
 (* Any ballot of version 2 copies the register. If a quorum doesn't have the register, there is nothing to copy. *)
 IsCopied == IsMajority(absent, Old) \/ \E b \in Ballots : usedIn[b] = 2 /\ IsChosen(b)
@@ -94,7 +103,7 @@ Advance ==
 ---------------------------------------------------------------------------------
 Next ==
     \/ Advance \/ \E a \in Acceptors : List(a)
-    \/ \E b \in Ballots : Propose(b) \/ \E n \in Acceptors : Promise(n, b) \/ Accept(n, b) \/ Forget(n, b)
+    \/ \E b \in Ballots : Propose(b) \/ \E n \in Acceptors : Promise(n, b) \/ Accept(n, b) \/ Create(n, b) \/ Forget(n, b)
 Spec == Init /\ [][Next]_vars
 
 (* Every proposal builds on what was chosen before it, unless the register was deleted in between. *)

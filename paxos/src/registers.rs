@@ -20,13 +20,17 @@
 
 mod change;
 mod explorable;
+mod listing;
 mod members;
 mod message;
+mod pace;
+mod reconfiguration;
+mod retry;
 mod round;
 mod view;
 
-use core::time::Duration;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use synod_transport::ids::{Ballot, NodeId, Tag, Term, WriteId};
@@ -37,10 +41,13 @@ use synod_transport::store::{Cell, LogSummary, Write};
 use synod_transport::time::Instant;
 
 pub use change::{Change, Command, News, Value};
+use listing::Scan;
 pub use message::{Kind, Message};
 use message::{hard_state, load, numbers, save};
+use pace::{PING, Pace, Resend, TICK};
+use reconfiguration::Reconfiguration;
 use round::{Next, Round};
-use view::{NEXT_VIEW, PREFIX, Reconfiguration, VIEW, View};
+use view::{NEXT_VIEW, PREFIX, VIEW, View};
 
 use crate::single::{Acceptor, Proposal};
 
@@ -50,10 +57,6 @@ const MAX_ROUNDS: usize = 1024;
 const MAX_READY: usize = 4096;
 /// The longest value that it remembers for this.
 const MAX_READY_VALUE: usize = 4096;
-/// The shortest time before a node repeats a message. The wait doubles with each repetition.
-const TICK: Duration = Duration::from_millis(25);
-/// How long a node tries to complete a command.
-const PATIENCE: Duration = Duration::from_secs(2);
 /// No node begins this many rounds at once. A ballot that is further ahead comes from a broken node.
 const MAX_ROUNDS_AHEAD: u64 = 1 << 40;
 
@@ -61,7 +64,8 @@ type EffectsOf<H> = Effects<Message, News<<H as ConfigurationHistory>::Configura
 
 /// A node that stores registers and changes them for its callers.
 ///
-/// It handles one command at a time for each register, and refuses others as [`Refusal::Busy`].
+/// It handles one command at a time for each register, and refuses others as [`Refusal::Busy`]. A command ends as [`News::Unknown`] if no
+/// quorum has answered for 2 s (longer for large values), or after 30 s.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Registers<H = Static> {
     id: NodeId,
@@ -71,6 +75,10 @@ pub struct Registers<H = Static> {
     /// The write that stores the view.
     view_write: WriteId,
     reconfiguration: Option<Reconfiguration<H>>,
+    /// The pages of keys that this node is collecting, and for whom.
+    scans: BTreeMap<NodeId, Scan>,
+    pace: Pace,
+    is_disk_full: bool,
     last_write: WriteId,
     durable: WriteId,
     rounds: BTreeMap<Bytes, Round>,
@@ -102,6 +110,9 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             stored_version,
             view_write: WriteId::ZERO,
             reconfiguration: None,
+            scans: BTreeMap::new(),
+            pace: Pace::default(),
+            is_disk_full: false,
             last_write: WriteId::ZERO,
             durable: WriteId::ZERO,
             rounds: BTreeMap::new(),
@@ -112,6 +123,16 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             started: 0,
             seed: Rng::new(seed).next_u64(),
         })
+    }
+
+    /// Tells the node whether its store is waiting for space. As long as it is, the node takes part in reads only, so no writes pile up.
+    /// Commands that need a write end as [`News::Unknown`].
+    pub fn set_disk_full(&mut self, is_full: bool) {
+        self.is_disk_full = is_full;
+        if is_full {
+            // So a change ends before any other node has heard of it.
+            self.ready.clear();
+        }
     }
 
     fn on_command(
@@ -151,17 +172,21 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         cell: &Cell,
         out: &mut EffectsOf<H>,
     ) {
+        if matches!(message.kind, Kind::Seen | Kind::Promise | Kind::Accepted | Kind::Rejected | Kind::Listed)
+        {
+            self.pace.on_answer(now, from, &message);
+        }
         match message.kind {
             Kind::View if message.version > self.view.version => {
                 self.install(now, message.version, message.value.unwrap_or_default(), out);
             }
             _ if message.version != self.view.version => self.send_view(from, out),
-            Kind::List => {
-                let value = (!cell.is_empty()).then(|| cell.key.clone());
-                self.reply(from, Message { kind: Kind::Listed, value, ..message }, out);
-            }
+            Kind::List => self.on_list(from, message, cell, out),
             Kind::Listed => self.on_listed(now, from, message, out),
             _ if self.view.members.slot(from).is_none() || message.key == VIEW => {}
+            // An answer to a ping would make others wait for votes.
+            Kind::Look if self.is_disk_full && message.key == PING => {}
+            Kind::Prepare | Kind::Accept | Kind::Forget if self.is_disk_full => {}
             Kind::Look | Kind::Prepare | Kind::Accept | Kind::Forget => self.answer(from, message, cell, out),
             _ => self.on_answer(now, from, &message, out),
         }
@@ -215,8 +240,24 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             return self.reply(from, reply, out);
         }
         self.ready.remove(&asked.key);
-        let write = self.write(save(asked.key, &acceptor, accepted_in), out);
+        let write = self.write(save(asked.key, &acceptor, accepted_in, cell), out);
         out.send_after(write, from, reply);
+    }
+
+    /// Adds a cell to a page of keys. Only messages come with a cell, so the node asks itself for the next one until the page is complete.
+    fn on_list(&mut self, from: NodeId, request: Message, cell: &Cell, out: &mut EffectsOf<H>) {
+        let (asker, mut scan) = match Scan::continued_for(&request).filter(|_| from == self.id) {
+            Some(asker) => match self.scans.entry(asker) {
+                Entry::Occupied(scan) if scan.get().is_at(&request.key) => (asker, scan.remove()),
+                _ => return,
+            },
+            None => (from, Scan::new(request)),
+        };
+        if let Some(answer) = scan.visit(cell) {
+            return self.reply(asker, answer, out);
+        }
+        out.send(self.id, scan.continuation(asker));
+        self.scans.insert(asker, scan);
     }
 
     /// Every answer promises to ignore earlier versions, so the view must be durable first.
@@ -270,22 +311,29 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         }
         let is_read = change == Change::Read;
         self.started += 1;
-        let mut round = Round::new(tag, change, now.plus(PATIENCE), self.seed.wrapping_add(self.started));
+        let mut round = Round::new(tag, change, now, self.seed.wrapping_add(self.started));
         if !is_read {
             if let Some((ballot, value)) = self.ready.remove(&key) {
                 round.propose(ballot, &value);
             }
         }
-        self.send(&key, &round, out);
+        self.send(now, &key, &mut round, out);
         self.rounds.insert(key, round);
     }
 
-    /// Sends the current request of a round to all acceptors that haven't answered it.
-    fn send(&self, key: &Bytes, round: &Round, out: &mut EffectsOf<H>) {
-        let message = round.request(self.id, self.view.version, key);
-        let is_first = message.kind == Kind::Prepare && message.ballot == Ballot::ZERO;
+    /// Sends a new request of a round.
+    fn send(&mut self, now: Instant, key: &Bytes, round: &mut Round, out: &mut EffectsOf<H>) {
+        let (message, own) =
+            (round.request(self.id, self.view.version, key), self.view.members.slot(self.id));
+        // With a full disk, this node misses changes. Its outdated value would make a read write.
+        let excused = own.filter(|own| {
+            self.is_disk_full
+                && self.view.works_without(key, self.pace.suspects(now, &self.view.members).with(*own))
+        });
+        round.resend = Resend::new(now);
         for (slot, peer) in self.view.members.ids().iter().enumerate() {
-            if !round.has_answer(slot) && (!is_first || *peer == self.id) {
+            if round.awaits(slot, own) && Some(slot) != excused {
+                self.pace.on_request(now, *peer);
                 out.send(*peer, message.clone());
             }
         }
@@ -297,7 +345,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         let Some(mut round) = self.rounds.remove(&answer.key) else { return };
         match round.on_answer(slot, own, answer, &self.view) {
             Next::Wait => {}
-            Next::Ask => self.send(&answer.key, &round, out),
+            Next::Ask => self.send(now, &answer.key, &mut round, out),
             Next::Done { value: Some(view), .. } if answer.key == NEXT_VIEW => {
                 return self.install(now, self.view.version.saturating_add(1), view, out);
             }
@@ -318,25 +366,10 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
                 round.report(News::Done { value, changed }, out);
                 return self.on_copied(now, &answer.key, out);
             }
-            Next::GiveUp => return round.report(News::Unknown, out),
         }
-        self.rounds.insert(answer.key.clone(), round);
-    }
-
-    fn on_tick(&mut self, now: Instant, out: &mut EffectsOf<H>) {
-        for (key, mut round) in core::mem::take(&mut self.rounds) {
-            if now >= round.deadline {
-                round.report(News::Unknown, out);
-                continue;
-            }
-            if round.on_tick() {
-                self.send(&key, &round, out);
-            }
-            self.rounds.insert(key, round);
+        if self.survives_rivals(now, &answer.key, &mut round, out) {
+            self.rounds.insert(answer.key.clone(), round);
         }
-        self.retry_reconfiguration(now, out);
-        let is_idle = self.rounds.is_empty() && self.reconfiguration.is_none();
-        self.next_tick = if is_idle { Instant::MAX } else { now.plus(TICK) };
     }
 }
 
@@ -375,6 +408,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Machine for Registers<H> {
                     self.view.news().into_iter().for_each(|news| out.report(None, news));
                 }
                 self.durable = receipt.through();
+                self.pace.on_durable(now, self.durable);
             }
             Input::Propose { tag, .. } | Input::Read { tag } => {
                 out.events.push(Event::Refused { tag, reason: Refusal::Unsupported });
@@ -383,6 +417,9 @@ impl<H: ConfigurationHistory + Clone + Eq> Machine for Registers<H> {
         }
         if now >= self.next_tick {
             self.on_tick(now, out);
+        }
+        if self.last_write > self.durable {
+            self.pace.on_write(now, self.last_write);
         }
         out.wake_at = self.next_tick;
         Ok(())

@@ -1,5 +1,10 @@
 //! Multi-Paxos on `synod-node`, in virtual time: how proposals end, and elections that the caller starts.
-#![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
+
+#[path = "node/registers.rs"]
+mod registers;
+#[path = "node/timed.rs"]
+mod timed;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

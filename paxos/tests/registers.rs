@@ -353,6 +353,48 @@ pub(crate) fn paxos_s18_registers_move_to_the_new_members() {
     (0..300).for_each(|key| assert_eq!(cluster.run_key(4, key.to_string(), Change::Read).0, done("a")));
 }
 
+/// Of the quorum that lists them, one node has only the first keys, and the other only the last ones.
+#[test]
+pub(crate) fn pages_that_end_at_different_keys_skip_no_register() {
+    let mut cluster = Cluster::new();
+    for key in 100..200 {
+        cluster.down = Some(usize::from(key < 150));
+        cluster.run_key(2, key.to_string(), Change::Write(Some("a".into())));
+    }
+    cluster.down = Some(2);
+    assert_eq!(cluster.reconfigure(0, &[3]), News::Reconfigured);
+    (100..200).for_each(|key| assert_eq!(cluster.run_key(3, key.to_string(), Change::Read).0, done("a")));
+}
+
+/// All old members have the register in the version of the change, but the new one doesn't.
+#[test]
+pub(crate) fn a_register_is_copied_although_a_write_to_it_has_failed() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    cluster.loses = |to, message| to > 2 && message.kind == Kind::Accept;
+    assert_eq!(cluster.reconfigure(0, &[3]), News::Unknown);
+    cluster.down = Some(0);
+    cluster.loses = |_, _| false;
+    assert_eq!(cluster.reconfigure(1, &[3]), News::Reconfigured);
+    assert_eq!(cluster.run(3, Change::Read).0, done("a"));
+}
+
+#[test]
+fn a_node_with_a_full_disk_writes_nothing_and_still_reads() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    cluster.nodes[0].set_disk_full(true);
+    let before = cluster.cells[0].clone();
+    cluster.write(1, "b");
+    let (answer, _, ticks) = cluster.run(0, Change::Write(Some("c".into())));
+    assert_eq!((answer, ticks), (News::Unknown, 1));
+    cluster.write(1, "d");
+    assert_eq!(cluster.run(0, Change::Read).0, done("d"));
+    assert_eq!(cluster.cells[0], before);
+    cluster.nodes[0].set_disk_full(false);
+    cluster.write(0, "e");
+}
+
 #[test]
 pub(crate) fn paxos_s24_old_members_stay_until_every_register_is_copied() {
     // Another node continues the change, undoes it, or shrinks the cluster instead.

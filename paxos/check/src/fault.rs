@@ -88,6 +88,14 @@ synod_plant::faults! {
     ListAlone = "list-alone" breaks "registers are linearizable"
         edit("registers::members::copy_next", "work.has_quorum(&self.view.current, Phase::One)", "!work.listed.is_empty()");
 
+    /// A register isn't listed if it was written again during the change, although that write may never be chosen.
+    OmitRewritten = "omit-rewritten" breaks "registers are linearizable"
+        edit("registers::message::save", "created_in(before).unwrap_or(version)", "version");
+
+    /// The next page begins after the longest of the pages, not the shortest.
+    SkipKeys = "skip-keys" breaks "registers are linearizable"
+        edit("registers::reconfiguration::take_pages", "ends.min()", "ends.max()");
+
     /// Requests of earlier versions are answered.
     OldVersion = "old-version" breaks "registers are linearizable"
         edit("registers::on_message", "message.version != self.view.version", "message.version > self.view.version");

@@ -29,6 +29,8 @@ fn test(fault: Fault) {
             registers_alone::paxos_s24_old_members_stay_until_every_register_is_copied
         }
         Fault::ListAlone => registers_alone::paxos_s18_registers_move_to_the_new_members,
+        Fault::OmitRewritten => registers_alone::a_register_is_copied_although_a_write_to_it_has_failed,
+        Fault::SkipKeys => registers_alone::pages_that_end_at_different_keys_skip_no_register,
         Fault::OldVersion => registers_alone::a_node_that_missed_its_removal_cannot_write,
         Fault::BallotsOnly => registers_alone::a_later_version_wins_over_a_higher_ballot,
         Fault::ReadOldVersion => registers_alone::the_first_read_in_a_version_writes_the_value_again,

@@ -10,6 +10,7 @@ use synod_transport::machine::{Fatal, Role};
 use synod_transport::quorum::{QuorumSystem, Static};
 use synod_transport::store::HardState;
 
+use super::pace::Pace;
 use super::{Change, Command, Registers};
 
 impl<Q: QuorumSystem + Clone + Eq + Hash + Debug + Send + Sync> Explorable for Registers<Static<Q>> {
@@ -33,6 +34,7 @@ impl<Q: QuorumSystem + Clone + Eq + Hash + Debug + Send + Sync> Explorable for R
     fn normalize(&mut self) {
         let pending = self.last_write.get() - self.durable.get();
         (self.last_write, self.durable) = (WriteId::new(pending), WriteId::ZERO);
+        self.pace = Pace::default();
     }
 
     /// Ballots contain ids, so nodes can't be exchanged.

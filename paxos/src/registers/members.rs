@@ -2,7 +2,7 @@
 //!
 //! 1. Check that the new members answer.
 //! 2. Agree on a view in which every write also needs a quorum of the new members.
-//! 3. Read every register. The first read in a version writes the value again, which copies it.
+//! 3. [List](super::listing) and read every older register. The first read in a version writes the value again, which copies it.
 //! 4. Agree on a view with only the new members, and wait until they know it.
 //!
 //! Every message carries the version of its sender's view, and counts only in that version. `spec/RegisterMembers.tla` specifies this.
@@ -12,19 +12,18 @@ use core::time::Duration;
 use bytes::Bytes;
 use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Event, Refusal};
-use synod_transport::quorum::{ConfigurationHistory, Phase, QuorumSystem as _};
+use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase, QuorumSystem as _};
 use synod_transport::store::Cell;
 use synod_transport::time::Instant;
 
-use super::view::{NEXT_VIEW, Reconfiguration, VIEW, View};
+use super::listing::Page;
+use super::pace::MAX_TIME;
+use super::reconfiguration::Reconfiguration;
+use super::view::{NEXT_VIEW, VIEW, View};
 use super::{Change, EffectsOf, Kind, Message, News, Registers};
 
-/// How long a change of the members may make no progress.
+/// How long a change of the members may make no progress without a quorum.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How many registers are copied at the same time.
-const MAX_COPYING: usize = 256;
-/// Without this limit, a node that is a quorum by itself would list all keys without a pause.
-const MAX_KEYS_PER_TICK: usize = 4096;
 
 impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
     pub(super) fn reconfigure(&mut self, now: Instant, tag: Tag, goal: H, out: &mut EffectsOf<H>) {
@@ -37,41 +36,46 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         if self.reconfiguration.is_some() {
             out.events.push(Event::Refused { tag, reason: Refusal::Busy });
         } else if is_valid || target.as_ref() == Some(&goal) {
-            self.reconfiguration = Some(Reconfiguration::new(tag, goal, *highest, false, now.plus(PATIENCE)));
-            self.ask_for_keys(out);
+            self.reconfiguration = Some(Reconfiguration::new(tag, goal, *highest, false, now));
+            self.ask_for_keys(now, out);
         } else {
             out.report(Some(tag), News::InvalidGoal);
         }
     }
 
-    /// The answers also show who is running and knows the view.
-    fn ask_for_keys(&self, out: &mut EffectsOf<H>) {
-        let Some(work @ Reconfiguration { cursor: Some(cursor), .. }) = &self.reconfiguration else { return };
-        let asked = if self.view.target.is_some() { &self.view.members } else { work.goal.members() };
+    /// The answers also show who is running and knows the view. Only the keys of current members matter, and only while they are copied.
+    fn ask_for_keys(&mut self, now: Instant, out: &mut EffectsOf<H>) {
+        let (Some(work), view) = (&mut self.reconfiguration, &self.view) else { return };
+        let Some(cursor) = &work.cursor else { return };
+        work.asked_at = now;
+        let asked = if view.target.is_some() { &view.members } else { work.goal.members() };
         for id in asked.ids().iter().filter(|id| !work.listed.contains_key(id)) {
-            out.send(*id, Message::new(Kind::List, self.view.version, cursor.clone()));
+            let is_source =
+                view.target.as_ref() == Some(&work.goal) && view.current.members().slot(*id).is_some();
+            let accepted_in = if is_source { work.page_bytes } else { 0 };
+            self.pace.on_request(now, *id);
+            out.send(*id, Message { accepted_in, ..Message::new(Kind::List, view.version, cursor.clone()) });
         }
     }
 
     pub(super) fn on_listed(&mut self, now: Instant, from: NodeId, answer: Message, out: &mut EffectsOf<H>) {
-        let Some(work) = &mut self.reconfiguration else { return };
-        if work.cursor.as_ref() == Some(&answer.key) && answer.value.iter().all(|next| *next > answer.key) {
-            work.listed.insert(from, answer.value);
-            self.advance(now, out);
-        }
+        let (Some(work), Some(page)) = (&mut self.reconfiguration, Page::decode(answer)) else { return };
+        work.add_page(from, from == self.id, page);
+        self.advance(now, out);
     }
 
     /// A register was read or changed in the current version, so it needs no copy any more.
     pub(super) fn on_copied(&mut self, now: Instant, key: &Bytes, out: &mut EffectsOf<H>) {
-        let Some(work) = &mut self.reconfiguration else { return };
-        if work.copying.remove(key) {
-            work.deadline = now.plus(PATIENCE);
+        if self.reconfiguration.as_mut().is_some_and(|work| work.end_copy(now, key, self.pace.disk())) {
             self.advance(now, out);
         }
     }
 
     /// Takes the next step toward the goal. It follows from the view, so any node can continue a change that was interrupted.
     fn advance(&mut self, now: Instant, out: &mut EffectsOf<H>) {
+        while let Some(key) = self.reconfiguration.as_mut().and_then(|work| work.next_copy(now)) {
+            self.start(now, None, key, Change::Read, out);
+        }
         let (Some(work), view) = (&mut self.reconfiguration, &self.view) else { return };
         let next = match &view.target {
             None if !work.reaches_goal() => return,
@@ -89,35 +93,42 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         self.start(now, None, NEXT_VIEW, Change::CompareAndSet { expect: None, new: Some(next) }, out);
     }
 
-    /// Every chosen value is on some node of each quorum. So the lowest key that a quorum reports skips no register. The goal must answer too,
+    /// Every chosen value is on some node of each quorum. So the keys that a quorum reports skip no register. The goal must answer too,
     /// or a cluster without registers could hand over to nodes that have failed.
     fn copy_next(&mut self, now: Instant, out: &mut EffectsOf<H>) {
         let Some(work) = &mut self.reconfiguration else { return };
-        let has_room = work.copying.len() < MAX_COPYING && work.recent < MAX_KEYS_PER_TICK;
-        if has_room
+        if work.has_room()
             && work.has_quorum(&self.view.current, Phase::One)
             && work.has_quorum(&work.goal, Phase::Two)
         {
-            work.cursor = core::mem::take(&mut work.listed).into_values().flatten().min();
-            let Some(key) = work.cursor.clone() else { return self.advance(now, out) };
-            work.recent += 1;
-            work.copying.insert(key.clone());
-            self.start(now, None, key, Change::Read, out);
-            self.ask_for_keys(out);
+            work.take_pages(now, &self.view.current);
+            self.ask_for_keys(now, out);
+            self.advance(now, out);
         }
     }
 
     /// Repeats whatever was lost or has failed.
-    pub(super) fn retry_reconfiguration(&mut self, now: Instant, out: &mut EffectsOf<H>) {
+    pub(super) fn retry_reconfiguration(
+        &mut self,
+        now: Instant,
+        unreachable: NodeSet,
+        out: &mut EffectsOf<H>,
+    ) {
         let Some(work) = &mut self.reconfiguration else { return };
-        if now >= work.deadline {
+        // A quorum that still answers is only slow.
+        let is_slow = (work.has_decided || work.proposed.is_some() || self.view.target.is_some())
+            && self.view.works_without(&VIEW, unreachable);
+        if now.since(work.progress_at) >= if is_slow { MAX_TIME } else { PATIENCE } {
             return self.end_reconfiguration(News::Unknown, out);
         }
-        work.recent = 0;
-        for key in work.copying.clone() {
+        let asks_again = work.on_tick(now, &self.view.current);
+        for key in work.copying.keys().cloned().collect::<Vec<_>>() {
             self.start(now, None, key, Change::Read, out);
         }
-        self.ask_for_keys(out);
+        if asks_again {
+            self.ask_for_keys(now, out);
+            self.view.members.ids().iter().for_each(|id| self.pace.ping(now, *id, self.view.version, out));
+        }
         self.advance(now, out);
     }
 
@@ -143,26 +154,28 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         out.cells.push(Cell::empty(NEXT_VIEW));
         let removed = before.members.ids().iter().filter(|id| self.view.members.slot(**id).is_none());
         removed.chain(self.view.members.ids()).for_each(|id| self.send_view(*id, out));
-        self.restart_rounds(out);
+        self.restart_rounds(now, out);
         let Some(Reconfiguration { tag, goal, highest, proposed, .. }) = self.reconfiguration.take() else {
             return;
         };
         if proposed == Some(encoded) {
-            self.reconfiguration = Some(Reconfiguration::new(tag, goal, highest, true, now.plus(PATIENCE)));
-            self.ask_for_keys(out);
+            self.reconfiguration = Some(Reconfiguration::new(tag, goal, highest, true, now));
+            self.ask_for_keys(now, out);
         } else {
             out.report(Some(tag), News::Unknown);
         }
     }
 
     /// Promises and votes of an earlier version no longer count.
-    fn restart_rounds(&mut self, out: &mut EffectsOf<H>) {
+    fn restart_rounds(&mut self, now: Instant, out: &mut EffectsOf<H>) {
         self.ready.clear();
         self.deleted.clear();
+        self.scans.clear();
+        self.pace.retain(&self.view.members);
         for (key, mut round) in core::mem::take(&mut self.rounds) {
             if round.tag.is_some() && !round.may_have_changed() {
                 round.begin();
-                self.send(&key, &round, out);
+                self.send(now, &key, &mut round, out);
                 self.rounds.insert(key, round);
             } else {
                 round.report(News::Unknown, out);

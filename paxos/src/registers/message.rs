@@ -14,7 +14,7 @@ use crate::single::{Acceptor, Proposal};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Kind {
-    /// Asks for the accepted value, and changes nothing.
+    /// Asks for the accepted value, and changes nothing. With the empty key, which no register has, it is a ping.
     Look,
     /// Answers it.
     Seen,
@@ -30,9 +30,9 @@ pub enum Kind {
     Rejected,
     /// All nodes have accepted that the register is deleted, so the acceptor can forget it. There is no answer.
     Forget,
-    /// Asks for the first key after this one.
+    /// Asks for the keys after this one: as many as fit into `accepted_in` bytes, or with zero, only the first.
     List,
-    /// Answers it. The value is that key, if there is one.
+    /// Answers it. If `accepted` is zero, the value is that one key, if there is one. Otherwise it is a page of keys.
     Listed,
     /// The value contains the members in the sender's version. There is an answer only if the receiver has a later version.
     View,
@@ -137,12 +137,19 @@ pub(super) fn load(cell: &Cell, floor: Ballot) -> (Acceptor<Value>, u64) {
     (Acceptor::restore(promised, accepted), version)
 }
 
-/// The cell that stores an acceptor.
-pub(super) fn save(key: Bytes, acceptor: &Acceptor<Value>, version: u64) -> Cell {
+/// The version in which the acceptor got its first value, or zero if an earlier release has written the cell. `None` if it has no value.
+pub(super) fn created_in(cell: &Cell) -> Option<u64> {
+    let [_, accepted, _, created_in] = numbers(&cell.head);
+    (accepted > 0).then_some(created_in)
+}
+
+/// The cell that stores an acceptor after a change of `before`.
+pub(super) fn save(key: Bytes, acceptor: &Acceptor<Value>, version: u64, before: &Cell) -> Cell {
     let ballot = acceptor.accepted().map_or(Ballot::ZERO, |accepted| accepted.ballot);
     let value = acceptor.accepted().and_then(|accepted| accepted.value.as_ref());
     let body = value.map_or_else(Bytes::new, |value| [&[1], &value[..]].concat().into());
-    let head = hard_state([Term::from(acceptor.promised()).get(), Term::from(ballot).get(), version]);
+    let [promised, ballot] = [acceptor.promised(), ballot].map(|it| Term::from(it).get());
+    let head = hard_state([promised, ballot, version, created_in(before).unwrap_or(version)]);
     Cell { key, head, body }
 }
 

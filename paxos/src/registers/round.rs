@@ -9,6 +9,7 @@ use synod_transport::time::Instant;
 
 use super::change::{Change, Value};
 use super::message::{Kind, Message};
+use super::pace::{Resend, TICK};
 use super::view::View;
 use crate::single::{Choice, Promise, Proposal, choose};
 
@@ -16,7 +17,10 @@ use crate::single::{Choice, Promise, Proposal, choose};
 pub(super) struct Round {
     /// `None` if the round is part of a change of the members.
     pub(super) tag: Option<Tag>,
-    pub(super) deadline: Instant,
+    pub(super) begun_at: Instant,
+    /// The length of the longest value that it has sent or received.
+    pub(super) bytes: usize,
+    pub(super) resend: Resend,
     change: Change,
     /// Zero until this node has promised it to itself.
     ballot: Ballot,
@@ -27,11 +31,9 @@ pub(super) struct Round {
     highest: Ballot,
     /// Different for each round.
     number: u64,
-    /// Ticks to wait before the next attempt.
-    pause: u64,
+    /// When the next attempt begins, if the last one has failed.
+    paused_until: Option<Instant>,
     attempts: u64,
-    /// Ticks since the current request was sent first.
-    ticks: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -60,12 +62,11 @@ pub(super) enum Next {
         /// If there is no value any more: the ballot that has deleted it, and who has accepted that.
         deleted: Option<(Ballot, NodeSet)>,
     },
-    GiveUp,
 }
 
 impl Round {
     /// `number` tells the answers to a read from those to earlier ones.
-    pub(super) fn new(tag: Option<Tag>, change: Change, deadline: Instant, number: u64) -> Self {
+    pub(super) fn new(tag: Option<Tag>, change: Change, now: Instant, number: u64) -> Self {
         let (step, ballot) = match change {
             Change::Read => (Step::Look(Vec::new()), Ballot::from(Term::new(number))),
             _ => (Step::Prepare(Vec::new(), 0), Ballot::ZERO),
@@ -73,27 +74,44 @@ impl Round {
         let (rejected, highest) = (NodeSet::EMPTY, Ballot::ZERO);
         Self {
             tag,
-            deadline,
+            begun_at: now,
+            bytes: 0,
+            resend: Resend::new(now),
             change,
             ballot,
             step,
             rejected,
             highest,
             number,
-            pause: 0,
+            paused_until: None,
             attempts: 0,
-            ticks: 0,
         }
     }
 
     /// Changes the current value, and asks acceptors to accept the result.
     pub(super) fn propose(&mut self, ballot: Ballot, current: &Value) {
         let (value, changed) = self.change.apply(current);
-        (self.ballot, self.rejected, self.ticks) = (ballot, NodeSet::EMPTY, 0);
+        (self.ballot, self.rejected) = (ballot, NodeSet::EMPTY);
+        self.bytes = self.bytes.max(value.as_ref().map_or(0, Bytes::len));
         self.step = Step::Accept { value, changed, votes: NodeSet::EMPTY };
     }
 
-    pub(super) fn has_answer(&self, slot: usize) -> bool {
+    /// Whether the current request is for the acceptor in this slot, and it hasn't replied. `own` is the slot of this node.
+    pub(super) fn awaits(&self, slot: usize, own: Option<usize>) -> bool {
+        let is_asked = self.paused_until.is_none() && (!self.is_choosing_ballot() || Some(slot) == own);
+        is_asked && !self.has_answer(slot) && !self.rejected.contains(slot)
+    }
+
+    /// Such a request must not be repeated: this node would hear it twice, and begin another ballot.
+    pub(super) fn is_choosing_ballot(&self) -> bool {
+        self.ballot == Ballot::ZERO && matches!(self.step, Step::Prepare(..))
+    }
+
+    pub(super) fn writes(&self) -> bool {
+        !matches!(self.step, Step::Look(_))
+    }
+
+    fn has_answer(&self, slot: usize) -> bool {
         match &self.step {
             Step::Look(seen) => seen.iter().any(|(known, ..)| *known == slot),
             Step::Prepare(promises, _) => promises.iter().any(|(known, _)| *known == slot),
@@ -129,18 +147,19 @@ impl Round {
     ) -> Next {
         let is_quorum = |phase, yes| view.verdict(&answer.key, phase, yes, NodeSet::EMPTY) == Verdict::Won;
         if answer.kind == Kind::Rejected {
-            let is_lost = |phase, no| view.verdict(&answer.key, phase, NodeSet::EMPTY, no) == Verdict::Lost;
-            return self.on_rejected(slot, answer, is_lost);
+            self.on_rejected(slot, answer);
+            return Next::Wait;
         }
         // The first promise of this node brings the ballot.
-        let begins = matches!(self.step, Step::Prepare(..)) && self.ballot == Ballot::ZERO && slot == own;
+        let begins = self.is_choosing_ballot() && slot == own;
         if begins && answer.kind == Kind::Promise {
-            self.ballot = answer.ballot;
+            (self.ballot, self.paused_until) = (answer.ballot, None);
         }
         if self.ballot == Ballot::ZERO || answer.ballot != self.ballot || self.has_answer(slot) {
             return Next::Wait;
         }
         let (accepted, value) = (answer.accepted, answer.value.clone());
+        self.bytes = self.bytes.max(value.as_ref().map_or(0, Bytes::len));
         match (&mut self.step, answer.kind) {
             // Other quorums applied when this value was accepted, so it has to be written again.
             (Step::Look(_), Kind::Seen) if (1..view.version).contains(&answer.accepted_in) => {
@@ -205,29 +224,40 @@ impl Round {
         Next::Ask
     }
 
-    fn on_rejected(
-        &mut self,
-        slot: usize,
-        answer: &Message,
-        is_lost: impl Fn(Phase, NodeSet) -> bool,
-    ) -> Next {
-        if answer.ballot != self.ballot || self.ballot == Ballot::ZERO {
-            return Next::Wait;
+    fn on_rejected(&mut self, slot: usize, answer: &Message) {
+        if answer.ballot == self.ballot && self.ballot != Ballot::ZERO {
+            self.highest = self.highest.max(answer.accepted);
+            self.rejected.insert(slot);
         }
-        self.highest = self.highest.max(answer.accepted);
-        self.rejected.insert(slot);
+    }
+
+    /// Whether a rival has taken the quorum. Acceptors that seem to be down count as rejections, because they may never answer.
+    pub(super) fn is_overtaken(
+        &self,
+        key: &Bytes,
+        view: &View<impl ConfigurationHistory + Clone>,
+        suspects: impl FnOnce() -> NodeSet,
+    ) -> bool {
+        if self.rejected.is_empty() {
+            return false;
+        }
+        let no = suspects().slots().filter(|slot| !self.has_answer(*slot)).fold(self.rejected, NodeSet::with);
         let phase = if matches!(self.step, Step::Accept { .. }) { Phase::Two } else { Phase::One };
-        if !is_lost(phase, self.rejected) {
-            return Next::Wait;
-        }
-        if self.may_have_changed() {
-            return Next::GiveUp;
-        }
-        // Rivals try again after different times.
+        view.verdict(key, phase, NodeSet::EMPTY, no) == Verdict::Lost
+    }
+
+    /// Rivals try again after different times, which grow with the time that a phase takes.
+    pub(super) fn back_off(&mut self, now: Instant) {
         self.attempts += 1;
-        self.pause = Rng::new(self.number.wrapping_add(self.attempts)).between(1, 5);
+        let unit = TICK.max(now.since(self.resend.asked_at) / 2);
+        let units = Rng::new(self.number.wrapping_add(self.attempts)).between(1, 5);
         self.begin();
-        Next::Wait
+        self.paused_until = Some(now.plus(unit.saturating_mul(u32::try_from(units).unwrap_or(1))));
+    }
+
+    /// Returns whether the next attempt begins now.
+    pub(super) fn resumes(&mut self, now: Instant) -> bool {
+        self.paused_until.take_if(|until| *until <= now).is_some()
     }
 
     /// Another node may have found our value and kept it. Then repeating the change could apply it twice.
@@ -237,24 +267,7 @@ impl Round {
 
     /// Starts with a new ballot.
     pub(super) fn begin(&mut self) {
-        (self.ballot, self.rejected, self.ticks) = (Ballot::ZERO, NodeSet::EMPTY, 0);
+        (self.ballot, self.rejected, self.paused_until) = (Ballot::ZERO, NodeSet::EMPTY, None);
         self.step = Step::Prepare(Vec::new(), 0);
-    }
-
-    /// Returns whether to send the request again.
-    pub(super) fn on_tick(&mut self) -> bool {
-        if self.pause > 0 {
-            self.pause -= 1;
-            return self.pause == 0;
-        }
-        self.ticks += 1;
-        // Those who haven't rejected the ballot may never answer.
-        if !self.rejected.is_empty() && !self.may_have_changed() && self.ticks > 1 {
-            self.begin();
-            return true;
-        }
-        // This node hears its own first request, and would begin another ballot.
-        let is_first = self.ballot == Ballot::ZERO && matches!(self.step, Step::Prepare(..));
-        !is_first && self.ticks.is_power_of_two()
     }
 }

@@ -1,15 +1,14 @@
 //! Who stores the registers, as far as a node knows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag};
+use synod_transport::ids::{Ballot, LogIndex, NodeId, Position};
 use synod_transport::machine::Message as _;
 use synod_transport::quorum::{ConfigurationHistory, Members, NodeSet, Phase, QuorumSystem, Verdict};
-use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, Writer};
 
-use super::change::{News, Value};
+use super::change::News;
 
 /// The cell that stores the view.
 pub(super) const VIEW: Bytes = Bytes::from_static(&[0]);
@@ -56,6 +55,13 @@ impl<H: ConfigurationHistory + Clone> View<H> {
         }
     }
 
+    /// Whether a register can be changed without these members.
+    pub(super) fn works_without(&self, key: &Bytes, absent: NodeSet) -> bool {
+        [Phase::One, Phase::Two]
+            .iter()
+            .all(|it| self.verdict(key, *it, NodeSet::EMPTY, absent) != Verdict::Lost)
+    }
+
     /// The members and quorums of a configuration.
     pub(super) fn interpret(&self, configuration: H::Configuration) -> H {
         let mut history = self.current.clone();
@@ -87,53 +93,10 @@ impl<H: ConfigurationHistory + Clone> View<H> {
     }
 }
 
-/// A change of the members that this node carries out. Nothing here has to survive a crash.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Reconfiguration<H> {
-    pub(super) tag: Tag,
-    pub(super) goal: H,
-    /// Members of the goal with a higher id are new.
-    pub(super) highest: NodeId,
-    /// Whether this change has led to a view.
-    pub(super) has_decided: bool,
-    /// Moves forward whenever there is progress.
-    pub(super) deadline: Instant,
-    /// Acceptors are asked for their first key after this one. `None` once there is nothing more to ask.
-    pub(super) cursor: Value,
-    /// Their answers.
-    pub(super) listed: BTreeMap<NodeId, Value>,
-    /// How many keys were listed since the last tick.
-    pub(super) recent: usize,
-    /// The registers that are being copied.
-    pub(super) copying: BTreeSet<Bytes>,
-    /// What this node wants the next view to be.
-    pub(super) proposed: Value,
-}
-
-impl<H: ConfigurationHistory> Reconfiguration<H> {
-    pub(super) fn new(tag: Tag, goal: H, highest: NodeId, has_decided: bool, deadline: Instant) -> Self {
-        let (cursor, listed, copying) = (Some(NEXT_VIEW), BTreeMap::new(), BTreeSet::new());
-        Self { tag, goal, highest, has_decided, deadline, cursor, listed, recent: 0, copying, proposed: None }
-    }
-
-    /// Whether a quorum of these members has answered.
-    pub(super) fn has_quorum(&self, members: &H, phase: Phase) -> bool {
-        let answered = slots_in(members, self.listed.keys().copied());
-        members.quorum().verdict(phase, answered, NodeSet::EMPTY) == Verdict::Won
-    }
-
-    /// Whether all new members have answered, and enough others for the goal to work.
-    pub(super) fn reaches_goal(&self) -> bool {
-        self.goal.members().ids().iter().all(|id| *id <= self.highest || self.listed.contains_key(id))
-            && self.has_quorum(&self.goal, Phase::One)
-            && self.has_quorum(&self.goal, Phase::Two)
-    }
-}
-
 fn configuration<H: ConfigurationHistory>(history: &H) -> Option<&H::Configuration> {
     history.at(LogIndex::new(u64::MAX)).map(|(_, configuration)| configuration)
 }
 
-fn slots_in(history: &impl ConfigurationHistory, ids: impl Iterator<Item = NodeId>) -> NodeSet {
+pub(super) fn slots_in(history: &impl ConfigurationHistory, ids: impl Iterator<Item = NodeId>) -> NodeSet {
     ids.filter_map(|id| history.members().slot(id)).fold(NodeSet::EMPTY, NodeSet::with)
 }
