@@ -25,6 +25,7 @@ use synod_transport::log::{Entry, EntryKind};
 use synod_transport::store::{Cell, HardState, LogSummary};
 
 use crate::options::Options;
+use crate::space::{Deferring, DiskStatus};
 
 /// The version of the format above.
 pub(crate) const VERSION: u32 = 1;
@@ -35,7 +36,7 @@ const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
 
 /// An open database. It is only absent while it is closed.
 #[derive(Debug)]
-pub(crate) struct Database(Option<redb::Database>);
+pub(crate) struct Database(Option<redb::Database>, pub(crate) DiskStatus);
 
 impl Database {
     fn redb(&self) -> Result<&redb::Database, Error> {
@@ -130,7 +131,9 @@ fn remove_if_only_zeros(path: &Path) -> io::Result<()> {
 /// Opens a database, or creates it if there are no bytes yet.
 pub(crate) fn create_on(backend: impl StorageBackend, options: &Options) -> Result<Database, Error> {
     forget_length(&backend)?;
-    catch(|| Ok(Database(Some(builder(options).create_with_backend(backend)?))))
+    let status = DiskStatus::default();
+    let backend = Deferring::new(backend, status.clone());
+    catch(|| Ok(Database(Some(builder(options).create_with_backend(backend)?), status)))
 }
 
 /// Makes a file readable that lost its newest length in a power cut. The header may already contain that length, and then

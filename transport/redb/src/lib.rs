@@ -6,10 +6,12 @@ mod database;
 mod error;
 mod options;
 mod queue;
+mod space;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub use error::RedbError;
 pub use options::Options;
+pub use space::DiskStatus;
 pub use store::{RedbStore, SyncWork};

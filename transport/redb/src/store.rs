@@ -12,6 +12,7 @@ use crate::database::{self, Database, VERSION};
 use crate::error::RedbError;
 use crate::options::Options;
 use crate::queue::Queue;
+use crate::space::DiskStatus;
 
 /// The work that [`RedbStore::open`] passes to a thread of the caller. Run it once. It returns after the store is closed.
 pub type SyncWork = Box<dyn FnOnce() + Send>;
@@ -54,6 +55,7 @@ impl RedbStore {
         spawn: impl FnOnce(SyncWork),
     ) -> Result<Self, redb::Error> {
         let summary = database::load(&mut database, options)?;
+        database.1.set_waits(true);
         let database = Arc::new(database);
         let queue = Arc::new(Queue::new(summary, options.window_bytes));
         let thread = SyncThread { database: Some(Arc::clone(&database)), queue: Arc::clone(&queue) };
@@ -61,11 +63,17 @@ impl RedbStore {
         Ok(Self { database, queue, reported: WriteId::ZERO })
     }
 
+    /// Shows whether the disk is full or slow.
+    pub fn disk_status(&self) -> DiskStatus {
+        self.database.1.clone()
+    }
+
     /// Waits until everything submitted is durable and the sync thread has ended. The file can be opened again then.
     ///
     /// # Errors
-    /// [`StoreError::Fatal`] if something that was submitted is not durable.
+    /// [`StoreError::Fatal`] if something that was submitted is not durable. This doesn't wait for space on a full disk.
     pub fn close(self) -> Result<(), StoreError> {
+        self.database.1.set_waits(false);
         self.queue.close();
         self.queue.join()
     }
@@ -74,6 +82,7 @@ impl RedbStore {
 /// Tells the sync thread to write everything submitted and to end, but doesn't wait for it.
 impl Drop for RedbStore {
     fn drop(&mut self) {
+        self.database.1.set_waits(false);
         self.queue.close();
     }
 }

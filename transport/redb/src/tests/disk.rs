@@ -21,6 +21,8 @@ struct Inner {
     operations: u64,
     /// This operation and all later ones fail.
     fails_from: Option<u64>,
+    /// After this many writes, the disk is full.
+    free_writes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -40,6 +42,10 @@ impl Disk {
     pub(super) fn fail_after(&self, operations: u64) {
         let mut inner = self.inner();
         inner.fails_from = Some(inner.operations + operations);
+    }
+
+    pub(super) fn set_free_writes(&self, writes: Option<u64>) {
+        self.inner().free_writes = writes;
     }
 
     pub(super) fn ignore_syncs(&self) {
@@ -127,8 +133,12 @@ impl StorageBackend for Disk {
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut inner = self.operation()?;
         let from = usize::try_from(offset).unwrap();
+        let is_full = inner.free_writes == Some(0);
+        inner.free_writes = inner.free_writes.map(|writes| writes.saturating_sub(1));
+        // A refused write may have begun.
+        let data = if is_full { &data[..data.len() / 2 / SECTOR * SECTOR] } else { data };
         inner.cached[from..from + data.len()].copy_from_slice(data);
         inner.unsynced.push((from, data.to_vec()));
-        Ok(())
+        if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
