@@ -16,8 +16,10 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::admission::{Admission, Pass};
 use crate::dial::Outgoing;
 use crate::error::{ConnectionError, Refusal};
+use crate::guard::Guard;
 use crate::handshake::{Hello, MAGIC, TLS_HANDSHAKE, connection_error, linger, read_hello, send_answer};
 use crate::inbound::Incoming;
+use crate::inquiry::{CLAIM, PROBE, address_record, write_record};
 use crate::network::{Listener, Stream};
 use crate::options::TcpOptions;
 use crate::peek::Peekable;
@@ -84,6 +86,7 @@ pub(crate) struct Acceptor {
     pub(crate) options: Arc<TcpOptions>,
     pub(crate) admission: Arc<Admission<Incoming, Outgoing>>,
     pub(crate) status: Arc<Status>,
+    pub(crate) guard: Arc<Guard>,
     /// When the last warning was logged, and how many were suppressed since.
     pub(crate) warnings: Mutex<Option<(Instant, u64)>>,
 }
@@ -169,7 +172,7 @@ impl Acceptor {
         if first == TLS_HANDSHAKE && matches!(answered, Err((_, ConnectionError::Refused(Refusal::Tls)))) {
             linger(&mut *stream).await; // most of the ClientHello is unread
         }
-        let (hello, class, pass) = answered?;
+        let Some((hello, class, pass)) = answered? else { return Ok(()) };
         tracing::debug!(peer = ?hello.from, ?class, %address, "accepted a connection");
         self.admission.add(Incoming::new(&hello, class, pass, stream, &self.options));
         self.status.accepted();
@@ -201,14 +204,16 @@ impl Acceptor {
         Ok((stream, (credentials.role() != Role::Peer).then_some(Refusal::Role)))
     }
 
-    /// Reads the hello and answers it. With a refusal, the hello isn't looked at, so it changes nothing.
+    /// Reads the hello and answers it. With a refusal, the hello isn't looked at, so it changes nothing. Returns `None` after an
+    /// [inquiry](crate::inquiry).
     async fn handshake(
         &self,
         stream: &mut dyn Stream,
         address: SocketAddr,
         refusal: Option<Refusal>,
-    ) -> Result<(Hello, Class, Pass), Failure> {
+    ) -> Result<Option<(Hello, Class, Pass)>, Failure> {
         let checked = match (read_hello(stream).await, refusal) {
+            (Ok(hello), None) if self.screen(stream, &hello, address).await? => return Ok(None),
             (Ok(hello), None) => self.check(&hello, address).map(|(class, pass)| (hello, class, pass)),
             (Ok(_), Some(refusal)) | (Err(ConnectionError::Refused(refusal)), _) => Err((None, refusal)),
             (Err(error), _) => return Err((None, error)),
@@ -218,7 +223,47 @@ impl Acceptor {
         let (hello, class, pass) =
             checked.map_err(|(peer, refusal)| (peer, ConnectionError::Refused(refusal)))?;
         answered.map_err(|error| (Some(hello.from), error))?;
-        Ok((hello, class, pass))
+        Ok(Some((hello, class, pass)))
+    }
+
+    /// Refuses copies, and answers inquiries. Returns whether it has answered.
+    async fn screen(
+        &self,
+        stream: &mut dyn Stream,
+        hello: &Hello,
+        address: SocketAddr,
+    ) -> Result<bool, Failure> {
+        if !self.guard.is_enabled() || (hello.cluster, hello.to) != (self.options.cluster, self.options.id) {
+            return Ok(false);
+        }
+        if hello.class == PROBE {
+            return self.guard.answer_probe(stream).await.map(|()| true).map_err(|error| (None, error));
+        }
+        let (newest, known) = self.admission.whereabouts(hello.from, hello.store).unzip();
+        let reachable = self.options.reachable(hello.address, address);
+        let rival = match known {
+            Some(known) => self.guard.find_rival(hello, reachable, known).await,
+            None => None,
+        };
+        // The failures aren't blamed on the peer, whose own connections are fine.
+        let failed = |error| (None, error);
+        if let Some(rival) = rival {
+            self.warn(format_args!(
+                "{address} runs on a copy of the data directory of {:?} at {rival}",
+                hello.from
+            ));
+            send_answer(stream, Err(Refusal::Copy)).await.map_err(failed)?;
+            write_record(stream, address_record(rival)).await.map_err(failed)?;
+            return Err(failed(ConnectionError::Refused(Refusal::Copy)));
+        }
+        if hello.class != CLAIM {
+            return Ok(false);
+        }
+        if newest.flatten() > Some(hello.incarnation) {
+            send_answer(stream, Err(Refusal::Incarnation)).await.map_err(failed)?;
+            return Err((Some(hello.from), ConnectionError::Refused(Refusal::Incarnation)));
+        }
+        self.guard.accept_claim(stream, hello).await.map(|()| true).map_err(failed)
     }
 
     fn check(&self, hello: &Hello, address: SocketAddr) -> Result<(Class, Pass), (Option<NodeId>, Refusal)> {
@@ -239,6 +284,7 @@ impl Acceptor {
         let is_peer = |refusal| matches!(refusal, Refusal::Incarnation | Refusal::Store);
         let admitted = self.admission.admit(hello.from, (hello.incarnation, hello.store), reachable);
         let pass = admitted.map_err(|refusal| (is_peer(refusal).then_some(hello.from), refusal))?;
+        self.guard.admitted(hello.from, (hello.incarnation, reachable));
         Ok((class, pass))
     }
 

@@ -1,7 +1,8 @@
 //! The peers, which connections may come in, and those that wait for the receiver.
 //!
 //! After a restart, an old connection of a peer may still exist. Frames from before the restart must not mix with new
-//! ones. So each peer's newest incarnation wins: older ones are refused, and their connections are closed.
+//! ones. So each peer's newest incarnation wins: older ones are refused, and their connections are closed. A [guard](crate::guard) can
+//! check first that the older one has really ended.
 //!
 //! Members of a cluster can change while a node is down. When it returns, members that it doesn't know connect to it. So an
 //! unknown peer may come in too, and its handshake says where to connect to. The number of such peers is limited.
@@ -180,6 +181,26 @@ impl<C: Connection, S> Admission<C, S> {
     pub(crate) fn peers(&self) -> BTreeMap<NodeId, SocketAddr> {
         let state = self.lock();
         state.peers.iter().filter_map(|(id, peer)| Some((*id, peer.configured.or(peer.learned)?))).collect()
+    }
+
+    /// All peers, also those that have only a name.
+    pub(crate) fn ids(&self) -> Vec<NodeId> {
+        self.lock().peers.keys().copied().collect()
+    }
+
+    /// The newest incarnation of a peer, and where it may be running. `None` if it is unknown, or known with another data folder.
+    pub(crate) fn whereabouts(
+        &self,
+        id: NodeId,
+        store: u64,
+    ) -> Option<(Option<Incarnation>, BTreeSet<SocketAddr>)> {
+        let reached = self.status.reached(id);
+        let state = self.lock();
+        let peer = state
+            .peers
+            .get(&id)
+            .filter(|peer| peer.store.or(peer.seen).is_none_or(|known| known == store))?;
+        Some((peer.newest, [peer.configured, peer.learned, reached].into_iter().flatten().collect()))
     }
 
     /// The data folders of the peers that are expected or have connected.

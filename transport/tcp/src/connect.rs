@@ -10,8 +10,10 @@ use synod_transport::net::Class;
 use tokio::time::{sleep, timeout};
 
 use crate::error::ConnectionError;
-use crate::handshake::{Hello, send_hello};
-use crate::network::{Network, Stream};
+use crate::guard::Guard;
+use crate::handshake::send_hello;
+use crate::inquiry::{hello, open};
+use crate::network::Stream;
 use crate::options::TcpOptions;
 use crate::route::Route;
 
@@ -33,7 +35,7 @@ pub(crate) struct Connector {
     pub(crate) class: Class,
     pub(crate) route: Arc<Route>,
     pub(crate) options: Arc<TcpOptions>,
-    pub(crate) network: Arc<dyn Network>,
+    pub(crate) guard: Arc<Guard>,
 }
 
 impl Connector {
@@ -78,7 +80,7 @@ impl Connector {
         if let Ok(address) = name.parse() {
             return Ok(vec![address]);
         }
-        match timeout(LOOKUP_TIMEOUT, self.network.resolve(name)).await {
+        match timeout(LOOKUP_TIMEOUT, self.guard.network.resolve(name)).await {
             Ok(Ok(records)) if records.is_empty() => Err(ConnectionError::Resolve(io::ErrorKind::NotFound)),
             Ok(Ok(records)) => Ok(records),
             Ok(Err(error)) => {
@@ -120,34 +122,15 @@ impl Connector {
     }
 
     async fn dial(&self, address: SocketAddr) -> Result<Connected, ConnectionError> {
-        if !self.options.may_use(address) {
-            return Err(ConnectionError::NotLoopback(address));
-        }
+        self.guard.clear(self.peer, address).await?;
         let stream = timeout(self.options.handshake_timeout, self.handshake(address)).await;
         let stream = stream.unwrap_or(Err(ConnectionError::HandshakeTimeout))?;
         Ok(Connected { stream, address, lookup_error: None })
     }
 
     async fn handshake(&self, address: SocketAddr) -> Result<Box<dyn Stream>, ConnectionError> {
-        let connected = self.network.connect(address).await;
-        let mut stream = connected.map_err(|error| {
-            ConnectionError::from_tls(&error).unwrap_or(ConnectionError::Dial(error.kind()))
-        })?;
-        #[cfg(feature = "tls")]
-        if let Some(tls) = self.options.tls.as_ref().filter(|tls| tls.mode() != crate::tls::TlsMode::Allow) {
-            stream = tls.connect(stream).await.map_err(crate::handshake::connection_error)?;
-        }
-        let hello = Hello {
-            class: self.class.number(),
-            max_frame_bytes: u32::try_from(self.options.max_frame_bytes).unwrap_or(u32::MAX),
-            cluster: self.options.cluster,
-            from: self.options.id,
-            to: self.peer,
-            incarnation: self.options.incarnation,
-            store: self.options.store,
-            address: self.options.advertise.unwrap_or(self.options.listen),
-        };
-        send_hello(&mut *stream, &hello).await?;
+        let mut stream = open(&*self.guard.network, &self.options, address).await?;
+        send_hello(&mut *stream, &hello(&self.options, self.peer, self.class.number())).await?;
         Ok(stream)
     }
 }

@@ -18,8 +18,9 @@ use crate::batch::Batch;
 use crate::connect::{Connected, Connector};
 use crate::down::Reporter;
 use crate::error::ConnectionError;
+use crate::guard::Guard;
 use crate::handshake::connection_error;
-use crate::network::{Network, Stream};
+use crate::network::Stream;
 use crate::options::TcpOptions;
 use crate::route::Route;
 use crate::send_queue::SendQueue;
@@ -38,7 +39,7 @@ impl Outgoing {
         route: &Arc<Route>,
         options: &Arc<TcpOptions>,
         status: &Arc<Status>,
-        network: &Arc<dyn Network>,
+        guard: &Arc<Guard>,
         down: &Reporter,
         runtime: &Handle,
     ) -> Self {
@@ -47,9 +48,9 @@ impl Outgoing {
         let mut tasks = JoinSet::new();
         for queue in &queues {
             let (queue, options, status) = (Arc::clone(queue), Arc::clone(options), Arc::clone(status));
-            let (route, network) = (Arc::clone(route), Arc::clone(network));
+            let (route, guard) = (Arc::clone(route), Arc::clone(guard));
             let connector =
-                Connector { peer, class: queue.class, route, options: Arc::clone(&options), network };
+                Connector { peer, class: queue.class, route, options: Arc::clone(&options), guard };
             let down = (queue.class == Class::Control).then(|| down.clone());
             tasks.spawn_on(Dialler { queue, connector, options, status, down }.run(), runtime);
         }

@@ -104,10 +104,13 @@ pub enum Refusal {
     /// The sender starts a TLS handshake, and the node that refused has no credentials.
     #[error("connects with TLS, which is not configured here")]
     Tls,
+    /// Another process with the sender's id and data directory is running.
+    #[error("runs on a copy of the data directory of a running node")]
+    Copy,
 }
 
 impl Refusal {
-    const NUMBERED: [(u8, Self); 14] = [
+    const NUMBERED: [(u8, Self); 15] = [
         (1, Self::Version),
         (2, Self::Damaged),
         (3, Self::Cluster),
@@ -122,6 +125,7 @@ impl Refusal {
         (12, Self::Plaintext),
         (13, Self::Role),
         (14, Self::Tls),
+        (15, Self::Copy),
     ];
 
     /// Whether a node says this only after it has checked that it is the one that the sender wants to reach.
@@ -131,6 +135,7 @@ impl Refusal {
             Self::Sender
                 | Self::Store
                 | Self::Incarnation
+                | Self::Copy
                 | Self::Class
                 | Self::FrameLimit
                 | Self::Address

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::error::TcpError;
 use crate::network::Tcp;
+use crate::progress::Progress;
 #[cfg(feature = "tls")]
 use crate::{
     role::Role,
@@ -38,6 +39,9 @@ pub struct TcpOptions {
     /// Identifies this node's data folder: a random number that was created with it. Peers that know another one refuse this node;
     /// see [`Peers::expect_store`](crate::Peers::expect_store).
     pub store: u64,
+    /// Keeps copies of data directories out: a process that still runs can't be replaced, and one from an old backup is refused. Set it to
+    /// what this node has stored, and call [`Peers::introduce`](crate::Peers::introduce). With `None`, the newest incarnation always wins.
+    pub progress: Option<Progress>,
     /// The address to listen on. With port 0, the system chooses a port.
     pub listen: SocketAddr,
     /// The address where others can reach this node, if it isn't `listen`, for example behind NAT. If the IP address is
@@ -88,6 +92,7 @@ impl TcpOptions {
             id,
             incarnation,
             store: 0,
+            progress: None,
             listen,
             advertise: None,
             peers: BTreeMap::new(),

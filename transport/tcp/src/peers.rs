@@ -9,6 +9,7 @@ use crate::address::parse_address;
 use crate::admission::Admission;
 use crate::dial::Outgoing;
 use crate::error::{ConnectionError, TcpError};
+use crate::guard::Guard;
 use crate::inbound::Incoming;
 use crate::options::TcpOptions;
 
@@ -17,6 +18,7 @@ use crate::options::TcpOptions;
 pub struct Peers {
     pub(crate) options: Arc<TcpOptions>,
     pub(crate) admission: Arc<Admission<Incoming, Outgoing>>,
+    pub(crate) guard: Arc<Guard>,
 }
 
 impl Peers {

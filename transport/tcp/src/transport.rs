@@ -15,6 +15,7 @@ use crate::admission::{Admission, Connection as _};
 use crate::dial::Outgoing;
 use crate::down::Suspects;
 use crate::error::{ConnectionError, TcpError};
+use crate::guard::Guard;
 use crate::inbound::Incoming;
 use crate::network::Network;
 use crate::options::TcpOptions;
@@ -34,6 +35,7 @@ pub struct TcpTransport {
     options: Arc<TcpOptions>,
     admission: Arc<Admission<Incoming, Outgoing>>,
     status: Arc<Status>,
+    guard: Arc<Guard>,
     acceptor: JoinSet<()>,
     incoming: Vec<Incoming>,
     suspects: Suspects,
@@ -76,9 +78,10 @@ impl TcpTransport {
         options.listen = listener.local_addr().map_err(|source| TcpError::Listen { listen, source })?;
         let (options, status, runtime) = (Arc::new(options), Arc::new(Status::new()), Handle::current());
         let (suspects, down) = Suspects::new();
+        let guard = Arc::new(Guard::new(Arc::clone(&options), network, Arc::clone(&status)));
         let start = {
-            let (options, status) = (Arc::clone(&options), Arc::clone(&status));
-            move |peer, route| Outgoing::start(peer, &route, &options, &status, &network, &down, &runtime)
+            let (options, status, guard) = (Arc::clone(&options), Arc::clone(&status), Arc::clone(&guard));
+            move |peer, route| Outgoing::start(peer, &route, &options, &status, &guard, &down, &runtime)
         };
         let admission = Admission::new(Arc::clone(&status), options.max_learned_peers, Box::new(start));
         let admission = Arc::new(admission);
@@ -86,11 +89,13 @@ impl TcpTransport {
             options: Arc::clone(&options),
             admission: Arc::clone(&admission),
             status: Arc::clone(&status),
+            guard: Arc::clone(&guard),
             warnings: Mutex::default(),
         };
         let mut transport = Self {
             admission,
             status,
+            guard,
             acceptor: JoinSet::new(),
             incoming: Vec::new(),
             suspects,
@@ -112,7 +117,11 @@ impl TcpTransport {
 
     /// Changes the peers while something else owns the transport, such as a node's driver.
     pub fn peers(&self) -> Peers {
-        Peers { options: Arc::clone(&self.options), admission: Arc::clone(&self.admission) }
+        Peers {
+            options: Arc::clone(&self.options),
+            admission: Arc::clone(&self.admission),
+            guard: Arc::clone(&self.guard),
+        }
     }
 
     /// Like [`Peers::set`].

@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 mod common;
+#[path = "peers/copies.rs"]
+mod copies;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
