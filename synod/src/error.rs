@@ -98,6 +98,12 @@ pub enum StartError {
     /// The advertised address or a peer's isn't `host:port`, or the advertised name can't be resolved.
     #[error(transparent)]
     InvalidAddress(std::io::Error),
+    /// The same node is running at this address, or was when this directory was started before. The directory lacks what that one has promised
+    /// since, so it never starts again.
+    #[error(
+        "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
+    )]
+    Copy(SocketAddr),
 }
 
 /// Shows the message, because `main` prints an error in this way if it returns one.

@@ -14,6 +14,8 @@ mod compat;
 #[cfg(feature = "config")]
 mod config;
 #[cfg(feature = "raft")]
+mod copies;
+#[cfg(feature = "raft")]
 mod endpoint;
 #[cfg(feature = "raft")]
 mod environment;

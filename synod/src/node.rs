@@ -22,6 +22,7 @@ mod gossip;
 pub(crate) mod group;
 #[cfg(feature = "http")]
 pub(crate) mod health;
+mod introduction;
 mod joining;
 mod launch;
 mod lifecycle;

@@ -1,5 +1,6 @@
 //! Registers that every node can change, without a leader.
 
+mod disk;
 mod error;
 mod folder;
 mod local;
@@ -33,6 +34,7 @@ use crate::address::{resolve, resolve_blocking};
 use crate::environment::Environment;
 use crate::register_client::{ChangeError, RegisterClient};
 use crate::rpc::{Server, serve};
+use disk::OnDisk;
 pub use error::{NodesError, RegistersError};
 use folder::Folder;
 use local::Local;
@@ -47,8 +49,8 @@ const OVERHEAD: usize = 256;
 /// All nodes must start with the same list of addresses: that of the nodes that founded the cluster. Others can [`join`](Self::join) later.
 ///
 /// If a node loses its disk, it forgets its promises. Every node that has met it before refuses it from then on. After the first refusal it stops,
-/// and never starts from that folder again, so [replace](Self::replace_node) it. Never restore a folder from a backup: the others rarely notice this,
-/// and changes get lost.
+/// and never starts from that folder again, so [replace](Self::replace_node) it. To move a node, stop it and then copy its folder. A copy of a running
+/// node's folder is [refused](RegistersError::Copy). So is a backup, but only by nodes that have met a later state, so never restore one.
 ///
 /// ```no_run
 /// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
@@ -173,7 +175,8 @@ impl Registers {
         let (cluster, max_frame_bytes) = (tcp.cluster, tcp.max_frame_bytes);
         // A message that lists registers contains two keys.
         let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
-        let (network, endpoint, folder) = match network::connect(tcp, nodes, folder).await {
+        let listed = founders.get(id).map(|it| it.address);
+        let (network, endpoint, folder) = match network::connect(tcp, listed, nodes, folder).await {
             Ok(connected) => connected,
             Err(error) => {
                 drop(store);
@@ -190,13 +193,15 @@ impl Registers {
             History::joining(id, member(id, own))
         };
         let seed = RandomState::new().build_hasher().finish();
-        let machine =
+        let protocol =
             Machine::new(id, members, seed, &store.summary()).ok_or(RegistersError::Number(id.get()))?;
-        let host = Host::with_cells(machine, store, LogIndex::ZERO);
+        let disk = store.disk_status();
+        let host = Host::with_cells(OnDisk { protocol, disk: disk.clone() }, store, LogIndex::ZERO);
         let (node, driver) = synod_node::start(host, network, (), synod_node::Options::default());
         let (own, news) = ((id, folder.store()), driver.control().news());
-        let following = peers::follow(folder, peers.clone(), news, id, first_added);
-        let local = Arc::new(Local::new(driver.control(), largest));
+        let warning = disk::warn(folder.database(), disk.clone());
+        let following = peers::follow(folder, peers.clone(), news, node.watch(), id, first_added);
+        let local = Arc::new(Local::new(driver.control(), disk, largest));
         let server = server(&local, cluster, peers.clone(), address, max_frame_bytes);
         let shutdown = server.shutdown.clone();
         let serving = endpoint.as_ref().map(|it| tokio::spawn(serve(it.ports().clients(), server)));
@@ -207,6 +212,7 @@ impl Registers {
                 // The driver logs errors, and the next command fails. The other task may still be writing to the folder.
                 _ = driver.run() => following.await,
                 lost = &mut following => lost,
+                never = warning => match never {},
             };
             shutdown.cancel();
             if let Some((serving, endpoint)) = serving.zip(endpoint) {

@@ -1,10 +1,11 @@
 //! The failure detector among the members of a cluster, on the node's port.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::Options;
-use synod_tcp::TcpTransport;
+use synod_tcp::{Peers, Progress, TcpTransport};
 
 use super::connected::point_to;
 use super::launch::Launched;
@@ -15,7 +16,10 @@ use crate::members::Members;
 /// It probes one peer in each election timeout, and leaves when the node stops.
 pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Result<Members, StartError> {
     let group = Arc::clone(&node.group);
-    let network = TcpTransport::bind_on(node.ports.channel(Channel::Gossip), node.tcp.clone()).await?;
+    // Gossip stores nothing, so it has no progress to compare.
+    let mut tcp = node.tcp.clone();
+    tcp.progress = Some(Progress::default());
+    let network = TcpTransport::bind_on(node.ports.channel(Channel::Gossip), tcp).await?;
     let (id, peers) = (group.place.id, network.peers());
     let mut options = Options::new(id, group.incarnation, group.address);
     (options.cluster, options.metadata, options.period) =
@@ -24,6 +28,7 @@ pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Re
         point_to(&peers, other, member.address);
         options.seeds.push(other);
     }
+    node.lifecycle.spawn(stay_introduced(peers.clone(), group.election_timeout));
     let members = Members::run(options, network, Box::new(peers.clone()), node.environment.is_simulated());
 
     let (named, named_peers) = (Arc::clone(&group), peers.clone());
@@ -44,4 +49,17 @@ pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Re
         own.leave().await;
     });
     Ok(members)
+}
+
+/// Consensus decides which of two processes stops. Until the other one has, peers may refuse this one's gossip.
+async fn stay_introduced(peers: Peers, period: Duration) {
+    loop {
+        if let Err(verdict) = peers.introduce(&[]).await {
+            tracing::debug!("this node can't gossip yet: {verdict}");
+        }
+        tokio::time::sleep(period).await;
+        while peers.superseded().is_none() {
+            tokio::time::sleep(period).await;
+        }
+    }
 }

@@ -208,11 +208,20 @@ impl<V: Service + 'static> Contact<V> {
         self.group.is_joined.send_replace(true);
     }
 
-    /// Waits until this node hasn't heard from a leader for long. `None` if it has stopped.
+    /// Waits until this node hasn't heard from a leader for long, or is listed at another address. `None` if it has stopped.
     async fn until_lonely(&self) -> Option<()> {
         let (mut quiet, mut frames) = (0, 0);
         while quiet < LONELY_TIMEOUTS {
             sleep(self.group.election_timeout).await;
+            // A copy of this node may have announced itself before it was refused.
+            if self
+                .group
+                .members()
+                .get(self.group.place.id)
+                .is_some_and(|me| me.address != self.group.address)
+            {
+                return Some(());
+            }
             let status = self.group.status.borrow();
             // A learner starts no elections, so it keeps its leader however long that is silent.
             let has_heard = std::mem::replace(&mut frames, status.counters.frames_in) != frames;

@@ -28,8 +28,9 @@ use super::options::NodeOptions;
 use super::protocol::{Mark, Protocol};
 use super::record::SharedRecord;
 use super::trace_file::ToFile;
-use super::{notes, probe, trace_file};
+use super::{introduction, notes, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
+use crate::copies::Lineage;
 use crate::endpoint::{Channel, Endpoint, Ports};
 use crate::environment::Environment;
 use crate::error::StartError;
@@ -147,7 +148,9 @@ impl<V: Service + Send + 'static> Launch<V> {
 
     /// After an error, the directory is unlocked and the address is free.
     pub(super) async fn run(self, directory: Directory, service: V) -> Result<Launched<V>, StartError> {
-        match self.assemble(directory, service).await {
+        let introduced =
+            async { self.assemble(directory, service).await?.introduce(&self.environment).await };
+        match introduced.await {
             Ok(assembled) => Ok(self.supervise(assembled)),
             Err(error) => {
                 self.endpoint.close().await;
@@ -168,10 +171,11 @@ impl<V: Service + Send + 'static> Launch<V> {
             let trace = path.map(|path| {
                 trace_file::create(&path, incarnation).map_err(|error| StartError::Trace(path, error))
             });
-            let peers = (parts.record.names()?, parts.record.charter()?);
+            let peers =
+                (parts.record.names()?, parts.record.charter()?, Lineage::load(&parts.record.identity)?);
             Ok((parts, stored, trace.transpose()?, peers))
         };
-        let (Parts { log, mut snapshots, record, is_unused }, stored, trace, (names, charter)) =
+        let (Parts { log, mut snapshots, record, is_unused }, stored, trace, (names, charter, lineage)) =
             self.environment.blocking(open).await?;
         snapshots.max_bytes = self.options.max_snapshot_bytes;
 
@@ -182,7 +186,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         if self.name.is_some() && ports.address.ip().is_unspecified() {
             announced.set_ip(ports.address.ip());
         }
-        (tcp.store, tcp.advertise) = (store.0, Some(announced));
+        (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
         tcp.plaintext = self.options.security().for_transport();
         tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
         let network = TcpTransport::bind_on(ports.channel(Channel::Consensus), tcp.clone()).await?;
@@ -286,6 +290,18 @@ struct Assembled<V> {
     record: SharedRecord,
     is_unused: bool,
     tcp: TcpOptions,
+}
+
+impl<V> Assembled<V> {
+    /// After an error, the directory is unlocked.
+    async fn introduce(self, environment: &Environment) -> Result<Self, StartError> {
+        let Err(error) = introduction::introduce(&self.group, &self.record).await else { return Ok(self) };
+        let Self { driver, threads, record, .. } = self;
+        drop(driver);
+        environment.blocking(move || drop(Threads(threads))).await;
+        record.close().await;
+        Err(error)
+    }
 }
 
 /// What a protocol runs on.

@@ -4,14 +4,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use synod_node::{NodeError, Status};
-use synod_tcp::{ConnectionError, Peers, Refusal};
+use synod_tcp::{ConnectionError, Peers, Refusal, Superseded};
 use synod_transport::ids::LogIndex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::introduction::store_verdict;
 use super::record::{Record, SharedRecord};
-use crate::error::StartError;
+use crate::copies::{Lineage, Tracker};
 
 /// How often a running node writes down what is committed.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
@@ -21,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Writes down from time to time what is committed. A cluster that loses its majority needs this.
 ///
-/// Also gives a reason to stop if the data directory turns out to be outdated, or if somebody has deleted it: the log's files are still open
+/// Also gives a reason to stop if the data directory turns out to be a copy, or if somebody has deleted it: the log's files are still open
 /// then, but nobody will ever find what is written to them.
 pub(super) async fn keep(
     record: SharedRecord,
@@ -32,15 +33,26 @@ pub(super) async fn keep(
     ended: CancellationToken,
 ) {
     let (mut is_running, mut noted_at) = (true, Instant::now());
+    let lineage = record.with(|record| Lineage::load(&record.identity)).await;
+    let mut tracker = lineage.inspect_err(|error| tracing::warn!("{error}")).map(Tracker::new).ok();
     while is_running {
         is_running = timeout(CHECK_INTERVAL, ended.cancelled()).await.is_err();
-        let is_outdated = !failed.is_cancelled() && is_refused_as_outdated(&peers);
+        let verdict = verdict(&peers).filter(|_| !failed.is_cancelled());
+        let is_outdated = verdict.is_some();
+        if let Some(tracker) = &mut tracker {
+            let update = tracker.begin(&peers, &status.borrow(), !is_running);
+            if let Some(update) = update {
+                let lineage = update.lineage.clone();
+                let saved = record.with(move |record| lineage.save(&mut record.identity)).await;
+                tracker.finish(&peers, update, saved).await;
+            }
+        }
         if is_running && !is_outdated && noted_at.elapsed() < NOTE_INTERVAL {
             continue;
         }
         noted_at = Instant::now();
         let committed = status.borrow().applied_index;
-        let noted = record.with(move |record| Ok(note(record, committed, is_outdated))).await;
+        let noted = record.with(move |record| Ok(note(record, committed, verdict))).await;
         if let Some(why) =
             noted.unwrap_or_else(|error| Some(error.to_string())).filter(|_| is_running || is_outdated)
         {
@@ -52,16 +64,17 @@ pub(super) async fn keep(
 
 /// The incarnation is durable before a node connects. So if a peer has met a later one, this folder is an old copy. The protocol
 /// can only notice that as long as the leader stays the same.
-fn is_refused_as_outdated(peers: &Peers) -> bool {
+fn verdict(peers: &Peers) -> Option<Superseded> {
     let mut errors = peers.list().into_keys().filter_map(|peer| peers.last_error(peer));
-    errors.any(|error| error == ConnectionError::RefusedByPeer(Refusal::Incarnation))
+    let is_outdated = errors.any(|error| error == ConnectionError::RefusedByPeer(Refusal::Incarnation));
+    peers.superseded().or(is_outdated.then_some(Superseded::Outdated))
 }
 
 /// Returns a reason to stop, if there is one.
-fn note(record: &mut Record, committed: LogIndex, is_outdated: bool) -> Option<String> {
-    if is_outdated {
-        let reason = match record.note_outdated() {
-            Ok(()) => StartError::EntriesLost.to_string(),
+fn note(record: &mut Record, committed: LogIndex, verdict: Option<Superseded>) -> Option<String> {
+    if let Some(verdict) = verdict {
+        let reason = match store_verdict(record, verdict) {
+            Ok(error) => error.to_string(),
             Err(error) => NodeError::VerdictNotStored(error).to_string(),
         };
         tracing::error!("{reason}");

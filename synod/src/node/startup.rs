@@ -70,6 +70,8 @@ impl<A: App> Startup<A> {
             Ok(launched) => or_stop(&launched, complete(&launched, feed, plan, extras)).await,
             Err(error) => Err(error),
         };
+        // A copy would remove the original.
+        let joiner = joiner.filter(|_| !matches!(started, Err(StartError::Copy(_))));
         if let Some((joiner, place)) = joiner.zip(place).filter(|_| started.is_err()) {
             joiner.withdraw(place.id).await;
         }

@@ -27,6 +27,10 @@ pub enum ChangeError {
     /// The client's credentials are missing or invalid, or their role doesn't allow it. The cause is logged. Nothing was done.
     #[error("the cluster doesn't accept these credentials, or their role doesn't allow this")]
     Denied,
+    /// This node's disk is full. It accepts changes again as soon as there is space, and other nodes may do so now. A read only fails if it has to
+    /// write, because the nodes disagree. Nothing was done.
+    #[error("this node's disk is full")]
+    DiskFull,
 }
 
 /// Shows the message, because `main` prints an error with `Debug` if it returns one.

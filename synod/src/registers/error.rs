@@ -1,3 +1,4 @@
+use std::net::SocketAddr;
 use std::{fmt, io};
 
 use synod_membership::configuration::ConfigurationError;
@@ -57,13 +58,19 @@ pub enum RegistersError {
     /// The address can't be used.
     #[error(transparent)]
     Network(#[from] TcpError),
+    /// The same node is running at this address, or was when this directory was started before. The directory lacks what that one has promised
+    /// since, so it never starts again.
+    #[error(
+        "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
+    )]
+    Copy(SocketAddr),
 }
 
 /// Why nodes weren't added or removed.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NodesError {
-    /// The change made no progress for five seconds, or another change came first. No value is lost. Repeat the call, on any node. To give up
+    /// The change made no progress for five seconds (30 while a majority answers), or another change came first. No value is lost. Repeat the call, on any node. To give up
     /// instead, call [`cancel_node_change`](crate::Registers::cancel_node_change).
     #[error(
         "the change is unfinished; check that most of the old and most of the new nodes are running, and repeat it"

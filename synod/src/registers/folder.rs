@@ -1,6 +1,7 @@
 //! What a node knows about itself and the others after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use synod_tcp::Peers;
@@ -9,6 +10,7 @@ use synod_transport::store::StoreError;
 use synod_transport::wire::{Reader, WireError};
 
 use super::error::RegistersError;
+use crate::copies::Lineage;
 use crate::environment::Environment;
 use crate::identity::{Identity, absolute, open_state};
 
@@ -21,6 +23,8 @@ pub(super) struct Folder {
     path: PathBuf,
     identity: Identity,
     known: Known,
+    /// As it was when the node began to run.
+    pub(super) lineage: Lineage,
     /// The peers that this folder had met before it was opened.
     met_before: BTreeSet<NodeId>,
 }
@@ -60,7 +64,7 @@ impl Folder {
             return Err(RegistersError::OtherNode(known.id.get()));
         }
         let met_before = known.peers.keys().copied().collect();
-        Ok(Self { path, identity, known, met_before })
+        Ok(Self { path, lineage: Lineage::load(&identity)?, identity, known, met_before })
     }
 
     pub(super) fn database(&self) -> PathBuf {
@@ -111,6 +115,29 @@ impl Folder {
         };
         tracing::error!("{error}");
         error
+    }
+
+    /// The same for a copy of the folder of a node that runs at this address.
+    pub(super) async fn mark_copy(mut self, original: SocketAddr) -> RegistersError {
+        let marked =
+            tokio::task::spawn_blocking(move || Lineage::store_original(&mut self.identity, original)).await;
+        let error = RegistersError::Copy(original);
+        match marked.unwrap_or_else(|error| Err(StoreError::Fatal(error.to_string()))) {
+            Ok(()) => tracing::error!("{error}"),
+            Err(failed) => {
+                tracing::error!("{error}; never start it again, because recording this failed: {failed}")
+            }
+        }
+        error
+    }
+
+    /// Returns `None` if the runtime is shutting down.
+    pub(super) async fn save_lineage(mut self, lineage: Lineage) -> Option<(Self, Result<(), StoreError>)> {
+        let save = move || {
+            let saved = lineage.save(&mut self.identity);
+            (self, saved)
+        };
+        tokio::task::spawn_blocking(save).await.ok()
     }
 
     pub(super) fn save(&mut self) -> Result<(), StoreError> {

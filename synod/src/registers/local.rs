@@ -5,12 +5,14 @@ use std::hash::BuildHasher as _;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use synod_membership::configuration::{Configuration, History};
+use synod_membership::configuration::Configuration;
 use synod_node::{CommandError, Control};
-use synod_paxos::registers::{self as paxos, Command, News, Registers as Machine};
+use synod_paxos::registers::{self as paxos, Command, News};
+use synod_redb::DiskStatus;
 use synod_transport::machine::Refusal;
 use tokio::sync::Mutex;
 
+use super::disk::OnDisk;
 use crate::register_client::ChangeError;
 use crate::register_client::backend::Backend;
 use crate::register_client::operation::{Change, Operation, Outcome};
@@ -20,7 +22,8 @@ use crate::rpc::{Request, Response, Rpc};
 const LINES: usize = 256;
 
 pub(super) struct Local {
-    control: Control<Machine<History>>,
+    control: Control<OnDisk>,
+    disk: DiskStatus,
     lines: Vec<Mutex<()>>,
     hasher: RandomState,
     /// The most bytes of a key and its value.
@@ -28,9 +31,9 @@ pub(super) struct Local {
 }
 
 impl Local {
-    pub(super) fn new(control: Control<Machine<History>>, largest: usize) -> Self {
+    pub(super) fn new(control: Control<OnDisk>, disk: DiskStatus, largest: usize) -> Self {
         let lines = std::iter::repeat_with(Mutex::default).take(LINES).collect();
-        Self { control, lines, hasher: RandomState::new(), largest }
+        Self { control, disk, lines, hasher: RandomState::new(), largest }
     }
 
     pub(super) async fn command(
@@ -58,6 +61,10 @@ impl Backend for Local {
             Some(line) => Some(line.lock().await),
             None => None,
         };
+        let is_read = operation.change == Change::Read;
+        if !is_read && self.disk.is_full() {
+            return Err(ChangeError::DiskFull);
+        }
         let change = match operation.change {
             Change::Read => paxos::Change::Read,
             Change::Write(new) => paxos::Change::Write(new),
@@ -65,6 +72,7 @@ impl Backend for Local {
         };
         match self.command(Command::Register(operation.key, change)).await? {
             News::Done { value, changed } => Ok((value, changed)),
+            _ if is_read && self.disk.is_full() => Err(ChangeError::DiskFull),
             _ => Err(ChangeError::Unknown),
         }
     }

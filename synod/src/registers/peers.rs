@@ -4,14 +4,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use synod_membership::configuration::{Configuration, Member, StoreId};
+use synod_node::Status;
 use synod_paxos::registers::News;
-use synod_tcp::{ConnectionError, Peers, Refusal};
+use synod_tcp::{ConnectionError, Peers, Refusal, Superseded};
 use synod_transport::ids::NodeId;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::error::RegistersError;
 use super::folder::Folder;
+use crate::copies::Tracker;
 
 /// How often a node looks for peers that it has never seen.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -36,10 +39,21 @@ pub(super) enum Refused {
     /// A peer that has accepted this folder before now expects another. So it is the one that runs on the wrong folder, as when all
     /// nodes were started without their disks.
     ByImpostor(NodeId),
+    /// The same node runs at this address.
+    AsCopy(SocketAddr),
+}
+
+impl From<Superseded> for Refused {
+    fn from(verdict: Superseded) -> Self {
+        if let Superseded::Running(original) = verdict { Self::AsCopy(original) } else { Self::AsLost }
+    }
 }
 
 impl Refused {
     pub(super) fn by(peers: &Peers, folder: &Folder) -> Option<Self> {
+        if let Some(verdict) = peers.superseded() {
+            return Some(verdict.into());
+        }
         let mut refused = None;
         for peer in peers.list().into_keys() {
             match peers.last_error(peer) {
@@ -57,7 +71,11 @@ impl Refused {
 
     /// Records the verdict, if there is one, and returns the error to report.
     pub(super) async fn record(self, folder: Folder) -> RegistersError {
-        let Self::ByImpostor(peer) = self else { return folder.mark_lost().await };
+        let peer = match self {
+            Self::AsLost => return folder.mark_lost().await,
+            Self::AsCopy(original) => return folder.mark_copy(original).await,
+            Self::ByImpostor(peer) => peer,
+        };
         tracing::error!(
             "node {peer} seems to run on the wrong data directory; stop it, and start this node again"
         );
@@ -71,14 +89,22 @@ pub(super) async fn follow(
     mut folder: Folder,
     peers: Peers,
     mut news: Receiver<News<Configuration>>,
+    status: watch::Receiver<Status>,
     own: NodeId,
     first_added: NodeId,
 ) -> Option<RegistersError> {
     let (mut removed, mut changed_at) = (Vec::new(), Instant::now());
+    let mut tracker = Tracker::new(folder.lineage.clone());
     loop {
         let next = timeout(LOOK_EVERY, news.recv()).await;
-        if let Some(Refused::AsLost) = Refused::by(&peers, &folder) {
-            return Some(folder.mark_lost().await);
+        if let Some(refused @ (Refused::AsLost | Refused::AsCopy(_))) = Refused::by(&peers, &folder) {
+            return Some(refused.record(folder).await);
+        }
+        let update = tracker.begin(&peers, &status.borrow(), matches!(next, Ok(Err(RecvError::Closed))));
+        if let Some(update) = update {
+            let saved;
+            (folder, saved) = folder.save_lineage(update.lineage.clone()).await?;
+            tracker.finish(&peers, update, saved).await;
         }
         match next {
             Ok(Ok(News::Members { current, target, highest, .. })) => {

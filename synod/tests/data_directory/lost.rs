@@ -57,7 +57,7 @@ impl Cluster {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     if from.is_dir() {
         fs::create_dir(to).unwrap();
         for name in fs::read_dir(from).unwrap().map(|it| it.unwrap().file_name()) {

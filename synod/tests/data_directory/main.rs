@@ -2,6 +2,7 @@
 #![cfg(all(feature = "paxos", feature = "registers"))]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
+mod copies;
 mod files;
 mod lost;
 

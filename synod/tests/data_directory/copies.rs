@@ -1,0 +1,238 @@
+//! Copies of a data directory are refused and disturb nobody, but a node can move.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use synod::membership::gossip::State;
+use synod::testing::MemoryNetwork;
+use synod::transport::ids::NodeId;
+use synod::{Consistency, Node, Protocol, Registers, Replica, Start, StartError};
+use tempfile::TempDir;
+
+use crate::lost::copy;
+use crate::{Sum, soon};
+
+type SumNode = Node<Replica<Sum>>;
+
+/// Real directories, on a network in memory and in virtual time. Host `n` has the port `n`.
+struct Site {
+    data: TempDir,
+    hosts: Vec<MemoryNetwork>,
+    protocol: Protocol,
+}
+
+fn address(host: usize) -> String {
+    format!("127.0.0.1:{}", 7000 + host)
+}
+
+/// Lets virtual time pass.
+async fn pass(seconds: u64) {
+    tokio::time::timeout(Duration::from_secs(seconds), std::future::pending::<()>()).await.unwrap_err();
+}
+
+impl Site {
+    /// Starts nodes on the first hosts, in directories with the same numbers.
+    async fn start(protocol: Protocol, count: usize) -> (Self, Vec<SumNode>) {
+        let network = MemoryNetwork::seeded(1);
+        let hosts = (0..5).map(|_| network.host()).collect();
+        let site = Self { data: tempfile::tempdir().unwrap(), hosts, protocol };
+        let start = |at: usize| site.builder(&at.to_string(), at).bootstrap((0..count).map(address));
+        let nodes = soon(try_join_all((0..count).map(start))).await.unwrap();
+        assert_eq!(nodes[0].call(&1).await, Ok(1));
+        (site, nodes)
+    }
+
+    fn builder(&self, dir: &str, host: usize) -> synod::NodeBuilder<Sum> {
+        let builder = Node::builder(self.data.path().join(dir), Sum::default()).gossip("");
+        builder
+            .network(self.hosts[host].clone())
+            .listen(address(host))
+            .options(|it| it.protocol = self.protocol)
+    }
+
+    async fn restart(&self, dir: &str, host: usize) -> Result<SumNode, StartError> {
+        soon(self.builder(dir, host).start(Start::Existing)).await
+    }
+
+    fn copy(&self, from: usize, to: &str) {
+        copy(&self.data.path().join(from.to_string()), &self.data.path().join(to));
+    }
+
+    async fn refusal(&self, dir: &str, host: usize) -> String {
+        self.restart(dir, host).await.map(drop).expect_err("the copy has started").to_string()
+    }
+}
+
+/// All nodes run at their addresses, know that of each other, and serve.
+async fn assert_healthy(nodes: &[SumNode]) {
+    pass(15).await;
+    for node in nodes {
+        soon(node.call(&1)).await.unwrap();
+        let gossip = node.gossip().unwrap();
+        for other in nodes {
+            let id: NodeId = other.place().id;
+            assert_eq!(node.members().get(id).unwrap().address, other.address());
+            let expected = (id, other.address(), State::Alive);
+            let list: Vec<_> = gossip.list().iter().map(|it| (it.id, it.address, it.state)).collect();
+            assert!(list.contains(&expected), "{} knows {list:?}", node.address());
+        }
+    }
+}
+
+async fn copies_of_running_nodes_are_refused(protocol: Protocol, count: usize) {
+    let (site, nodes) = Site::start(protocol, count).await;
+    let term = nodes[0].handle().status().term;
+    // One of them leads.
+    for at in 0..count {
+        let name = format!("copy of {at}");
+        site.copy(at, &name);
+        for _ in 0..3 {
+            let error = site.refusal(&name, 3).await;
+            assert!(error.contains("copy") && error.contains(&address(at)), "{error}");
+        }
+    }
+    assert_healthy(&nodes).await;
+    assert_eq!(nodes[0].handle().status().term, term);
+    // The original has gone on, so the copy can't take its place later.
+    nodes[0].stop().await;
+    site.refusal("copy of 0", 0).await;
+    site.restart("0", 0).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_running_node_is_refused_however_often_it_starts() {
+    copies_of_running_nodes_are_refused(Protocol::Raft, 3).await;
+    copies_of_running_nodes_are_refused(Protocol::Paxos, 3).await;
+    copies_of_running_nodes_are_refused(Protocol::Raft, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_peer_that_reaches_the_original_is_enough() {
+    let (site, nodes) = Site::start(Protocol::Raft, 3).await;
+    site.copy(0, "copy");
+    [1, 3].into_iter().for_each(|host| site.hosts[0].cut(&site.hosts[host]));
+    assert!(site.refusal("copy", 3).await.contains(&address(0)));
+    site.hosts[0].heal();
+    assert_healthy(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_waits_out_a_brief_partition_of_the_original() {
+    let (site, nodes) = Site::start(Protocol::Raft, 3).await;
+    site.copy(0, "copy");
+    // The copy and node 1 are a majority on their side.
+    for (one, other) in [(0, 1), (0, 3), (2, 1), (2, 3)] {
+        site.hosts[one].cut(&site.hosts[other]);
+    }
+    let (error, ()) = tokio::join!(site.refusal("copy", 3), async {
+        pass(4).await;
+        site.hosts[0].heal();
+    });
+    assert!(error.contains(&address(0)), "{error}");
+    assert_healthy(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_has_started_alone_stops_when_it_meets_the_others() {
+    let (site, nodes) = Site::start(Protocol::Paxos, 3).await;
+    site.copy(0, "copy");
+    site.hosts[3].isolate();
+    let copy = site.restart("copy", 3).await.unwrap();
+    site.hosts[3].heal();
+    let reason = soon(copy.stopped()).await.unwrap();
+    assert!(reason.contains(&address(0)), "{reason}");
+    assert_healthy(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_moves_and_its_old_directory_is_refused() {
+    for protocol in [Protocol::Raft, Protocol::Paxos] {
+        let (site, mut nodes) = Site::start(protocol, 3).await;
+        nodes[0].stop().await;
+        site.copy(0, "moved");
+        nodes[0] = site.restart("moved", 3).await.unwrap();
+        assert_healthy(&nodes).await;
+        // Both have the same incarnation now.
+        assert!(site.refusal("0", 0).await.contains(&address(3)));
+        assert_healthy(&nodes).await;
+    }
+}
+
+/// The old host says nothing, and its connections stay open. If it was only cut off, it finds its place taken.
+#[tokio::test(start_paused = true)]
+async fn a_node_returns_elsewhere_while_its_old_connections_are_half_open() {
+    let (site, mut nodes) = Site::start(Protocol::Raft, 3).await;
+    site.hosts[0].isolate();
+    pass(6).await;
+    site.copy(0, "moved");
+    let old = std::mem::replace(&mut nodes[0], site.restart("moved", 3).await.unwrap());
+    assert_eq!(soon(nodes[0].call(&1)).await, Ok(2));
+    site.hosts[0].heal();
+    let reason = soon(old.stopped()).await.unwrap();
+    assert!(reason.contains(&address(3)), "{reason}");
+    assert_healthy(&nodes).await;
+}
+
+/// The backup is from the last run, so its next incarnation is new. No leader remembers what the node had acknowledged.
+#[tokio::test(start_paused = true)]
+async fn a_backup_is_refused_after_the_whole_cluster_has_restarted() {
+    for protocol in [Protocol::Raft, Protocol::Paxos] {
+        let (site, nodes) = Site::start(protocol, 3).await;
+        site.copy(0, "backup");
+        nodes[2].stop().await;
+        assert_eq!(soon(nodes[0].call(&1)).await, Ok(2));
+        nodes[0].stop().await;
+        nodes[1].stop().await;
+        // Alone, it can start as often as it likes.
+        for _ in 0..2 {
+            site.restart("backup", 0).await.unwrap().stop().await;
+        }
+        let witness = site.restart("1", 1).await.unwrap();
+        let error = site.refusal("backup", 0).await;
+        assert!(error.contains("has lost entries"), "{error}");
+        let _original = site.restart("0", 0).await.unwrap();
+        assert_eq!(soon(witness.call(&1)).await, Ok(3));
+        assert_eq!(soon(witness.read(Consistency::Linearizable, |sum| sum.0)).await, Ok(3));
+    }
+}
+
+/// Three addresses for a cluster, and a spare one.
+fn addresses() -> ([SocketAddr; 3], SocketAddr) {
+    // With an IP address of their own, nobody takes their ports in between.
+    let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
+    let ip = if cfg!(target_os = "linux") { [127, x, y, 4] } else { [127, 0, 0, 1] };
+    let listeners = [(); 4].map(|()| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap());
+    let [one, two, three, spare] = listeners.map(|it| it.local_addr().unwrap());
+    ([one, two, three], spare)
+}
+
+#[tokio::test]
+async fn registers_refuse_copies_and_backups_but_can_move() {
+    let (data, (list, spare)) = (tempfile::tempdir().unwrap(), addresses());
+    let dir = |name: &str| data.path().join(name);
+    let open = |number: u64| Registers::open(dir(&number.to_string()), number, list);
+    let start = async |name, address| soon(Registers::join(dir(name), 1, address, list)).await;
+    let (one, two) = soon(async { tokio::try_join!(open(1), open(2)) }).await.unwrap();
+    one.set("key", "old").await.unwrap();
+    ["copy", "backup"].into_iter().for_each(|name| copy(&dir("1"), &dir(name)));
+    for _ in 0..2 {
+        let error = start("copy", spare).await.unwrap_err().to_string();
+        assert!(error.contains("copy") && error.contains(&list[0].to_string()), "{error}");
+    }
+    one.set("key", "new").await.unwrap();
+    one.stop().await;
+    two.stop().await;
+
+    // Together with node 3, the backup would return the old value.
+    let (two, _three) = soon(async { tokio::try_join!(open(2), open(3)) }).await.unwrap();
+    let error = start("backup", list[0]).await.unwrap_err().to_string();
+    assert!(error.contains("has lost its data"), "{error}");
+
+    copy(&dir("1"), &dir("moved"));
+    let moved = start("moved", spare).await.unwrap();
+    soon(async { while moved.get("key").await != Ok(Some("new".into())) {} }).await;
+    assert!(start("1", list[0]).await.unwrap_err().to_string().contains(&spare.to_string()));
+    assert_eq!(two.get("key").await, Ok(Some("new".into())));
+}
