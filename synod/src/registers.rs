@@ -187,14 +187,7 @@ impl Registers {
         let (peers, address) = (network.peers(), network.local_addr());
 
         let first_added = founders.next_id();
-        let members = if id < first_added {
-            History::new(Position::ZERO, founders)
-        } else {
-            History::joining(id, member(id, own))
-        };
-        let seed = RandomState::new().build_hasher().finish();
-        let protocol =
-            Machine::new(id, members, seed, &store.summary()).ok_or(RegistersError::Number(id.get()))?;
+        let protocol = protocol(id, own, founders, &store)?;
         let disk = store.disk_status();
         let host = Host::with_cells(OnDisk { protocol, disk: disk.clone() }, store, LogIndex::ZERO);
         let (node, driver) = synod_node::start(host, network, (), synod_node::Options::default());
@@ -325,6 +318,22 @@ impl Registers {
         // Nothing is ever sent: this ends when the other side is dropped.
         let _ = self.running.clone().changed().await;
     }
+}
+
+/// `own` is the address of this node.
+fn protocol(
+    id: NodeId,
+    own: SocketAddr,
+    founders: Configuration,
+    store: &RedbStore,
+) -> Result<Machine<History>, RegistersError> {
+    let members = if id < founders.next_id() {
+        History::new(Position::ZERO, founders)
+    } else {
+        History::joining(id, member(id, own))
+    };
+    let seed = RandomState::new().build_hasher().finish();
+    Machine::new(id, members, seed, &store.summary()).ok_or(RegistersError::Number(id.get()))
 }
 
 /// Serves [`Remote::registers`](crate::Remote::registers).

@@ -125,7 +125,7 @@ impl Folder {
         match marked.unwrap_or_else(|error| Err(StoreError::Fatal(error.to_string()))) {
             Ok(()) => tracing::error!("{error}"),
             Err(failed) => {
-                tracing::error!("{error}; never start it again, because recording this failed: {failed}")
+                tracing::error!("{error}; never start it again, because recording this failed: {failed}");
             }
         }
         error

@@ -61,7 +61,7 @@ impl Site {
     }
 
     async fn refusal(&self, dir: &str, host: usize) -> String {
-        self.restart(dir, host).await.map(drop).expect_err("the copy has started").to_string()
+        self.restart(dir, host).await.unwrap_err().to_string()
     }
 }
 
