@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use synod::{Admin, NodeStatus};
+use synod_rig::stage::Stage;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::Cluster;
-use super::stage::Stage;
 
 /// A leader that was killed or paused.
 #[derive(Clone, Debug)]

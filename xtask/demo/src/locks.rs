@@ -13,14 +13,15 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use synod::{Admin, LockHolder, Locks};
+use synod_rig::stage::Stage;
 use tokio::time::{Instant, sleep, timeout};
 use xtask::Verdict;
 
-use super::stage::Stage;
+use super::processes::{Processes, Role};
 use super::{Args, Plant};
 use file::{File, Line};
 use process::{LOCK, TERM};
-pub(super) use process::{Processes, Role};
+pub(super) use process::{serve, work};
 
 const NODES: usize = 3;
 const WORKERS: usize = 4;

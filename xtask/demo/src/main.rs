@@ -11,9 +11,9 @@ mod faults;
 mod locks;
 mod node;
 mod page;
+mod processes;
 mod registers;
 mod report;
-mod stage;
 mod traces;
 mod workload;
 
@@ -22,14 +22,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::Parser;
+use rustix::process::Signal;
 use synod::Protocol;
+use synod_rig::stage::Stage;
 use synod_sim::linear::Operation;
 use tokio::signal::unix::{SignalKind, signal};
 
 use xtask::Verdict;
 
 use cluster::{Cluster, Files};
-use stage::Stage;
+use processes::Role;
 
 /// Runs real nodes, kills, pauses or replaces some of them, and checks every answer that clients got.
 #[derive(Parser)]
@@ -71,7 +73,7 @@ struct Args {
     plant: Option<Plant>,
     /// Be one of the processes that a scenario starts.
     #[arg(long, hide = true)]
-    role: Option<locks::Role>,
+    role: Option<Role>,
     /// What this process needs to know.
     #[arg(last = true, hide = true)]
     rest: Vec<String>,
@@ -131,7 +133,7 @@ fn main() -> std::process::ExitCode {
 fn run(args: &Args) -> anyhow::Result<Verdict> {
     if let Some(role) = args.role {
         return tokio::runtime::Runtime::new()?
-            .block_on(role.play(args.engine.protocol(), &args.rest))
+            .block_on(play(role, args.engine.protocol(), &args.rest))
             .map(|()| Verdict::Holds);
     }
     ensure!(
@@ -150,6 +152,22 @@ fn run(args: &Args) -> anyhow::Result<Verdict> {
             _ = terminate.recv() => bail!("terminated; all nodes were stopped"),
         }
     })
+}
+
+/// Runs until the process is killed.
+async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<()> {
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    match (role, args) {
+        (Role::LockNode, [folder, address, seeds @ ..]) => locks::serve(folder, engine, address, seeds).await,
+        (Role::LockWorker, [_, number, file, nodes @ ..]) => locks::work(number, file, nodes).await,
+        (Role::RegisterNode, [folder, number, port, nodes @ ..]) => {
+            registers::serve(folder, number.parse()?, port, nodes).await
+        }
+        (Role::KvNode, [data, address, trace, seeds @ ..]) => {
+            node::serve(engine, data, address, trace, seeds).await
+        }
+        _ => bail!("arguments are missing"),
+    }
 }
 
 async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {

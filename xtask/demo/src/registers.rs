@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use rustix::process::Signal;
 use synod::Registers;
+use synod_rig::stage::Stage;
 use synod_sim::linear::{self, Answer, Kind, Operation};
 use synod_transport::rng::Rng;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -19,8 +20,7 @@ use xtask::Verdict;
 
 use super::Args;
 use super::cluster::free_address;
-use super::locks::{Processes, Role};
-use super::stage::Stage;
+use super::processes::{Processes, Role};
 
 const NODES: usize = 3;
 /// How long a process is paused, and how long nothing happens after that.

@@ -5,8 +5,9 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use synod_sim::linear::{Answer, Kind, Operation};
+use serde_json::json;
+use synod_rig::history::to_json;
+use synod_sim::linear::{Kind, Operation};
 
 use super::Run;
 use super::audit::Findings;
@@ -19,28 +20,9 @@ pub(super) fn write_history(path: &Path, run: &Run) -> anyhow::Result<()> {
         writeln!(out, "{line}")?;
     }
     for operation in &run.history {
-        writeln!(out, "{}", line(operation))?;
+        writeln!(out, "{}", to_json(operation))?;
     }
     Ok(out.flush()?)
-}
-
-fn line(operation: &Operation) -> Value {
-    let (kind, expect, value) = match &operation.kind {
-        Kind::Get => ("get", None, None),
-        Kind::Put(value) => ("put", None, Some(value)),
-        Kind::CompareAndSet { expect, new } => ("compare-and-set", Some(expect), Some(new)),
-        Kind::Delete => ("delete", None, None),
-    };
-    let result = match &operation.result {
-        Answer::Unknown => json!("unknown"),
-        Answer::Done => json!("done"),
-        Answer::Value(value) => json!({ "value": value }),
-        Answer::Swapped(swapped) => json!({ "swapped": swapped }),
-    };
-    json!({
-        "client": operation.client, "key": operation.key, "kind": kind, "expect": expect, "value": value,
-        "invoke": operation.invoke, "complete": operation.complete, "result": result,
-    })
 }
 
 /// Prints what is wrong, then the summary.
@@ -115,6 +97,8 @@ fn percentiles<'a>(operations: impl Iterator<Item = &'a Operation>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use synod_sim::linear::Answer;
+
     use super::*;
 
     #[test]

@@ -8,6 +8,7 @@ use anyhow::Context;
 use synod::{Admin, CallError};
 use synod_kv::client::{Client, ClientError};
 use synod_kv::service::{Expect, Version, Versioned};
+use synod_rig::stage::Stage;
 use synod_sim::linear::{Answer, Kind, Operation};
 use synod_transport::rng::Rng;
 use tokio::task::JoinSet;
@@ -15,7 +16,6 @@ use tokio::time::sleep;
 
 use super::calls::Call;
 use super::cluster::Cluster;
-use super::stage::Stage;
 use super::{Args, Plant};
 
 /// Most clients wait longer than any failover takes. Every third gives up early, so that some outcomes stay unknown.

@@ -7,9 +7,8 @@ use anyhow::{Context as _, Result};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-
-use crate::process::{Process, eventually, fetch, free_addresses};
-use crate::tools;
+use synod_rig::process::{Process, eventually, fetch, free_addresses};
+use synod_rig::tools;
 
 pub(crate) struct Browser {
     /// The URL of the session.

@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::{CallError, Config, Lock, Remote};
+use synod_rig::process::Process;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::app::{All, Ledger};
-use crate::process::Process;
 
 const WRITERS: u64 = 4;
 /// After each write. It bounds the load.

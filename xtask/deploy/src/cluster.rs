@@ -2,19 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use synod::Role;
+use synod_rig::credentials::{Credentials, Phase};
+use synod_rig::network::{Family, Network};
+use synod_rig::process::{Process, eventually, fetch, step};
+use synod_rig::tools;
 
 use crate::client::{Client, Member, Request};
-use crate::credentials::{Credentials, Phase};
-use crate::network::{CLIENT, Family, NODES, Network};
-use crate::process::{Process, eventually, fetch, step};
-use crate::tools;
 
+const NODES: [&str; 3] = ["db-0", "db-1", "db-2"];
+const CLIENT: &str = "client";
 /// Between the starts of two nodes: many rounds of the bootstrap.
 const START_GAP: Duration = Duration::from_secs(1);
 /// Between two phases of a rotation. Files are reloaded within a second.
@@ -26,15 +28,20 @@ pub(crate) fn run(out: &Path, only: Option<Family>) -> Result<()> {
     tools::installed("curl", "curl")?;
     if only != Some(Family::Ipv6) {
         println!("IPv4, with PEM files");
-        Cluster::new(Network::create(out.join("ipv4"), Family::Ipv4)?, Credentials::pem()?, "0.0.0.0")?
-            .run()?;
+        Cluster::new(connect(out.join("ipv4"), Family::Ipv4)?, Credentials::pem()?, "0.0.0.0")?.run()?;
     }
     if only != Some(Family::Ipv4) {
         println!("IPv6 only, with a shared secret");
-        Cluster::new(Network::create(out.join("ipv6"), Family::Ipv6)?, Credentials::secret()?, "[::]")?
-            .run()?;
+        Cluster::new(connect(out.join("ipv6"), Family::Ipv6)?, Credentials::secret()?, "[::]")?.run()?;
     }
     Ok(())
+}
+
+fn connect(root: PathBuf, family: Family) -> Result<Network> {
+    let mut network = Network::create(root, family)?;
+    NODES.into_iter().chain([CLIENT]).try_for_each(|host| network.add_host(host))?;
+    network.assign([(CLIENT, 100)])?;
+    network.assign(NODES.into_iter().zip(1..)).map(|()| network)
 }
 
 struct Cluster {
@@ -134,7 +141,7 @@ impl Cluster {
 
     fn relocate(&mut self, numbers: [u8; 3], stop: fn(Process) -> Result<()>) -> Result<()> {
         std::mem::take(&mut self.nodes).into_values().try_for_each(stop)?;
-        self.network.assign(numbers)?;
+        self.network.assign(NODES.into_iter().zip(numbers))?;
         NODES.into_iter().try_for_each(|node| self.start(node))
     }
 

@@ -4,12 +4,8 @@ mod app;
 mod browser;
 mod client;
 mod cluster;
-mod credentials;
 mod manifests;
 mod monitoring;
-mod network;
-mod process;
-mod tools;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +14,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
-use tools::Unavailable;
+use synod_rig::tools::Unavailable;
+use synod_rig::{network, process};
 use xtask::{Verdict, workspace_root};
 
 /// Checks deployments. Logs and screenshots go to target/deploy, and downloaded programs to target/tools.

@@ -6,10 +6,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use synod::{Authority, Config};
+use synod_rig::process::{Process, eventually, free_addresses, output, step};
+use synod_rig::tools;
 use xtask::workspace_root;
-
-use crate::process::{Process, eventually, free_addresses, output, step};
-use crate::tools;
 
 pub(crate) fn run(out: &Path) -> Result<()> {
     let files = Files { source: workspace_root()?.join("docs/deploy"), out };

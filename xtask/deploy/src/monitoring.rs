@@ -10,13 +10,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod::Role;
+use synod_rig::credentials::{Credentials, Phase};
+use synod_rig::process::{Process, eventually, fetch, free_addresses, step};
+use synod_rig::tools;
 use xtask::workspace_root;
 
 use crate::browser::Browser;
 use crate::client::{Client, Request};
-use crate::credentials::{Credentials, Phase};
-use crate::process::{Process, eventually, fetch, free_addresses, step};
-use crate::tools;
 
 const HOSTILE_NAME: &str =
     "</bdi></table><script>document.title='owned'</script><img src=x onerror=alert(1)>";

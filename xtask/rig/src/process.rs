@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -18,25 +18,64 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Dropping it kills the process.
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     log: PathBuf,
 }
 
 impl Process {
     /// Appends the output to `log`.
-    pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+    pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
         Self::spawn(command.stdin(Stdio::null()).stdout(append(log)?), log)
     }
 
-    pub(crate) fn with_pipes(command: &mut Command, log: &Path) -> Result<(Self, ChildStdin, ChildStdout)> {
+    /// Leaves the output where the command has it. `name` is for error messages.
+    pub fn attached(command: &mut Command, name: &str) -> Result<Self> {
+        let child =
+            command.stdin(Stdio::null()).spawn().with_context(|| format!("cannot start {command:?}"))?;
+        Ok(Self { child, log: name.into() })
+    }
+
+    /// Appends only the standard error to `log`.
+    pub fn with_pipes(command: &mut Command, log: &Path) -> Result<(Self, ChildStdin, ChildStdout)> {
         let mut process = Self::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()), log)?;
         let (input, output) =
             process.child.stdin.take().zip(process.child.stdout.take()).context("no pipes")?;
         Ok((process, input, output))
     }
 
-    pub(crate) fn ensure_running(&mut self) -> Result<()> {
+    /// Its process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Sends a signal, unless it has ended.
+    pub fn signal(&mut self, signal: Signal) -> Result<()> {
+        if self.ended()?.is_none() {
+            kill_process(Pid::from_child(&self.child), signal)?;
+        }
+        Ok(())
+    }
+
+    /// How it has ended, if it has.
+    pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
+        Ok(self.child.try_wait()?)
+    }
+
+    /// Waits for its end, or for an [interrupt](catch_interrupts).
+    pub fn wait(mut self) -> Result<ExitStatus> {
+        loop {
+            let ended = self.ended()?;
+            ensure!(!IS_INTERRUPTED.load(Ordering::Relaxed), "interrupted");
+            match ended {
+                Some(status) => return Ok(status),
+                None => std::thread::sleep(POLL_INTERVAL),
+            }
+        }
+    }
+
+    /// Fails if it has ended.
+    pub fn ensure_running(&mut self) -> Result<()> {
         match self.child.try_wait()? {
             Some(status) => bail!("the process of {} has ended ({status})", self.log.display()),
             None => Ok(()),
@@ -44,9 +83,9 @@ impl Process {
     }
 
     /// Sends SIGTERM, and expects a clean exit.
-    pub(crate) fn terminate(mut self) -> Result<()> {
+    pub fn terminate(mut self) -> Result<()> {
         self.ensure_running()?;
-        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        self.signal(Signal::TERM)?;
         let status = eventually("a clean exit", || self.child.try_wait()?.context("it still runs"))?;
         ensure!(status.success(), "the process of {} has ended ({status})", self.log.display());
         Ok(())
@@ -68,7 +107,7 @@ impl Drop for Process {
 }
 
 /// Runs a program that must succeed, and returns its standard output.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
+pub fn output(command: &mut Command) -> Result<String> {
     let output =
         command.stdin(Stdio::null()).output().with_context(|| format!("cannot start {command:?}"))?;
     let [out, error] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
@@ -77,13 +116,13 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 }
 
 /// The body of a successful response. `curl` starts that program.
-pub(crate) fn fetch(mut curl: Command, url: &str, arguments: &[&str]) -> Result<String> {
+pub fn fetch(mut curl: Command, url: &str, arguments: &[&str]) -> Result<String> {
     curl.args(["--disable", "--silent", "--show-error", "--fail-with-body", "--globoff", "--noproxy", "*"]);
     output(curl.args(["--connect-timeout", "2", "--max-time", "60"]).args(arguments).arg(url))
 }
 
 /// Repeats an attempt until it succeeds.
-pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
         ensure!(!IS_INTERRUPTED.load(Ordering::Relaxed), "interrupted");
@@ -95,7 +134,7 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) 
 }
 
 /// Runs a part of a check, and prints how long it took.
-pub(crate) fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     let output = work().with_context(|| what.to_owned())?;
     println!("{:6.1} s  {what}", begun.elapsed().as_secs_f64());
@@ -103,7 +142,7 @@ pub(crate) fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T>
 }
 
 /// Distinct loopback addresses that were free just now.
-pub(crate) fn free_addresses<const N: usize>() -> Result<[SocketAddr; N]> {
+pub fn free_addresses<const N: usize>() -> Result<[SocketAddr; N]> {
     let (mut addresses, mut held) = ([SocketAddr::from(([127, 0, 0, 1], 0)); N], Vec::new());
     for address in &mut addresses {
         let listener = TcpListener::bind(*address)?;
@@ -114,7 +153,7 @@ pub(crate) fn free_addresses<const N: usize>() -> Result<[SocketAddr; N]> {
 }
 
 /// Turns SIGINT and SIGTERM into an error of [`eventually`], so that processes and namespaces are removed.
-pub(crate) fn catch_interrupts() -> Result<()> {
+pub fn catch_interrupts() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let mut interrupt = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
     let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
@@ -127,7 +166,8 @@ pub(crate) fn catch_interrupts() -> Result<()> {
     Ok(())
 }
 
-fn append(log: &Path) -> Result<File> {
+/// Opens a log file.
+pub fn append(log: &Path) -> Result<File> {
     File::options()
         .create(true)
         .append(true)

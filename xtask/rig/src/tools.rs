@@ -11,7 +11,7 @@ use crate::process::output;
 
 /// This machine can't run a check. That is no verdict.
 #[derive(Debug)]
-pub(crate) struct Unavailable(pub(crate) String);
+pub struct Unavailable(pub String);
 
 impl fmt::Display for Unavailable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -20,30 +20,23 @@ impl fmt::Display for Unavailable {
 }
 
 /// A program that must be installed already, from this Debian package.
-pub(crate) fn installed(program: &str, package: &str) -> Result<PathBuf> {
+pub fn installed(program: &str, package: &str) -> Result<PathBuf> {
     on_path(program).with_context(|| Unavailable(format!("{program} is missing: apt-get install {package}")))
 }
 
 /// `prometheus` or `promtool`.
-pub(crate) fn prometheus(program: &str) -> Result<PathBuf> {
-    let root = workspace_root()?.join("target/tools/prometheus");
-    let unpacked = root.join("usr/bin").join(program);
-    if let Some(path) = on_path(program) {
-        return Ok(path);
-    }
+pub fn prometheus(program: &str) -> Result<PathBuf> {
     // Since Debian 13, promtool has a package of its own.
-    for package in ["prometheus", program] {
-        if !unpacked.exists() {
-            let why =
-                || Unavailable(format!("cannot download {program}: run apt-get update, or put it on PATH"));
-            unpack(package, &root).with_context(why)?;
-        }
-    }
-    Ok(unpacked)
+    debian(program, "prometheus", &["prometheus", program])
+}
+
+/// The server of etcd.
+pub fn etcd() -> Result<PathBuf> {
+    debian("etcd", "etcd", &["etcd-server"])
 }
 
 /// `kube-apiserver`, `kubectl` or `etcd`.
-pub(crate) fn kubernetes(program: &str) -> Result<PathBuf> {
+pub fn kubernetes(program: &str) -> Result<PathBuf> {
     let root = workspace_root()?.join("target/tools/kubernetes");
     let unpacked = root.join("bin").join(program);
     if let Some(path) = on_path(program) {
@@ -61,6 +54,23 @@ pub(crate) fn kubernetes(program: &str) -> Result<PathBuf> {
             .arg(&root);
         println!("Installing Kubernetes and etcd in {}.", root.display());
         output(create.args(["kubernetes-server", "kubernetes-client", "etcd"])).with_context(why)?;
+    }
+    Ok(unpacked)
+}
+
+/// Unpacks packages in `target/tools/NAME` until the program is there.
+fn debian(program: &str, name: &str, packages: &[&str]) -> Result<PathBuf> {
+    let root = workspace_root()?.join("target/tools").join(name);
+    let unpacked = root.join("usr/bin").join(program);
+    if let Some(path) = on_path(program) {
+        return Ok(path);
+    }
+    for package in packages {
+        if !unpacked.exists() {
+            let why =
+                || Unavailable(format!("cannot download {program}: run apt-get update, or put it on PATH"));
+            unpack(package, &root).with_context(why)?;
+        }
     }
     Ok(unpacked)
 }

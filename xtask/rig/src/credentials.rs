@@ -9,44 +9,53 @@ use synod::{Authority, Role};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-pub(crate) enum Credentials {
+/// An old and a new CA.
+pub struct Credentials(Source);
+
+enum Source {
     Pem { old: Box<Authority>, new: Box<Authority> },
     Secret { old: String, new: String },
 }
 
 /// In the order of a rotation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
+pub enum Phase {
+    /// Before it.
     OnlyOld,
+    /// Both are trusted, and the old one signs.
     TrustNew,
+    /// Both are trusted, and the new one signs.
     UseNew,
+    /// After it.
     OnlyNew,
 }
 
 impl Credentials {
-    pub(crate) fn pem() -> Result<Self> {
-        Ok(Self::Pem { old: Authority::generate()?.into(), new: Authority::generate()?.into() })
+    /// Hosts get PEM files.
+    pub fn pem() -> Result<Self> {
+        Ok(Self(Source::Pem { old: Authority::generate()?.into(), new: Authority::generate()?.into() }))
     }
 
-    pub(crate) fn secret() -> Result<Self> {
-        Ok(Self::Secret { old: Authority::new_secret()?, new: Authority::new_secret()? })
+    /// Hosts share a secret.
+    pub fn secret() -> Result<Self> {
+        Ok(Self(Source::Secret { old: Authority::new_secret()?, new: Authority::new_secret()? }))
     }
 
     /// The table `[tls]`.
-    pub(crate) fn settings(&self) -> &'static str {
-        match self {
-            Self::Pem { .. } => "[tls]\ncert = 'cert.pem'\nkey = 'key.pem'\nca = 'ca.pem'\n",
-            Self::Secret { .. } => "[tls]\nsecret_file = 'cluster.secret'\n",
+    pub fn settings(&self) -> &'static str {
+        match &self.0 {
+            Source::Pem { .. } => "[tls]\ncert = 'cert.pem'\nkey = 'key.pem'\nca = 'ca.pem'\n",
+            Source::Secret { .. } => "[tls]\nsecret_file = 'cluster.secret'\n",
         }
     }
 
     /// Overwrites the files in place, one after the other, as `cp` would.
-    pub(crate) fn write(&self, directory: &Path, name: &str, role: Role, phase: Phase) -> Result<()> {
-        match self {
-            Self::Secret { old, new } => {
+    pub fn write(&self, directory: &Path, name: &str, role: Role, phase: Phase) -> Result<()> {
+        match &self.0 {
+            Source::Secret { old, new } => {
                 fs::write(directory.join("cluster.secret"), phase.trusted(old, new))?;
             }
-            Self::Pem { old, new } => {
+            Source::Pem { old, new } => {
                 let (signer, now) = (if phase < Phase::UseNew { old } else { new }, SystemTime::now());
                 let issued = signer.issue(name, role, &[], now - HOUR..now + HOUR)?;
                 fs::write(
