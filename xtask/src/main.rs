@@ -32,6 +32,10 @@ enum Task {
     /// Check the files in docs/deploy, monitoring with a real Prometheus, and a cluster in network namespaces.
     #[command(disable_help_flag = true)]
     Deploy(Forward),
+    /// Break the processes, links, clocks and disks of a real cluster, and check what its clients saw. `torture links` measures catching up
+    /// over slow links, and `torture failover` the outage after a leader's death, next to etcd. Needs root.
+    #[command(disable_help_flag = true)]
+    Torture(Forward),
     /// Simulate Raft with many seeds and check its invariants after every step. `sim lease` and `sim paxos` do the same for locks and registers, and
     /// `sim node` for whole nodes. `sim membership` measures how groups find
     /// failed members, and `sim quorums` what quorums cost. Both write a report.
@@ -87,6 +91,7 @@ struct Forward {
 
 const DEMO: Tool = tool("synod-demo", None, "one to two minutes");
 const DEPLOY: Tool = tool("synod-deploy", None, "one to two minutes");
+const TORTURE: Tool = tool("synod-torture", None, "one to two minutes");
 const VERIFY: Tool = tool("synod-verify", None, "about a minute");
 const PICTURE: Tool = tool("synod-picture", None, "about a minute");
 const BENCH: Tool = tool("synod-benches", None, "half a minute");
@@ -105,6 +110,7 @@ fn main() -> ExitCode {
     xtask::finish(match Cli::parse().task {
         Task::Demo(it) => DEMO.run(&it.args),
         Task::Deploy(it) => DEPLOY.run(&it.args),
+        Task::Torture(it) => TORTURE.run(&it.args),
         Task::Sim(it) => match it.args.first().and_then(|name| name.to_str()) {
             Some(name @ ("membership" | "quorums")) => {
                 tool::run_optimised(&format!("sim-{name}"), name, it.args.get(1..).unwrap_or_default())

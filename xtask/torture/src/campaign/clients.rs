@@ -1,0 +1,187 @@
+//! Clients that read and write. They all begin on the same tick and use the same few keys, so a light load still has many conflicts.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use synod::transport::rng::Rng;
+use synod::{CallError, ChangeError, Client, RegisterClient, Remote};
+use synod_sim::linear::{Answer, Kind, Operation};
+use tokio::time::{sleep, timeout};
+
+use super::args::Plant;
+use super::journal::Recorder;
+use crate::app::{Command, Get, Store};
+use crate::control::Engine;
+
+pub(super) const COUNT: u64 = 4;
+const TICK_NANOS: u64 = 200_000_000;
+const OPERATIONS_PER_TICK: u64 = 2;
+/// Then other keys are used. Old values stay to be checked, and unknown outcomes don't pile up on a key.
+const EPOCH_NANOS: u64 = 4_000_000_000;
+const KEYS_PER_EPOCH: u64 = 2;
+
+pub(super) struct Worker {
+    id: u64,
+    backend: Backend,
+    timeout: Duration,
+    plant: Option<Plant>,
+    recorder: Recorder,
+    rng: Rng,
+    written: u64,
+    /// The key and value that it saw last.
+    seen: Option<(String, Option<String>)>,
+}
+
+enum Backend {
+    Log(Client<Store>),
+    Registers(RegisterClient),
+}
+
+enum Failure {
+    Unknown,
+    /// It certainly had no effect, for this reason.
+    Refused(String),
+}
+
+impl Worker {
+    pub(super) fn new(
+        id: u64,
+        remote: &Remote,
+        engine: Engine,
+        plant: Option<Plant>,
+        recorder: Recorder,
+        rng: Rng,
+    ) -> Self {
+        // Half of them outlast a failover. The others give up early, which leaves outcomes unknown.
+        let timeout = Duration::from_millis(if id % 2 == 0 { 5000 } else { 600 });
+        let backend = match engine {
+            Engine::Registers => Backend::Registers(remote.registers()),
+            Engine::Raft | Engine::Paxos => Backend::Log(remote.client().with_timeout(timeout)),
+        };
+        Self { id, backend, timeout, plant, recorder, rng, written: 0, seen: None }
+    }
+
+    #[tokio::main(flavor = "current_thread")]
+    pub(super) async fn run(mut self) -> Result<()> {
+        while !self.recorder.stage.is_over() {
+            sleep(Duration::from_nanos(TICK_NANOS - self.recorder.stage.nanos() % TICK_NANOS)).await;
+            for _ in 0..OPERATIONS_PER_TICK {
+                let (key, kind) = self.choose();
+                self.perform(key, kind).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// No value is written twice.
+    fn choose(&mut self) -> (String, Kind) {
+        self.written += 1;
+        let (new, epoch) =
+            (format!("{}-{}", self.id, self.written), self.recorder.stage.nanos() / EPOCH_NANOS);
+        let (choice, slot, earlier) =
+            (self.rng.below(100), self.rng.below(KEYS_PER_EPOCH), self.rng.below(epoch + 1));
+        let key = format!("key-{epoch}-{slot}");
+        match (choice, self.seen.take()) {
+            // Nothing overwrites these, so each loss shows.
+            (0..5, _) => (format!("once-{new}"), Kind::Put(new)),
+            (5..10, _) => (format!("key-{earlier}-{slot}"), Kind::Get),
+            (10..14, _) => (key, Kind::Delete),
+            (14..40, _) => (key, Kind::Put(new)),
+            (40..65, Some((key, expect))) => (key, Kind::CompareAndSet { expect, new }),
+            _ => (key, Kind::Get),
+        }
+    }
+
+    async fn perform(&mut self, key: String, kind: Kind) {
+        let invoke = self.recorder.stage.nanos();
+        let (result, complete) = match self.send(key.clone(), kind.clone()).await {
+            Ok(answer) => (answer, Some(self.recorder.stage.nanos())),
+            Err(Failure::Unknown) => (Answer::Unknown, None),
+            Err(Failure::Refused(why)) => {
+                return *self.recorder.journal().refusals.entry(why).or_default() += 1;
+            }
+        };
+        if let Answer::Value(value) = &result {
+            self.seen = Some((key.clone(), value.clone()));
+        }
+        if self.plant == Some(Plant::LostWrite) && key.starts_with("once-") && self.rng.below(4) == 0 {
+            // It isn't recorded, and if it fails, a later one will do.
+            drop(self.send(key.clone(), Kind::Delete).await);
+        }
+        self.recorder.journal().history.push(Operation {
+            client: self.id,
+            key,
+            kind,
+            invoke,
+            complete,
+            result,
+        });
+    }
+
+    async fn send(&self, key: String, kind: Kind) -> Result<Answer, Failure> {
+        match &self.backend {
+            Backend::Log(client) => Ok(self.to_log(client, key, kind).await?),
+            Backend::Registers(client) => Ok(timeout(self.timeout, to_registers(client, key, kind))
+                .await
+                .map_err(|_| Failure::Unknown)??),
+        }
+    }
+
+    async fn to_log(&self, client: &Client<Store>, key: String, kind: Kind) -> Result<Answer, CallError> {
+        let command = match kind {
+            Kind::Get if self.plant == Some(Plant::StaleRead) => {
+                return client.ask_stale(&Get(key)).await.map(Answer::Value);
+            }
+            Kind::Get => return client.ask(&Get(key)).await.map(Answer::Value),
+            Kind::Put(value) => Command::Put { key, value },
+            Kind::CompareAndSet { expect, new } => Command::CompareAndSet { key, expect, new },
+            Kind::Delete => Command::Delete { key },
+        };
+        let reply = client.call(&command).await?;
+        self.recorder
+            .journal()
+            .numbered
+            .extend(command.value().map(|value| (reply.sequence, value.to_owned())));
+        Ok(if matches!(command, Command::CompareAndSet { .. }) {
+            Answer::Swapped(reply.is_done)
+        } else {
+            Answer::Done
+        })
+    }
+}
+
+async fn to_registers(client: &RegisterClient, key: String, kind: Kind) -> Result<Answer, ChangeError> {
+    match kind {
+        Kind::Get => {
+            Ok(Answer::Value(client.get(key).await?.map(|it| String::from_utf8_lossy(&it).into_owned())))
+        }
+        Kind::Put(value) => client.set(key, value).await.map(|()| Answer::Done),
+        Kind::CompareAndSet { expect, new } => {
+            client.compare_and_set(key, expect.map(Into::into), new).await.map(Answer::Swapped)
+        }
+        Kind::Delete => client.remove(key).await.map(|()| Answer::Done),
+    }
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        if error.may_have_happened() { Self::Unknown } else { Self::refused(&error) }
+    }
+}
+
+impl From<ChangeError> for Failure {
+    fn from(error: ChangeError) -> Self {
+        if matches!(error, ChangeError::Unknown | ChangeError::Stopped) {
+            Self::Unknown
+        } else {
+            Self::refused(&error)
+        }
+    }
+}
+
+impl Failure {
+    /// Leaves out the details, which differ each time.
+    fn refused(error: &impl ToString) -> Self {
+        Self::Refused(error.to_string().split([':', ',', ';']).next().unwrap_or_default().to_owned())
+    }
+}

@@ -1,0 +1,70 @@
+//! What clients and nodes saw. Times are nanoseconds since the start, all on one clock.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use synod_rig::stage::Stage;
+use synod_sim::linear::Operation;
+
+use crate::host::Host;
+
+#[derive(Default)]
+pub(super) struct Journal {
+    /// Without the operations that were refused.
+    pub(super) history: Vec<Operation>,
+    /// Every key on every member, after the clients have stopped.
+    pub(super) last_reads: Vec<Operation>,
+    /// How often each reason was given.
+    pub(super) refusals: BTreeMap<String, usize>,
+    /// The sequence number of each acknowledged write, and its value.
+    pub(super) numbered: Vec<(u64, String)>,
+    pub(super) tenures: Vec<Tenure>,
+    /// The token of each write that a holder got through, and the highest one before it.
+    pub(super) guarded: Vec<(u64, u64)>,
+    /// How many writes of former holders were refused.
+    pub(super) fenced: usize,
+    /// What each watcher saw.
+    pub(super) watches: Vec<Vec<Seen>>,
+    pub(super) ids: Vec<(u64, Host)>,
+    /// How often the cluster was found healthy.
+    pub(super) recoveries: usize,
+    pub(super) node_problems: Vec<String>,
+}
+
+/// A time during which a client's lease was valid.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tenure {
+    pub(super) token: u64,
+    pub(super) from: u64,
+    pub(super) until: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Seen {
+    /// The watcher has read the state, which had this sequence number.
+    State(u64),
+    Change {
+        index: u64,
+        sequence: u64,
+        value: Option<String>,
+    },
+    /// An error other than a lost quorum, or changes that are no longer kept.
+    Failure(String),
+}
+
+/// Shared by all threads of a run.
+#[derive(Clone)]
+pub(super) struct Recorder {
+    pub(super) stage: Stage,
+    journal: Arc<Mutex<Journal>>,
+}
+
+impl Recorder {
+    pub(super) fn new(stage: Stage) -> Self {
+        Self { stage, journal: Arc::default() }
+    }
+
+    pub(super) fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,65 @@
+//! The kinds of faults, and which of them may overlap.
+
+use std::time::Duration;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
+pub(super) enum Kind {
+    /// SIGKILL.
+    Kill,
+    /// SIGKILL for all nodes at once.
+    KillAll,
+    /// SIGTERM, which must lead to a clean exit.
+    Stop,
+    /// SIGSTOP.
+    Pause,
+    /// A node loses all peers, but not its clients.
+    Partition,
+    /// Two nodes lose each other, but not the rest.
+    CutLink,
+    /// A node can't hear its peers, or they can't hear it.
+    OneWay,
+    /// 1 to 20 Mbit/s, with round trips of up to 400 ms.
+    SlowLink,
+    /// A node loses 5 to 40 % of its packets.
+    LossyLink,
+    /// A wall clock jumps by up to a day, and back.
+    ClockJump,
+    /// Syncs take up to 1.5 s, on one node or on all.
+    SlowDisk,
+    /// No byte is free, on one node or on all.
+    FullDisk,
+    /// Syncs fail with EIO.
+    FailingDisk,
+    /// In any file of a data directory.
+    BitFlip,
+    /// A node restarts with an empty disk.
+    Wipe,
+    /// A copy of a data directory is started while the original runs.
+    Copy,
+    /// A node on another host replaces a member.
+    Replace,
+}
+
+/// A fault that has happened. Times count from the start of the run.
+pub(super) struct Fault {
+    pub(super) kind: Kind,
+    pub(super) begin: Duration,
+    pub(super) end: Duration,
+    pub(super) description: String,
+}
+
+impl Kind {
+    /// Whether it can happen during another fault. None of these destroys anything, so at most one node lacks its data at a time.
+    pub(super) fn can_be_second(self) -> bool {
+        self.is_of_network() || matches!(self, Self::Kill | Self::Pause | Self::ClockJump)
+    }
+
+    /// A copy whose original is unreachable can't be told from a node that has moved.
+    pub(super) fn allows_second(self) -> bool {
+        !matches!(self, Self::KillAll | Self::Copy)
+    }
+
+    pub(super) fn is_of_network(self) -> bool {
+        matches!(self, Self::Partition | Self::CutLink | Self::OneWay | Self::SlowLink | Self::LossyLink)
+    }
+}

@@ -1,0 +1,156 @@
+//! Decides what breaks when.
+//!
+//! A round has one fault, and usually a second one that overlaps it. After it, the cluster must become healthy, so a failure points to its
+//! cause. The first faults are drawn without replacement, so a short run has many kinds.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use synod::transport::rng::Rng;
+
+use super::args::name;
+use super::journal::Recorder;
+use super::kind::{Fault, Kind};
+use super::scene::{Heal, Injected, RECOVERY_TIMEOUT, Scene};
+use super::{accidents, faults};
+use crate::cluster::{Cluster, Formation, leader};
+use crate::disk::pick;
+use crate::host::Host;
+
+/// Between two rounds.
+const CALM: Duration = Duration::from_millis(500);
+
+/// Ends early if the cluster doesn't recover.
+pub(super) fn run(
+    cluster: &mut Cluster,
+    recorder: &Recorder,
+    kinds: &[Kind],
+    rng: &mut Rng,
+) -> Result<Vec<Fault>> {
+    let (mut nemesis, mut deck) = (Nemesis { cluster, recorder, faults: Vec::new() }, Vec::new());
+    while let Some(formation) = nemesis.recover()? {
+        if recorder.stage.left().is_zero() {
+            break;
+        }
+        if deck.is_empty() {
+            deck = kinds.to_vec();
+        }
+        let first = deck.swap_remove(usize::try_from(rng.below(deck.len() as u64))?);
+        let seconds = Vec::from_iter(kinds.iter().copied().filter(|it| it.can_be_second() && *it != first));
+        let second = pick(&seconds, rng).copied().filter(|_| first.allows_second() && rng.below(4) > 0);
+        // What a round draws depends on the state of the cluster, and must not change later rounds.
+        nemesis.round(&formation, first, second, &mut rng.fork(0))?;
+    }
+    Ok(nemesis.faults)
+}
+
+struct Nemesis<'a> {
+    cluster: &'a mut Cluster,
+    recorder: &'a Recorder,
+    faults: Vec<Fault>,
+}
+
+impl Nemesis<'_> {
+    fn round(
+        &mut self,
+        formation: &Formation,
+        first: Kind,
+        second: Option<Kind>,
+        rng: &mut Rng,
+    ) -> Result<()> {
+        let victim = choose(formation, None, rng)?;
+        let mut begun = vec![self.inject(formation, first, victim, rng)?];
+        self.wait(Duration::from_millis(rng.between(0, 1000)))?;
+        if let Some(second) = second {
+            // A process has one fault at a time.
+            let other = choose(formation, Some(victim).filter(|_| !second.is_of_network()), rng)?;
+            begun.push(self.inject(formation, second, other, rng)?);
+        }
+        self.wait(Duration::from_millis(rng.between(1000, 3500)))?;
+        for (mut fault, heal) in begun.into_iter().rev() {
+            self.cluster.mark(&format!(
+                "{:.2} s: ending {}",
+                self.recorder.stage.at().as_secs_f64(),
+                name(&fault.kind)
+            ))?;
+            heal(self.cluster).with_context(|| format!("cannot end {}", name(&fault.kind)))?;
+            fault.end = self.recorder.stage.at();
+            self.faults.push(fault);
+        }
+        Ok(())
+    }
+
+    fn inject(
+        &mut self,
+        formation: &Formation,
+        kind: Kind,
+        victim: Host,
+        rng: &mut Rng,
+    ) -> Result<(Fault, Heal)> {
+        let begin = self.recorder.stage.at();
+        let mut scene = Scene { cluster: self.cluster, formation, victim, rng: rng.fork(0) };
+        let Injected { description, heal } =
+            injector(kind)(&mut scene).with_context(|| format!("cannot begin {}", name(&kind)))?;
+        self.recorder.stage.say(format_args!("{:13} {description}", name(&kind)));
+        self.cluster.mark(&format!("{:.2} s: {} {description}", begin.as_secs_f64(), name(&kind)))?;
+        Ok((Fault { kind, begin, end: begin, description }, heal))
+    }
+
+    /// `None` if the cluster doesn't become healthy.
+    fn recover(&mut self) -> Result<Option<Formation>> {
+        self.wait(CALM)?;
+        let formation = self.cluster.within(RECOVERY_TIMEOUT, |it| it.formation())?;
+        if let Err(error) = &formation {
+            self.cluster
+                .problems
+                .push(format!("not healthy {RECOVERY_TIMEOUT:?} after the last fault: {error:#}"));
+        }
+        for host in self.cluster.hosts() {
+            let node = self.cluster.node(host);
+            (node.may_exit, node.exits) = (false, Vec::new());
+        }
+        let stage = &self.recorder.stage;
+        for problem in self.cluster.problems.drain(..) {
+            stage.say(format_args!("PROBLEM       {problem}"));
+            self.recorder
+                .journal()
+                .node_problems
+                .push(format!("by {:.1} s: {problem}", stage.at().as_secs_f64()));
+        }
+        self.recorder.journal().recoveries += usize::from(formation.is_ok());
+        Ok(formation.ok())
+    }
+
+    fn wait(&mut self, time: Duration) -> Result<()> {
+        self.recorder.stage.tick(self.recorder.journal().history.len() as u64);
+        self.cluster.wait(time)
+    }
+}
+
+/// The leader is hit more often than the others.
+fn choose(formation: &Formation, spared: Option<Host>, rng: &mut Rng) -> Result<Host> {
+    let hosts = formation.keys().copied().chain(leader(formation)).filter(|host| Some(*host) != spared);
+    pick(&Vec::from_iter(hosts), rng).copied().context("there are no members")
+}
+
+fn injector(kind: Kind) -> fn(&mut Scene<'_>) -> Result<Injected> {
+    match kind {
+        Kind::Kill => faults::kill,
+        Kind::KillAll => faults::kill_all,
+        Kind::Stop => faults::stop,
+        Kind::Pause => faults::pause,
+        Kind::Partition => faults::partition,
+        Kind::CutLink => faults::cut_link,
+        Kind::OneWay => faults::one_way,
+        Kind::SlowLink => faults::slow_link,
+        Kind::LossyLink => faults::lossy_link,
+        Kind::ClockJump => faults::clock_jump,
+        Kind::SlowDisk => faults::slow_disk,
+        Kind::FullDisk => faults::full_disk,
+        Kind::FailingDisk => faults::failing_disk,
+        Kind::BitFlip => accidents::bit_flip,
+        Kind::Wipe => accidents::wipe,
+        Kind::Copy => accidents::copy,
+        Kind::Replace => accidents::replace,
+    }
+}

@@ -1,0 +1,110 @@
+//! The table at the end of a run, and its files.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::json;
+use synod_rig::history::to_json;
+use synod_sim::linear;
+
+use super::args::{Args, name};
+use super::checks::Check;
+use super::journal::Journal;
+use super::kind::Fault;
+use super::plot;
+
+/// How many problems of each check are printed.
+const MAX_PROBLEMS: usize = 5;
+
+pub(super) struct Run<'a> {
+    pub(super) args: &'a Args,
+    /// Until the clients were called off.
+    pub(super) span: Duration,
+    pub(super) faults: &'a [Fault],
+    pub(super) journal: &'a Journal,
+    pub(super) checks: &'a [Check],
+    pub(super) checking: Duration,
+}
+
+impl Run<'_> {
+    pub(super) fn publish(&self, directory: &Path) -> Result<()> {
+        let (history, plot) = (directory.join("history.ndjson"), directory.join("plot.svg"));
+        self.write_history(&history)?;
+        let title =
+            format!("Torture of {}, seed {}: {} faults", self.args.engine, self.args.seed, self.faults.len());
+        fs::write(&plot, plot::draw(&title, self.span, &self.journal.history, self.faults))?;
+        for check in self.checks.iter().filter(|it| !it.problems.is_empty()) {
+            println!("\n{}: {} problems", check.name, check.problems.len());
+            check.problems.iter().take(MAX_PROBLEMS).for_each(|problem| println!("  {problem}"));
+        }
+        self.print_faults();
+        self.print_operations();
+        println!("\n  check              verdict   evidence");
+        for Check { name, evidence, problems } in self.checks {
+            println!("  {name:19}{:10}{evidence}", if problems.is_empty() { "holds" } else { "VIOLATED" });
+        }
+        println!("\n  {:19}{:.2} s", "checked in", self.checking.as_secs_f64());
+        println!("  {:19}{}\n  {:19}{}", "history", history.display(), "plot", plot.display());
+        Ok(())
+    }
+
+    fn print_faults(&self) {
+        let (mut kinds, outages) = (BTreeMap::new(), outages(&self.journal.history, self.span));
+        for fault in self.faults {
+            let (count, longest) = kinds.entry(fault.kind).or_insert((0, Duration::ZERO));
+            let begun = outages.iter().filter(|(from, until)| *until > fault.begin && *from < fault.end);
+            *longest = begun.map(|(from, until)| *until - *from).fold(*longest, Duration::max);
+            *count += 1;
+        }
+        println!("\n  fault              count   longest outage, with overlapping faults");
+        for (kind, (count, longest)) in &kinds {
+            println!("  {:19}{count:5}   {:5.1} s", name(kind), longest.as_secs_f64());
+        }
+        let (from, until) =
+            outages.into_iter().max_by_key(|(from, until)| *until - *from).unwrap_or_default();
+        let (all, longest) = (format!("all {} kinds", kinds.len()), (until - from).as_secs_f64());
+        println!("  {all:19}{:5}   {longest:5.1} s, from {:.1} s on", self.faults.len(), from.as_secs_f64());
+    }
+
+    fn print_operations(&self) {
+        let (mut reads, mut writes, mut unknown) = (0, 0, 0);
+        for operation in &self.journal.history {
+            match (&operation.kind, operation.complete) {
+                (_, None) => unknown += 1,
+                (linear::Kind::Get, _) => reads += 1,
+                _ => writes += 1,
+            }
+        }
+        println!("\n  operations in {:.0} s", self.span.as_secs_f64());
+        for (what, count) in [("writes", writes), ("reads", reads), ("unknown outcomes", unknown)] {
+            println!("  {what:17}{count:7}");
+        }
+        for (why, count) in &self.journal.refusals {
+            println!("  {:17}{count:7}   {why}", "refused");
+        }
+    }
+
+    fn write_history(&self, path: &Path) -> Result<()> {
+        let mut out = BufWriter::new(File::create(path)?);
+        for Fault { kind, begin, end, description } in self.faults {
+            let line = json!({ "event": name(kind), "at": begin.as_nanos(), "until": end.as_nanos(), "what": description });
+            writeln!(out, "{line}")?;
+        }
+        for operation in self.journal.history.iter().chain(&self.journal.last_reads) {
+            writeln!(out, "{}", to_json(operation))?;
+        }
+        Ok(out.flush()?)
+    }
+}
+
+/// The intervals in which no client got a write acknowledged.
+fn outages(history: &[linear::Operation], span: Duration) -> Vec<(Duration, Duration)> {
+    let writes = history.iter().filter(|it| it.kind != linear::Kind::Get).filter_map(|it| it.complete);
+    let mut times = Vec::from_iter(writes.map(Duration::from_nanos).chain([Duration::ZERO, span]));
+    times.sort_unstable();
+    times.iter().copied().zip(times.iter().copied().skip(1)).collect()
+}

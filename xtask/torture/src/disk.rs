@@ -1,0 +1,108 @@
+//! The disk of a host, and how it breaks. It is a tmpfs, so filling it is quick and harms nobody else.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use synod::transport::rng::Rng;
+use synod_rig::process::{Process, eventually, output};
+
+use crate::host::Host;
+
+const SIZE_BYTES: u64 = 2 << 30;
+const BLOCK_BYTES: usize = 4096;
+const BALLAST: &str = "ballast";
+
+pub(crate) fn mount(host: Host) -> Result<()> {
+    fs::create_dir_all(host.disk())?;
+    mount_with(host, &format!("size={SIZE_BYTES}"))
+}
+
+/// Leaves no byte free, as another program would. The disk shrinks first, which saves memory.
+pub(crate) fn fill(host: Host) -> Result<()> {
+    // This fails if the node has just written more.
+    eventually("a smaller disk", || {
+        mount_with(host, &format!("remount,size={}", used_bytes(host)? + (1 << 20)))
+    })?;
+    let mut ballast = File::create(host.disk().join(BALLAST))?;
+    loop {
+        match ballast.write_all(&[0; BLOCK_BYTES]) {
+            Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
+            other => other?,
+        }
+    }
+}
+
+pub(crate) fn free(host: Host) -> Result<()> {
+    fs::remove_file(host.disk().join(BALLAST))?;
+    mount_with(host, &format!("remount,size={SIZE_BYTES}"))
+}
+
+/// Changes every sync of a process, until the result is dropped. `effect` is in the words of strace, which appends each sync to `log`.
+pub(crate) fn tamper_with_syncs(process: u32, effect: &str, log: &Path) -> Result<Process> {
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-qq", "-e", "signal=none", "-e", "trace=fsync,fdatasync", "-e"]);
+    strace.arg(format!("inject=fsync,fdatasync:{effect}")).args(["-p", &process.to_string()]);
+    let strace = Process::start(&mut strace, log)?;
+    eventually("strace", || {
+        let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+        // A sync may have failed at once, and ended the process.
+        let is_attached = !status.contains("TracerPid:\t0\n") || status.contains("State:\tZ");
+        ensure!(is_attached, "it hasn't attached; see {}", log.display());
+        Ok(())
+    })?;
+    Ok(strace)
+}
+
+/// Flips a bit in some file below a directory, and returns the file and the offset. Preallocated space is spared.
+pub(crate) fn flip_bit(directory: &Path, rng: &mut Rng) -> Result<(PathBuf, u64)> {
+    let path = pick(&files(directory)?, rng).context("there are no files")?.clone();
+    let mut file = File::options().read(true).write(true).open(&path)?;
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    let blocks = (0..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES));
+    let blocks = Vec::from_iter(blocks.filter(|(_, block)| ![0; BLOCK_BYTES].starts_with(block)));
+    let (start, block) = pick(&blocks, rng).context("the file has only zeros")?;
+    let last = block.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+    let (offset, mut byte) = (start + rng.below(last as u64 + 1), [0]);
+    file.read_exact_at(&mut byte, offset)?;
+    file.write_all_at(&[byte[0] ^ (1 << rng.below(8))], offset)?;
+    Ok((path, offset))
+}
+
+/// Copies a directory, without the preallocated space in its files.
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
+    output(Command::new("cp").args(["--archive", "--sparse=always"]).arg(from).arg(to)).map(drop)
+}
+
+/// The files below a directory that aren't empty, in order.
+pub(crate) fn files(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            found.extend(files(&entry.path())?);
+        } else if entry.metadata()?.len() > 0 {
+            found.push(entry.path());
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+pub(crate) fn pick<'a, T>(items: &'a [T], rng: &mut Rng) -> Option<&'a T> {
+    items.get(usize::try_from(rng.below(items.len().max(1) as u64)).ok()?)
+}
+
+fn used_bytes(host: Host) -> Result<u64> {
+    let space = rustix::fs::statvfs(host.disk())?;
+    Ok((space.f_blocks - space.f_bfree) * space.f_frsize)
+}
+
+fn mount_with(host: Host, options: &str) -> Result<()> {
+    output(Command::new("mount").args(["--no-mtab", "-t", "tmpfs", "-o", options, "tmpfs"]).arg(host.disk()))
+        .map(drop)
+}

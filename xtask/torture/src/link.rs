@@ -1,0 +1,116 @@
+//! The link between a host and the switch, and how it breaks.
+
+use std::io::{BufRead as _, BufReader};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use synod_rig::network::Network;
+use synod_rig::process::{Process, output};
+use synod_rig::tools::installed;
+
+use crate::host::Host;
+
+/// How much a slow link buffers before it drops packets.
+const QUEUE: &str = "100ms";
+
+pub(crate) fn check_tools() -> Result<()> {
+    installed("tc", "iproute2").and(installed("iptables", "iptables")).map(drop)
+}
+
+/// A rule in the firewall of a host.
+pub(crate) struct Rule {
+    host: Host,
+    table: &'static str,
+    /// The chain, the matches and the target.
+    words: String,
+}
+
+impl Rule {
+    /// The host gets nothing from these senders.
+    pub(crate) fn deafen(network: &Network, host: Host, senders: &[Host]) -> Result<Self> {
+        let senders = Vec::from_iter(senders.iter().map(|it| it.ip().to_string())).join(",");
+        Self { host, table: "filter", words: format!("INPUT -s {senders} -j DROP") }.add(network)
+    }
+
+    /// The host loses this share of what it gets.
+    pub(crate) fn lose(network: &Network, host: Host, percent: u64) -> Result<Self> {
+        let words = format!("INPUT -m statistic --mode random --probability 0.{percent:02} -j DROP");
+        Self { host, table: "filter", words }.add(network)
+    }
+
+    pub(crate) fn remove(self, network: &Network) -> Result<()> {
+        self.change(network, "-D")
+    }
+
+    fn add(self, network: &Network) -> Result<Self> {
+        self.change(network, "-A").map(|()| self)
+    }
+
+    fn change(&self, network: &Network, verb: &str) -> Result<()> {
+        let mut iptables = network.command(&self.host.to_string(), "iptables");
+        output(iptables.args(["-t", self.table, verb]).args(self.words.split(' '))).map(drop)
+    }
+}
+
+/// A link with a limited rate in both directions, and a longer round trip.
+pub(crate) struct SlowLink {
+    host: Host,
+    delay: Option<(Rule, Process)>,
+}
+
+impl SlowLink {
+    /// The whole delay is on the way to the host. TCP can't tell.
+    pub(crate) fn create(network: &Network, host: Host, megabits: u64, round_trip: Duration) -> Result<Self> {
+        // What the link carries in 4 ms, and at least ten packets.
+        let burst = (megabits * 500).max(16_000);
+        change_queues(
+            network,
+            host,
+            "add",
+            &format!("root tbf rate {megabits}mbit burst {burst} latency {QUEUE}"),
+        )?;
+        if round_trip.is_zero() {
+            return Ok(Self { host, delay: None });
+        }
+        let (name, mut line) = (host.to_string(), String::new());
+        let (mut command, log) =
+            (network.command(&name, std::env::current_exe()?), network.directory(&name).join("delay.log"));
+        let (process, _, ready) =
+            Process::with_pipes(command.args(["delay", &round_trip.as_millis().to_string()]), &log)?;
+        ensure!(
+            BufReader::new(ready).read_line(&mut line)? > 0,
+            "cannot delay packets; see {}",
+            log.display()
+        );
+        // In another table than the rules that drop, because a delayed packet skips the rest of its table.
+        let rule = Rule { host, table: "mangle", words: "INPUT -i net -j NFQUEUE --queue-num 0".to_owned() };
+        Ok(Self { host, delay: Some((rule.add(network)?, process)) })
+    }
+
+    /// What has gone to the host so far, with all headers.
+    pub(crate) fn sent_bytes(&self, network: &Network) -> Result<u64> {
+        let port = format!("to-{}", self.host);
+        let queues = output(network.on_switch("tc").args(["-s", "-json", "qdisc", "show", "dev", &port]))?;
+        let queues: Value = serde_json::from_str(&queues)?;
+        queues.pointer("/0/bytes").and_then(Value::as_u64).context("tc has counted no bytes")
+    }
+
+    pub(crate) fn remove(self, network: &Network) -> Result<()> {
+        if let Some((rule, _process)) = self.delay {
+            rule.remove(network)?;
+        }
+        change_queues(network, self.host, "delete", "root")
+    }
+}
+
+fn change_queues(network: &Network, host: Host, verb: &str, words: &str) -> Result<()> {
+    let ends = [
+        (network.on_switch("tc"), format!("to-{host}")),
+        (network.command(&host.to_string(), "tc"), "net".to_owned()),
+    ];
+    for (mut tc, device) in ends {
+        output(tc.args(["qdisc", verb, "dev", &device]).args(words.split(' ')))?;
+    }
+    Ok(())
+}

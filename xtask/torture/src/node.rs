@@ -1,0 +1,214 @@
+//! The process under test. It uses only what any application of `synod` would.
+
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result, bail};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use synod::{ChangeError, Consistency, Locks, Node, Protocol, Registers, Replica, Tls};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
+
+use crate::app::{Command, EXECUTED, Store};
+use crate::control::{Engine, IDS, Request, Settings, Status};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const ID_INTERVAL: Duration = Duration::from_millis(50);
+/// The shortest that a cluster allows, so that node numbers are soon reused.
+const ID_LEASE: Duration = Duration::from_secs(3);
+const NODE_NUMBER_BITS: u64 = 0x3ff << 12;
+
+#[derive(Clone)]
+enum Running {
+    Log(Node<Replica<Store>>),
+    /// With its number.
+    Registers(Arc<Registers>, u64),
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(settings: &Settings) -> Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let tls = settings.secret.as_ref().map(Tls::from_secret_file).transpose()?;
+    let running = match settings.options.engine {
+        Engine::Raft => start_log(settings, Protocol::Raft, tls).await?,
+        Engine::Paxos => start_log(settings, Protocol::Paxos, tls).await?,
+        Engine::Registers => start_registers(settings, tls).await?,
+    };
+    if settings.control.exists() {
+        std::fs::remove_file(&settings.control)?;
+    }
+    let control = UnixListener::bind(&settings.control)?;
+    let mut stopped = std::pin::pin!(running.stopped());
+    loop {
+        tokio::select! {
+            accepted = control.accept() => drop(tokio::spawn(running.clone().serve(accepted?.0))),
+            why = &mut stopped => bail!("the node has stopped: {why}"),
+            _ = terminate.recv() => break,
+        }
+    }
+    match &running {
+        Running::Log(node) => node.stop().await,
+        Running::Registers(registers, _) => registers.stop().await,
+    }
+    Ok(())
+}
+
+async fn start_log(settings: &Settings, protocol: Protocol, tls: Option<Tls>) -> Result<Running> {
+    let own = &settings.options;
+    let builder = Node::builder(settings.data.clone(), Store::default()).options(|options| {
+        (options.protocol, options.tls) = (protocol, tls);
+        let (consensus, driver) = (&mut options.consensus, &mut options.driver);
+        consensus.election_timeout = own.election_timeout.unwrap_or(consensus.election_timeout);
+        consensus.heartbeat_interval = own.heartbeat_interval.unwrap_or(consensus.heartbeat_interval);
+        consensus.keep_entries = own.keep_entries.unwrap_or(consensus.keep_entries);
+        driver.snapshot_after_commands =
+            own.snapshot_after_commands.unwrap_or(driver.snapshot_after_commands);
+    });
+    let node =
+        builder.listen(settings.address).advertise(settings.address).bootstrap(&settings.peers).await?;
+    if own.makes_ids {
+        let mask = if own.drops_node_number { !NODE_NUMBER_BITS } else { u64::MAX };
+        tokio::spawn(make_ids(node.locks().with_term(ID_LEASE), settings.directory.join(IDS), mask));
+    }
+    if let Some(address) = settings.gateway {
+        // The path of etcd's gateway, so that one client fits both.
+        let router = Router::new().route("/v3/kv/put", post(put)).with_state(node.clone());
+        tokio::spawn(axum::serve(TcpListener::bind(address).await?, router).into_future());
+    }
+    Ok(Running::Log(node))
+}
+
+async fn start_registers(settings: &Settings, tls: Option<Tls>) -> Result<Running> {
+    let Settings { data, number, address, peers, .. } = settings;
+    let own = (1..).zip(peers).find(|(at, _)| at == number).map(|(_, own)| own.parse::<SocketAddr>());
+    let registers = if own.transpose()? == Some(*address) {
+        Registers::open_with(data, *number, peers, |tcp| tcp.tls = tls).await?
+    } else {
+        Registers::join_with(data, *number, address, peers, |tcp| tcp.tls = tls).await?
+    };
+    Ok(Running::Registers(Arc::new(registers), *number))
+}
+
+async fn make_ids(locks: Locks, path: PathBuf, mask: u64) {
+    let generate = async || -> Result<()> {
+        let (mut file, ids) = (synod_rig::process::append(&path)?, locks.snowflakes("ids").await?);
+        loop {
+            file.write_all(format!("{}\n", ids.next().await?.as_u64() & mask).as_bytes())?;
+            sleep(ID_INTERVAL).await;
+        }
+    };
+    while let Err(error) = generate().await {
+        tracing::info!("no ids for now: {error:#}");
+        sleep(ID_LEASE / 3).await;
+    }
+}
+
+#[derive(Deserialize)]
+struct Put {
+    key: String,
+    value: String,
+}
+
+async fn put(State(node): State<Node<Replica<Store>>>, Json(Put { key, value }): Json<Put>) -> StatusCode {
+    node.call(&Command::Put { key, value }).await.map_or(StatusCode::SERVICE_UNAVAILABLE, |_| StatusCode::OK)
+}
+
+impl Running {
+    async fn stopped(&self) -> String {
+        match self {
+            Self::Log(node) => node.stopped().await.unwrap_or_default(),
+            Self::Registers(registers, _) => {
+                while registers.nodes().await != Err(ChangeError::Stopped) {
+                    sleep(Duration::from_millis(200)).await;
+                }
+                "see above".to_owned()
+            }
+        }
+    }
+
+    /// An error means that the caller has given up.
+    async fn serve(self, stream: UnixStream) -> Result<()> {
+        let (mut stream, mut line) = (BufReader::new(stream), String::new());
+        stream.read_line(&mut line).await?;
+        let reply = self.answer(serde_json::from_str(&line)?).await.map_err(|error| format!("{error:#}"));
+        Ok(stream.write_all(format!("{}\n", json!(reply)).as_bytes()).await?)
+    }
+
+    async fn answer(&self, request: Request) -> Result<Value> {
+        Ok(match (request, self) {
+            (Request::Status, _) => json!(self.status().await?),
+            (Request::Probe, _) => {
+                timeout(PROBE_TIMEOUT, self.probe()).await.context("a write and a read take too long")??;
+                json!(self.status().await?)
+            }
+            (Request::Read(keys), Self::Log(node)) => {
+                let read =
+                    move |store: &Store| json!(Vec::from_iter(keys.iter().map(|it| store.values.get(it))));
+                node.read(Consistency::Linearizable, read).await?
+            }
+            (Request::Read(keys), Self::Registers(registers, _)) => {
+                let mut values = Vec::new();
+                for key in keys {
+                    values
+                        .push(registers.get(key).await?.map(|it| String::from_utf8_lossy(&it).into_owned()));
+                }
+                json!(values)
+            }
+            (Request::Replace { old, new, .. }, Self::Log(node)) => {
+                json!(node.admin().with_timeout(Duration::from_secs(10)).replace(old, new).await?)
+            }
+            (Request::Replace { old, new, address }, Self::Registers(registers, _)) => {
+                json!(registers.replace_node(old, new, address).await?)
+            }
+        })
+    }
+
+    async fn probe(&self) -> Result<()> {
+        match self {
+            Self::Log(node) => {
+                node.call(&Command::Nothing).await?;
+                node.read(Consistency::Linearizable, |_| ()).await?;
+            }
+            Self::Registers(registers, number) => {
+                registers.set(format!("probe-{number}"), "yes").await?;
+                registers.get(format!("probe-{number}")).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn status(&self) -> Result<Status> {
+        let unix_time = SystemTime::UNIX_EPOCH.elapsed()?;
+        Ok(match self {
+            Self::Log(node) => {
+                let (status, members) = (node.status(), node.members());
+                Status {
+                    id: status.id,
+                    leader: status.leader,
+                    term: status.term,
+                    applied: status.applied,
+                    executed: EXECUTED.load(Ordering::Relaxed),
+                    is_joined: node.is_joined(),
+                    members: members.iter().map(|(id, _)| (id.get(), members.votes(id))).collect(),
+                    unix_time,
+                }
+            }
+            Self::Registers(registers, number) => {
+                let members = registers.nodes().await?.into_keys().map(|id| (id, true)).collect();
+                Status { id: *number, is_joined: true, members, unix_time, ..Status::default() }
+            }
+        })
+    }
+}
