@@ -1,7 +1,9 @@
 //! The disk of a host, and how it breaks. It is a tmpfs, so filling it is quick and harms nobody else.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Write as _};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -57,20 +59,23 @@ pub(crate) fn tamper_with_syncs(process: u32, effect: &str, log: &Path) -> Resul
     Ok(strace)
 }
 
-/// Flips a bit in some file below a directory, and returns the file and the offset. Preallocated space is spared.
-pub(crate) fn flip_bit(directory: &Path, rng: &mut Rng) -> Result<(PathBuf, u64)> {
-    let path = pick(&files(directory)?, rng).context("there are no files")?.clone();
-    let mut file = File::options().read(true).write(true).open(&path)?;
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    let blocks = (0..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES));
-    let blocks = Vec::from_iter(blocks.filter(|(_, block)| ![0; BLOCK_BYTES].starts_with(block)));
-    let (start, block) = pick(&blocks, rng).context("the file has only zeros")?;
-    let last = block.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-    let (offset, mut byte) = (start + rng.below(last as u64 + 1), [0]);
+/// Flips a bit in some file of a data directory, and returns the file and the offset. The log is as likely as all small files together.
+pub(crate) fn flip_bit(data: &Path, rng: &mut Rng) -> Result<(PathBuf, u64)> {
+    let mut directories: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for path in files(data)? {
+        let written = written_ranges(&fs::read(&path)?);
+        if !written.is_empty() {
+            directories.entry(path.parent().map(Path::to_owned)).or_default().push((path, written));
+        }
+    }
+    let directories = Vec::from_iter(directories.into_values());
+    let (path, written) = pick(&directories, rng).and_then(|it| pick(it, rng)).context("there is no data")?;
+    let range = pick(written, rng).context("the file is empty")?;
+    let (offset, mut byte) = (range.start + rng.below(range.end - range.start), [0]);
+    let file = File::options().read(true).write(true).open(path)?;
     file.read_exact_at(&mut byte, offset)?;
     file.write_all_at(&[byte[0] ^ (1 << rng.below(8))], offset)?;
-    Ok((path, offset))
+    Ok((path.clone(), offset))
 }
 
 /// Copies a directory, without the preallocated space in its files.
@@ -97,6 +102,16 @@ pub(crate) fn pick<'a, T>(items: &'a [T], rng: &mut Rng) -> Option<&'a T> {
     items.get(usize::try_from(rng.below(items.len().max(1) as u64)).ok()?)
 }
 
+/// Each block up to its last byte that isn't zero. That leaves out preallocated space.
+fn written_ranges(bytes: &[u8]) -> Vec<Range<u64>> {
+    let blocks = (0..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES));
+    // Comparing whole blocks first is much faster.
+    let blocks = blocks.filter(|(_, block)| ![0; BLOCK_BYTES].starts_with(block));
+    blocks
+        .filter_map(|(start, block)| Some(start..start + 1 + block.iter().rposition(|it| *it != 0)? as u64))
+        .collect()
+}
+
 fn used_bytes(host: Host) -> Result<u64> {
     let space = rustix::fs::statvfs(host.disk())?;
     Ok((space.f_blocks - space.f_bfree) * space.f_frsize)
@@ -105,4 +120,17 @@ fn used_bytes(host: Host) -> Result<u64> {
 fn mount_with(host: Host, options: &str) -> Result<()> {
     output(Command::new("mount").args(["--no-mtab", "-t", "tmpfs", "-o", options, "tmpfs"]).arg(host.disk()))
         .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn preallocated_space_is_never_damaged() {
+        let mut bytes = vec![0; 3 * BLOCK_BYTES + 10];
+        assert_eq!(written_ranges(&bytes), []);
+        (bytes[5], bytes[2 * BLOCK_BYTES]) = (1, 1);
+        assert_eq!(written_ranges(&bytes), [0..6, 8192..8193]);
+    }
 }

@@ -101,10 +101,13 @@ impl Worker {
                 return *self.recorder.journal().refusals.entry(why).or_default() += 1;
             }
         };
+        if let Some(complete) = complete.filter(|_| kind != Kind::Get) {
+            self.recorder.journal().last_writes.insert(self.id, complete);
+        }
         if let Answer::Value(value) = &result {
             self.seen = Some((key.clone(), value.clone()));
         }
-        if self.plant == Some(Plant::LostWrite) && key.starts_with("once-") && self.rng.below(4) == 0 {
+        if self.plant == Some(Plant::LostWrite) && key.starts_with("once-") {
             // It isn't recorded, and if it fails, a later one will do.
             drop(self.send(key.clone(), Kind::Delete).await);
         }

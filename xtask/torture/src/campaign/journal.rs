@@ -14,6 +14,8 @@ pub(super) struct Journal {
     pub(super) history: Vec<Operation>,
     /// Every key on every member, after the clients have stopped.
     pub(super) last_reads: Vec<Operation>,
+    /// When each client last got a write acknowledged.
+    pub(super) last_writes: BTreeMap<u64, u64>,
     /// How often each reason was given.
     pub(super) refusals: BTreeMap<String, usize>,
     /// The sequence number of each acknowledged write, and its value.

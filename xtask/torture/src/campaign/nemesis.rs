@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use synod::transport::rng::Rng;
 
 use super::args::name;
 use super::journal::Recorder;
 use super::kind::{Fault, Kind};
 use super::scene::{Heal, Injected, RECOVERY_TIMEOUT, Scene};
-use super::{accidents, faults};
+use super::{accidents, clients, faults};
 use crate::cluster::{Cluster, Formation, leader};
 use crate::disk::pick;
 use crate::host::Host;
@@ -96,10 +96,17 @@ impl Nemesis<'_> {
         Ok((Fault { kind, begin, end: begin, description }, heal))
     }
 
-    /// `None` if the cluster doesn't become healthy.
+    /// `None` if the cluster doesn't become healthy, or a client doesn't find back to it.
     fn recover(&mut self) -> Result<Option<Formation>> {
+        let (recorder, since) = (self.recorder, self.recorder.stage.nanos());
         self.wait(CALM)?;
-        let formation = self.cluster.within(RECOVERY_TIMEOUT, |it| it.formation())?;
+        let formation = self.cluster.within(RECOVERY_TIMEOUT, |cluster| {
+            let (formation, journal) = (cluster.formation()?, recorder.journal());
+            for client in 0..clients::COUNT {
+                ensure!(journal.last_writes.get(&client) > Some(&since), "client {client} can't write");
+            }
+            Ok(formation)
+        })?;
         if let Err(error) = &formation {
             self.cluster
                 .problems

@@ -47,7 +47,7 @@ pub(super) async fn run(remote: &Remote, plant: Option<Plant>, recorder: &Record
                 last = change.reply.sequence;
                 let value = change.command.value().map(Into::into);
                 seen.push(Seen::Change { index: change.index, sequence: last, value });
-                if plant == Some(Plant::WatchGap) && seen.len() % 100 == 0 {
+                if plant == Some(Plant::WatchGap) && seen.len() % 20 == 0 {
                     sleep(PAUSE * 2).await;
                     watch = client.watch_from_now().await.ok();
                 }
