@@ -26,7 +26,7 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',')]
     rows: Vec<usize>,
     /// How many rows run at once.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: u8,
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     let mut done = run_all(&output.path, rows, args.jobs)?;
     done.sort_by_key(|(number, ..)| *number);
     println!(
-        "\n row  engine  node     by        payload         link     RTT    ideal     time  sent/payload  elections"
+        "\n row  engine  node     by        payload         link     RTT    ideal     time  sent/payload  TCP resends  elections"
     );
     let failed = done.iter().filter(|(number, row, outcome)| !print(*number, row, outcome)).count();
     println!("\nGoal: at most {GOAL} times the payload, with all headers, and no election.");
@@ -93,7 +93,7 @@ fn print(number: usize, row: &Row, outcome: &Outcome) -> bool {
     let missed = missed.into_iter().filter_map(|(is_missed, why)| is_missed.then_some(why));
     let problems = Vec::from_iter(outcome.problems.iter().map(String::as_str).chain(missed));
     println!(
-        "{number:4}  {:6}  {:7}  {:8}  {:3} MiB  {:4} Mbit/s  {:3} ms  {:5.1} s  {:5.1} s  {ratio:12.2}  {:9}  {}",
+        "{number:4}  {:6}  {:7}  {:8}  {:3} MiB  {:4} Mbit/s  {:3} ms  {:5.1} s  {:5.1} s  {ratio:12.2}  {:11}  {:9}  {}",
         row.engine,
         if row.is_new { "new" } else { "lagging" },
         if row.by_snapshot { "snapshot" } else { "log" },
@@ -102,6 +102,7 @@ fn print(number: usize, row: &Row, outcome: &Outcome) -> bool {
         row.round_trip.as_millis(),
         row.ideal_time().as_secs_f64(),
         outcome.time.as_secs_f64(),
+        outcome.retransmitted_segments,
         outcome.elections,
         if problems.is_empty() { "ok".to_owned() } else { format!("FAILED: {}", problems.join("; ")) },
     );

@@ -28,6 +28,8 @@ pub(super) struct Outcome {
     /// From the start of the process.
     pub(super) time: Duration,
     pub(super) sent_bytes: u64,
+    /// By the kernels of the other nodes. They are part of the bytes, but no fault of the protocol.
+    pub(super) retransmitted_segments: u64,
     /// How many terms have begun.
     pub(super) elections: usize,
     pub(super) problems: Vec<String>,
@@ -41,7 +43,7 @@ pub(super) fn run(directory: &Path, row: &Row) -> Result<Outcome> {
 
     let link = SlowLink::create(&cluster.network, late, row.megabits, row.round_trip)?;
     cluster.mark(&format!("{late} begins to catch up"))?;
-    let begun = Instant::now();
+    let (earlier_segments, begun) = (retransmitted_segments(&mut cluster, &others)?, Instant::now());
     cluster.start(late)?;
     let mut note_terms = |statuses: &[Status]| {
         let highest = statuses.iter().map(|it| it.term).max();
@@ -69,7 +71,14 @@ pub(super) fn run(directory: &Path, row: &Row) -> Result<Outcome> {
         }
         Err(_) => problems.push("unfinished".to_owned()),
     }
-    Ok(Outcome { time, sent_bytes: link.sent_bytes(&cluster.network)?, elections: terms.len() - 1, problems })
+    let retransmitted_segments = retransmitted_segments(&mut cluster, &others)? - earlier_segments;
+    Ok(Outcome {
+        time,
+        retransmitted_segments,
+        sent_bytes: link.sent_bytes(&cluster.network)?,
+        elections: terms.len() - 1,
+        problems,
+    })
 }
 
 /// Returns the node that lacks the payload, and the two that have it.
@@ -119,6 +128,19 @@ fn has_snapshot(host: Host, row: &Row) -> Result<()> {
         "{host} takes no snapshot"
     );
     Ok(())
+}
+
+fn retransmitted_segments(cluster: &mut Cluster, hosts: &[Host]) -> Result<u64> {
+    let mut sum = 0;
+    for host in hosts {
+        let counters = std::fs::read_to_string(format!("/proc/{}/net/snmp", cluster.process(*host)?.id()))?;
+        let mut lines = counters.lines().filter(|line| line.starts_with("Tcp:")).map(str::split_whitespace);
+        let (names, values) = lines.next().zip(lines.next()).context("the kernel has no TCP counters")?;
+        let (_, value) =
+            names.zip(values).find(|(name, _)| *name == "RetransSegs").context("no RetransSegs")?;
+        sum += value.parse::<u64>()?;
+    }
+    Ok(sum)
 }
 
 fn statuses(hosts: &[Host]) -> Result<Vec<Status>> {

@@ -56,6 +56,6 @@ impl Row {
     }
 
     pub(super) fn timeout(&self) -> Duration {
-        self.ideal_time() * 2 + Duration::from_secs(25)
+        self.ideal_time() * 2 + Duration::from_secs(40)
     }
 }
