@@ -23,7 +23,7 @@ pub(crate) fn run(delay: Duration) -> Result<()> {
         match queue.recv() {
             Ok(packet) => held.push_back((Instant::now() + delay, packet)),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                std::thread::sleep(Duration::from_millis(2))
+                std::thread::sleep(Duration::from_millis(2));
             }
             Err(error) => return Err(error.into()),
         }

@@ -62,7 +62,8 @@ pub(crate) fn tamper_with_syncs(process: u32, effect: &str, log: &Path) -> Resul
 /// Flips a bit in some file of a data directory, and returns the file and the offset. The log is as likely as all small files together.
 pub(crate) fn flip_bit(data: &Path, rng: &mut Rng) -> Result<(PathBuf, u64)> {
     let mut directories: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for path in files(data)? {
+    // A node never reads what it has set aside.
+    for path in files(data)?.into_iter().filter(|it| !it.starts_with(data.join("damaged"))) {
         let written = written_ranges(&fs::read(&path)?);
         if !written.is_empty() {
             directories.entry(path.parent().map(Path::to_owned)).or_default().push((path, written));

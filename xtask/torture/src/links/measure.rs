@@ -67,7 +67,7 @@ pub(super) fn run(directory: &Path, row: &Row) -> Result<Outcome> {
     match caught_up {
         Ok(status) if row.by_snapshot == (status.executed < row.payload_bytes() / VALUE_BYTES) => {}
         Ok(status) => {
-            problems.push(format!("it went the other way, and executed {} commands", status.executed))
+            problems.push(format!("it went the other way, and executed {} commands", status.executed));
         }
         Err(_) => problems.push("unfinished".to_owned()),
     }
