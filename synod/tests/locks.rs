@@ -153,8 +153,10 @@ fn somebody_notices_work_that_blocks_the_runtime() {
         let (alarm, stuck) = std::sync::mpsc::channel();
         let locks = Locks::local(folder.path()).unwrap().with_term(Duration::from_millis(100));
         let locks = locks.if_stuck(move |name| alarm.send(name.to_owned()).unwrap());
+        let _ids = locks.snowflakes("ids").await.unwrap();
         let done = locks.run("a", |held| async move {
             let name = stuck.recv().unwrap();
+            assert_eq!(stuck.recv_timeout(Duration::from_millis(600)).ok(), None, "ids need no alarm");
             assert!(held.check(Duration::ZERO).is_err());
             name
         });

@@ -111,6 +111,8 @@ pub(super) async fn claim_number<L: Layout>(
     name: &str,
     wanted: Position<L>,
 ) -> Result<(Lock, Grant<L>), LockError> {
+    // The ceiling keeps ids unique after the lease has ended, so keeping the lock until then is no fault.
+    let locks = locks.clone().if_stuck(|_| {});
     // Processes that start together begin at different numbers.
     let (asked, count) = (Instant::now(), 1 << L::NODE_BITS);
     let first =
