@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::compat;
 use super::message::{Greeting, Refusal};
-use super::wire::{MAGIC, MAX_RESPONSE_BYTES, VERSION, Wire, within};
+use super::wire::{HTTP_PROBE, MAGIC, MAX_RESPONSE_BYTES, VERSION, Wire, within};
 use crate::address::{canonical, resolve_all};
 
 /// How long connecting to one address may take, with TLS. The greeting gets as long again.
@@ -148,7 +148,7 @@ async fn greet(stream: Box<dyn Stream>, version: u16) -> io::Result<(Wire, bytes
 /// Most HTTP servers say nothing before the end of a line.
 async fn diagnose(mut stream: BufReader<Box<dyn Stream>>) -> io::Error {
     let provoked = within(DIAGNOSIS_TIMEOUT, async {
-        stream.write_all(b"\r\n\r\n").await?;
+        stream.write_all(HTTP_PROBE).await?;
         stream.flush().await?;
         check_protocol(stream.fill_buf().await?)
     });

@@ -27,6 +27,8 @@ pub(super) const VERSION: u16 = 2;
 pub(super) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// A node that works on a request sends something at least this often.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(250);
+/// What makes an HTTP server answer.
+pub(super) const HTTP_PROBE: &[u8] = b"\r\n\r\n";
 /// The group that every node has.
 pub(super) const DEFAULT_GROUP: u64 = 0;
 
@@ -156,6 +158,11 @@ impl Wire {
     /// Whether a part of a frame has arrived.
     pub(super) fn is_receiving(&self) -> bool {
         !self.input.read_buffer().is_empty()
+    }
+
+    /// Whether the client has given up waiting for the greeting, and checks whether this is an HTTP server.
+    pub(super) fn is_probed(&self) -> bool {
+        self.input.read_buffer().starts_with(HTTP_PROBE)
     }
 
     /// Frees the memory that long frames have left behind.

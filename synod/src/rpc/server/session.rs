@@ -178,7 +178,9 @@ impl<'a> Session<'a> {
     }
 
     fn unreadable(&self, error: io::Error) -> io::Error {
-        if error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<LengthDelimitedCodecError>) {
+        let is_too_long =
+            error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<LengthDelimitedCodecError>);
+        if is_too_long && !self.wire.is_probed() {
             self.note("request_bytes", "a request is over the size limit");
         }
         error
