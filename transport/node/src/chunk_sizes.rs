@@ -13,7 +13,8 @@ use synod_transport::time::Instant;
 const FIRST_BYTES: usize = 32 << 10;
 const LEAST_BYTES: usize = 16 << 10;
 
-/// Parts grow while they take at most this much longer than the fastest one, and shrink otherwise.
+/// Parts grow while they take at most this much longer than the fastest one, and shrink otherwise. With a long round trip, up to twice that is
+/// allowed, because TCP spreads a part over a round trip.
 const QUEUEING: Duration = Duration::from_millis(125);
 
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -75,7 +76,7 @@ impl Transfer {
     fn acknowledged(&mut self, took: Duration) {
         self.fastest = self.fastest.min(took);
         self.timeout = took.saturating_mul(4).clamp(SHORTEST_TIMEOUT, LONGEST_TIMEOUT);
-        if took - self.fastest <= QUEUEING {
+        if took - self.fastest <= self.fastest.clamp(QUEUEING, 2 * QUEUEING) {
             self.bytes = self.bytes.saturating_add(self.bytes / 2);
         } else if self.bytes > LEAST_BYTES {
             self.bytes -= self.bytes / 4;
@@ -111,7 +112,7 @@ mod tests {
         assert_eq!(transfer(125_000_000, 0), (MOST, 0));
         assert_eq!(transfer(125_000_000, 200), (MOST, 0));
         let (bytes, repeated) = transfer(250_000, 200);
-        assert!((40 << 10..100 << 10).contains(&bytes) && repeated == 0, "{bytes} {repeated}");
+        assert!((60 << 10..150 << 10).contains(&bytes) && repeated == 0, "{bytes} {repeated}");
     }
 
     #[test]

@@ -173,7 +173,13 @@ impl Progress {
     pub fn heartbeat_answered(&mut self, now: Instant, round: u64, config: &Config) {
         self.unheard = 0;
         if round > self.round && config.check_quorum {
-            self.bytes.heartbeat_answered(now, Instant::from_nanos(round), config);
+            let sent = Instant::from_nanos(round);
+            self.bytes.heartbeat_answered(now, sent, config);
+            self.timer.round_trip(now.since(sent), config.heartbeat_interval);
+            // The peer was away, so its losses say nothing about the link.
+            if now.since(Instant::from_nanos(self.round)) > config.election_timeout {
+                self.window = config.max_messages_in_flight;
+            }
         }
         self.round = self.round.max(round);
     }

@@ -18,13 +18,15 @@ pub struct Retransmission {
     /// At how many heartbeats in a row an answer was due.
     waited: u32,
     timeout: u32,
+    /// Twice the round trip of the latest heartbeat.
+    least: u32,
     was_answered: bool,
     is_repeated: bool,
 }
 
 impl Default for Retransmission {
     fn default() -> Self {
-        Self { waited: 0, timeout: 1, was_answered: false, is_repeated: false }
+        Self { waited: 0, timeout: 1, least: 0, was_answered: false, is_repeated: false }
     }
 }
 
@@ -54,7 +56,9 @@ impl Retransmission {
     pub fn timeout(&self, bytes: u64, interval: Duration) -> Duration {
         let sending =
             Duration::from_millis(bytes / (SLOWEST_LINK / 1000)).as_nanos() / interval.as_nanos().max(1);
-        interval.saturating_mul(self.timeout.saturating_add(u32::try_from(sending).unwrap_or(u32::MAX)))
+        interval.saturating_mul(
+            self.timeout.max(self.least).saturating_add(u32::try_from(sending).unwrap_or(u32::MAX)),
+        )
     }
 
     /// The message is sent again. If the peer is known to be reachable, the timeout may have been too short.
@@ -63,6 +67,12 @@ impl Retransmission {
         if is_reachable {
             self.timeout = (2 * self.timeout).min(LONGEST);
         }
+    }
+
+    /// A heartbeat was answered after this time.
+    pub(super) fn round_trip(&mut self, took: Duration, interval: Duration) {
+        let intervals = 2 * took.as_nanos() / interval.as_nanos().max(1);
+        self.least = u32::try_from(intervals).map_or(LONGEST, |it| it.min(LONGEST));
     }
 
     /// Another message takes the place of the unanswered ones.
@@ -109,6 +119,15 @@ mod tests {
         assert_eq!(repeated, [3, 1, 0, 0, 0]);
         assert_eq!(expiry(timer, 0), 24);
         (0..10).for_each(|_| assert_eq!(exchange(&mut timer, 0), 0));
+        assert_eq!(expiry(timer, 0), 2);
+    }
+
+    #[test]
+    fn no_answer_is_expected_faster_than_that_to_a_heartbeat() {
+        let mut timer = Retransmission::default();
+        timer.round_trip(2 * INTERVAL, INTERVAL);
+        assert_eq!(expiry(timer, 0), 5);
+        timer.round_trip(INTERVAL / 10, INTERVAL);
         assert_eq!(expiry(timer, 0), 2);
     }
 
