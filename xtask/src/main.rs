@@ -89,20 +89,20 @@ struct Forward {
     args: Vec<OsString>,
 }
 
-const DEMO: Tool = tool("synod-demo", None, "one to two minutes");
-const DEPLOY: Tool = tool("synod-deploy", None, "one to two minutes");
-const TORTURE: Tool = tool("synod-torture", None, "one to two minutes");
-const VERIFY: Tool = tool("synod-verify", None, "about a minute");
-const PICTURE: Tool = tool("synod-picture", None, "about a minute");
-const BENCH: Tool = tool("synod-benches", None, "half a minute");
-const COMPAT: Tool = tool("synod-compat", None, "half a minute");
-const GALLERY: Tool = tool("synod-gallery", None, "about a minute");
-const NODES: Tool = tool("synod-node-check", None, "about a minute");
-const NTP: Tool = tool("synod-ntp", None, "half a minute");
-const TIDY: Tool = tool("synod-tidy", None, "half a minute");
+const DEMO: Tool = tool("synod-demo", "one to two minutes");
+const DEPLOY: Tool = tool("synod-deploy", "one to two minutes");
+const TORTURE: Tool = tool("synod-torture", "one to two minutes");
+const VERIFY: Tool = tool("synod-verify", "about a minute");
+const PICTURE: Tool = tool("synod-picture", "about a minute");
+const BENCH: Tool = tool("synod-benches", "half a minute");
+const COMPAT: Tool = tool("synod-compat", "half a minute");
+const GALLERY: Tool = tool("synod-gallery", "about a minute");
+const NODES: Tool = tool("synod-node-check", "about a minute");
+const NTP: Tool = tool("synod-ntp", "half a minute");
+const TIDY: Tool = tool("synod-tidy", "half a minute");
 
-const fn tool(package: &'static str, needs: Option<&'static str>, first_build: &'static str) -> Tool {
-    Tool { package, needs, first_build }
+const fn tool(package: &'static str, first_build: &'static str) -> Tool {
+    Tool { package, first_build }
 }
 
 fn main() -> ExitCode {

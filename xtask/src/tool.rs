@@ -11,8 +11,6 @@ use xtask::{Verdict, workspace_root};
 /// A package with a program of the same name.
 pub(crate) struct Tool {
     pub(crate) package: &'static str,
-    /// Another program that it starts.
-    pub(crate) needs: Option<&'static str>,
     /// How long the first build usually takes.
     pub(crate) first_build: &'static str,
 }
@@ -32,14 +30,12 @@ impl Tool {
         let program = std::env::current_exe()?.with_file_name(self.package);
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.current_dir(workspace_root()?).arg("build");
-        // One build for both programs, because two would compile shared dependencies with different features.
-        let packages = std::iter::once(self.package).chain(self.needs);
-        cargo.args(packages.clone().flat_map(|package| ["--bin", package]));
+        cargo.args(["--bin", self.package]);
         if std::env::var_os("SYNOD_WORKSPACE_FEATURES").is_some() {
             // Examples enable the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
             cargo.args(["--workspace", "--examples"]);
         } else {
-            cargo.args(packages.flat_map(|package| ["--package", package]));
+            cargo.args(["--package", self.package]);
         }
         if program.exists() {
             cargo.arg("--quiet");
