@@ -186,6 +186,11 @@ impl<G: Gathering> CommitQueue<G> {
         }
     }
 
+    /// Lets the sync thread look for a group, although no batch was submitted.
+    pub(crate) fn wake_sync_thread(&self) {
+        self.work.notify_all();
+    }
+
     /// Tells the sync thread to write the batches that have gathered, and then to end.
     pub(crate) fn close(&self) {
         self.lock().is_closing = true;

@@ -11,6 +11,7 @@ use crate::format::{
     CHECKPOINT, Checkpoint, Kind, MAGIC, RECORD_HEAD, RecordBuilder, SEGMENT_HEAD, SegmentHead,
     encode_without_body,
 };
+use crate::space::SpaceWait;
 
 /// Space kept free at the end of a segment, for a mark and a seal.
 pub(crate) const RESERVE: usize = 2 * RECORD_HEAD;
@@ -42,6 +43,9 @@ pub(crate) struct Device {
     pub(crate) checkpoint: Checkpoint,
     /// Sequence numbers of all segments, oldest first, including the current one.
     pub(crate) segments: VecDeque<u64>,
+    /// Those of them that are known to be damaged. They get no further groups.
+    pub(crate) damaged: Vec<u64>,
+    pub(crate) space: SpaceWait,
 }
 
 impl Device {
@@ -49,16 +53,30 @@ impl Device {
     pub(crate) fn create(files: Arc<dyn Files>, dir: &Path, segment_bytes: usize) -> Result<Self, WalError> {
         let checkpoint = Checkpoint::default();
         let (head, handle) = new_segment(&*files, dir, 1, 0, segment_bytes, &checkpoint)?;
+        sync_name(&*files, dir, 1)?;
         let offset = SEGMENT_HEAD + CHECKPOINT;
         let segments = VecDeque::from([1]);
         let synced = offset as u64;
-        Ok(Self { files, dir: dir.into(), segment_bytes, head, handle, offset, synced, checkpoint, segments })
+        let (dir, damaged, space) = (dir.into(), Vec::new(), SpaceWait::default());
+        Ok(Self {
+            files,
+            dir,
+            segment_bytes,
+            head,
+            handle,
+            offset,
+            synced,
+            checkpoint,
+            segments,
+            damaged,
+            space,
+        })
     }
 
     /// Where a record of `len` bytes will be written.
     pub(crate) fn place(&self, len: usize) -> Place {
         let end = (self.offset + RESERVE).saturating_add(len) as u64;
-        if end <= self.head.size {
+        if end <= self.head.size && !self.damaged.contains(&self.head.sequence) {
             Place { segment: self.head.sequence, offset: self.offset }
         } else {
             Place { segment: self.head.sequence + 1, offset: SEGMENT_HEAD + CHECKPOINT }
@@ -103,9 +121,17 @@ impl Device {
         let end = self.head.start + self.offset as u64;
         // The last mark must be durable too: any damage in a segment with a successor counts as corruption.
         self.handle.sync_data().map_err(self.error("syncing"))?;
-        let size = self.segment_bytes.max(SEGMENT_HEAD + CHECKPOINT + len + RESERVE).div_ceil(4096) * 4096;
+        let least = SEGMENT_HEAD + CHECKPOINT + len + RESERVE;
         let sequence = self.head.sequence + 1;
-        let (head, handle) = new_segment(&*self.files, &self.dir, sequence, end, size, &self.checkpoint)?;
+        let (head, handle) = self.space.allocate((self.segment_bytes.max(least), least), |size| {
+            let size = size.next_multiple_of(4096);
+            let created = new_segment(&*self.files, &self.dir, sequence, end, size, &self.checkpoint);
+            if created.as_ref().is_err_and(WalError::is_full) {
+                owned::discard(&*self.files, &self.dir.join(segment_name(sequence)))?;
+            }
+            created
+        })?;
+        sync_name(&*self.files, &self.dir, sequence)?;
         // Now that the successor is durable, the old segment may say that it has one.
         let seal = encode_without_body(Kind::Seal, self.head.salt, end, end);
         self.handle.write_at(&seal, self.offset as u64).map_err(self.error("sealing"))?;
@@ -123,8 +149,12 @@ impl Device {
         let mut removed = false;
         while let Some(oldest) = self.segments.front().copied().filter(|it| *it < keep_from) {
             let path = self.dir.join(segment_name(oldest));
-            let removal = owned::check(&*self.files, &path, MAGIC).and_then(|()| self.files.remove(&path));
-            removal.map_err(WalError::io(format!("removing {}", path.display())))?;
+            let is_damaged = self.damaged.contains(&oldest);
+            let is_ours = owned::check_unless_damaged(&*self.files, &path, MAGIC, is_damaged);
+            match is_ours.and_then(|()| self.files.remove(&path)) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                removal => removal.map_err(WalError::io(format!("removing {}", path.display())))?,
+            }
             self.segments.pop_front();
             // Removals may reach the disk in any order, so make each one durable before the next.
             self.files.sync_dir(&self.dir).map_err(WalError::io("syncing the directory"))?;
@@ -172,8 +202,13 @@ fn new_segment(
     handle.write_at(&bytes, 0).map_err(WalError::io(what()))?;
     handle.sync_data().map_err(WalError::io(what()))?;
     files.rename(&temporary, &path).map_err(WalError::io(what()))?;
-    files.sync_dir(dir).map_err(WalError::io(what()))?;
     Ok((head, handle))
+}
+
+/// Makes the name of a new segment durable. Unlike the steps before it, this must not be retried.
+fn sync_name(files: &dyn Files, dir: &Path, sequence: u64) -> Result<(), WalError> {
+    let what = format!("creating {}", dir.join(segment_name(sequence)).display());
+    files.sync_dir(dir).map_err(WalError::io(what))
 }
 
 /// A number that no other segment has, from the standard library's random hash keys and the time.

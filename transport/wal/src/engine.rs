@@ -12,17 +12,21 @@ use synod_transport::store::{Batch, StoreError};
 
 use crate::commit::{CommitQueue, Gathering};
 use crate::device::{Device, Place, segment_name};
-use crate::error::WalError;
+use crate::error::{Damage, WalError};
+use crate::extents::{Extent, Extents, unreadable};
 use crate::files::{Files, Handle, lock_dir};
 use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder};
 use crate::log::{Log, Slot, decode_entry};
 use crate::options::Options;
 use crate::recover::{self, Recovery};
+use crate::space::SpaceWait;
 
 /// One log, shared by all its users.
 pub(crate) struct Engine {
     pub(crate) queue: CommitQueue<Shared>,
-    dir: PathBuf,
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) dir: PathBuf,
+    pub(crate) space: SpaceWait,
 }
 
 /// Counts since the log was opened.
@@ -40,6 +44,7 @@ pub(crate) struct Shared {
     /// Absent while a group is being written, and forever after a failure.
     device: Option<Device>,
     handles: BTreeMap<u64, Arc<dyn Handle>>,
+    pub(crate) extents: Extents,
     /// A buffer to reuse for the next group.
     spare: RecordBuilder,
     /// Keeps others out of the directory.
@@ -65,15 +70,18 @@ impl Engine {
     ) -> Result<(Arc<Self>, Recovery), WalError> {
         options.check()?;
         let lock = lock_dir(&*files, dir)?;
-        let opened = recover::open(files, dir, options.segment_bytes)?;
+        let opened = recover::open(Arc::clone(&files), dir, options.segment_bytes)?;
+        let space = opened.device.space.clone();
         let shared = Shared {
             log: Log::new(opened.index, options.cache_bytes),
             device: Some(opened.device),
             handles: opened.handles.into_iter().collect(),
+            extents: opened.extents,
             spare: RecordBuilder::default(),
             lock: Some(lock),
         };
-        let engine = Self { queue: CommitQueue::new(shared, options.window_bytes), dir: dir.into() };
+        let engine =
+            Self { queue: CommitQueue::new(shared, options.window_bytes), files, dir: dir.into(), space };
         Ok((Arc::new(engine), opened.report))
     }
 
@@ -110,6 +118,12 @@ impl Engine {
         })
     }
 
+    /// If the segment is the current one, the log leaves it at once.
+    pub(crate) fn note_damage(&self, segment: u64, damage: Damage) {
+        self.queue.with(|shared| shared.extents.note_damage(segment, damage));
+        self.queue.wake_sync_thread();
+    }
+
     /// Waits until the sync thread has ended, then unlocks the directory.
     pub(crate) fn join(&self) -> Result<(), StoreError> {
         let outcome = self.queue.join();
@@ -136,9 +150,12 @@ impl Engine {
             shared.plan_read(first, last, max_bytes, &mut ranges, &mut cached)
         })?;
         for range in &ranges {
-            if let Err(error) = range.read(&self.dir, out) {
+            if let Err((error, damage)) = range.read(&self.dir, out) {
                 out.truncate(before);
-                return Err(error);
+                if let WalError::Corrupt(damage) = damage {
+                    self.note_damage(range.segment(), damage);
+                }
+                return Err(StoreError::Fatal(error));
             }
         }
         out.append(&mut cached);
@@ -150,15 +167,20 @@ impl Gathering for Shared {
     type Group = Group;
 
     fn start_group(&mut self) -> Option<Group> {
-        if self.log.group.is_empty() {
+        let is_damaged = |device: &Device| self.extents.damaged.contains_key(&device.head.sequence);
+        // An empty group is enough to leave a damaged segment.
+        if self.log.group.is_empty() && !self.device.as_ref().is_some_and(is_damaged) {
             return None;
         }
-        let device = self.device.take()?;
+        let mut device = self.device.take()?;
+        device.damaged.clear();
+        device.damaged.extend(self.extents.damaged.keys());
         let place = device.place(self.log.group.len());
         let spare = std::mem::take(&mut self.spare);
         let record = self.log.take_group(place.segment, place.offset, spare);
         let keep_from = self.log.index.oldest_segment().unwrap_or(place.segment);
         let after = self.log.index.checkpoint();
+        self.extents.live.retain(|segment, _| *segment >= keep_from);
         Some(Group { device, record, place, after, keep_from })
     }
 
@@ -171,6 +193,8 @@ impl Gathering for Shared {
         let Group { device, mut record, place, keep_from, .. } = group;
         self.handles.entry(place.segment).or_insert_with(|| Arc::clone(&device.handle));
         self.handles.retain(|segment, _| *segment >= keep_from);
+        self.extents.live.insert(place.segment, Extent { head: device.head, end: device.offset });
+        self.extents.damaged.retain(|segment, _| *segment >= keep_from);
         self.device = Some(device);
         self.log.group_written();
         record.clear();
@@ -242,16 +266,30 @@ impl FileRange {
         fits
     }
 
-    fn read(&self, dir: &Path, out: &mut Vec<Entry>) -> Result<(), StoreError> {
+    fn segment(&self) -> u64 {
+        self.slots.first().map_or(0, |slot| slot.segment)
+    }
+
+    /// The error is a message for the reader, and its cause.
+    fn read(&self, dir: &Path, out: &mut Vec<Entry>) -> Result<(), (String, WalError)> {
         let Some((from, to)) = self.ends() else { return Ok(()) };
-        let segment = self.slots.first().map_or(0, |slot| slot.segment);
-        let file = || dir.join(segment_name(segment)).display().to_string();
+        let file = || dir.join(segment_name(self.segment()));
+        let damaged = |from: usize, to: usize, reason| {
+            WalError::Corrupt(Damage { file: file(), from: from as u64, to: to as u64, reason })
+        };
         let mut chunk = vec![0; to - from];
-        let got = self.handle.read_at(&mut chunk, from as u64);
-        match got {
+        match self.handle.read_at(&mut chunk, from as u64) {
             Ok(got) if got == chunk.len() => {}
-            Ok(_) => return Err(StoreError::Fatal(format!("{}: the file ends too early", file()))),
-            Err(error) => return Err(StoreError::Fatal(format!("{}: {error}", file()))),
+            Ok(_) => {
+                let reason = "the file ends too early";
+                return Err((format!("{}: {reason}", file().display()), damaged(from, to, reason)));
+            }
+            Err(error) => {
+                return Err((
+                    format!("{}: {error}", file().display()),
+                    unreadable(&file(), from as u64)(error),
+                ));
+            }
         }
         let chunk = Bytes::from(chunk);
         for (slot, index) in self.slots.iter().zip(self.index.get()..) {
@@ -259,10 +297,8 @@ impl FileRange {
             let Some(entry) = decode_entry(&chunk, at, LogIndex::new(index), slot) else {
                 let (from, to) =
                     (slot.offset as usize, slot.offset as usize + ENTRY_HEAD + slot.len as usize);
-                return Err(StoreError::Fatal(format!(
-                    "{}: bytes {from} to {to}: entry {index} is damaged",
-                    file()
-                )));
+                let message = format!("{}: bytes {from} to {to}: entry {index} is damaged", file().display());
+                return Err((message, damaged(from, to, "an entry is damaged")));
             };
             out.push(entry);
         }

@@ -44,6 +44,15 @@ impl WalError {
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Io { what: what.into(), message: error.to_string(), kind: error.kind() }
     }
+
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Io { kind, .. } if is_full(*kind))
+    }
+}
+
+/// Whether an operation has failed for lack of disk space.
+pub(crate) fn is_full(kind: io::ErrorKind) -> bool {
+    matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// A range of bytes that differs from what was written.

@@ -29,6 +29,8 @@ pub(crate) trait Handle: Send + Sync {
     fn data_end(&self) -> io::Result<u64>;
     /// Removes everything from `offset` on from the page cache, unless it still has to be written.
     fn drop_cache(&self, offset: u64);
+    /// Like [`Handle::drop_cache`] for the pages around these bytes, so that the next read reaches the device.
+    fn evict(&self, _offset: u64, _len: u64) {}
 }
 
 /// What a name stands for. Links are not followed.
@@ -233,6 +235,15 @@ impl Handle for File {
         // This only saves time, so errors don't matter.
         #[cfg(target_os = "linux")]
         let _ = rustix::fs::fadvise(self, offset, None, rustix::fs::Advice::DontNeed);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, offset: u64, len: u64) {
+        /// Linux keeps pages that the range covers only in part.
+        const PAGE: u64 = 4096;
+        let len = std::num::NonZeroU64::new(len.min(1 << 40) + 2 * PAGE);
+        // If this fails, the cached copy is read instead.
+        let _ = rustix::fs::fadvise(self, offset - offset % PAGE, len, rustix::fs::Advice::DontNeed);
     }
 }
 

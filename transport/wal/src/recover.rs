@@ -22,11 +22,13 @@ use std::sync::Arc;
 
 use crate::device::{Device, RESERVE, segment_name};
 use crate::error::{Damage, WalError};
+use crate::extents::Extents;
 use crate::files::{Files, Handle, owned};
 use crate::format::{
     CHECKPOINT, Checkpoint, Kind, MAGIC, RECORD_HEAD, RecordHead, SEGMENT_HEAD, SegmentHead, TRAILER, VERSION,
 };
 use crate::log::Index;
+use crate::space::SpaceWait;
 
 /// What recovery found when it opened a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -386,6 +388,7 @@ pub(crate) struct Opened {
     pub(crate) report: Recovery,
     pub(crate) device: Device,
     pub(crate) handles: Vec<(u64, Arc<dyn Handle>)>,
+    pub(crate) extents: Extents,
 }
 
 /// Reads a directory, removes a torn tail and makes sure that everything left is durable.
@@ -400,7 +403,8 @@ pub(crate) fn open(files: Arc<dyn Files>, dir: &Path, segment_bytes: usize) -> R
         let device = Device::create(files, dir, segment_bytes)?;
         let index = Index::new(&Checkpoint::default());
         let handles = vec![(device.head.sequence, Arc::clone(&device.handle))];
-        return Ok(Opened { index, report: Recovery::default(), device, handles });
+        let extents = Extents::new(&[device.head], device.offset);
+        return Ok(Opened { index, report: Recovery::default(), device, handles, extents });
     };
     files.sync_dir(dir).map_err(WalError::io("syncing the directory"))?;
     let name = segment_name(head.sequence);
@@ -419,12 +423,16 @@ pub(crate) fn open(files: Arc<dyn Files>, dir: &Path, segment_bytes: usize) -> R
         synced: head.start + scan.valid_end as u64,
         checkpoint: scan.index.checkpoint(),
         segments: scan.segments.iter().map(|(head, _)| head.sequence).collect(),
+        damaged: Vec::new(),
+        space: SpaceWait::default(),
     };
     if !scan.ends_with_mark && (scan.valid_end + RESERVE) as u64 <= head.size {
         device.write_mark()?;
     }
+    let heads: Vec<_> = scan.segments.iter().map(|(head, _)| *head).collect();
+    let extents = Extents::new(&heads, device.offset);
     let handles = scan.segments.into_iter().map(|(head, handle)| (head.sequence, handle)).collect();
-    Ok(Opened { index: scan.index, report: scan.report, device, handles })
+    Ok(Opened { index: scan.index, report: scan.report, device, handles, extents })
 }
 
 /// Writes the verified `bytes` again at `from`, then zeros up to `data_end`, and syncs. We don't read the file again,

@@ -13,34 +13,38 @@
 //!
 //! A new snapshot is written to `snapshot.synod.tmp`. Once it is complete, it gets its header, is synced, and is renamed.
 
+pub(crate) mod installed;
+
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use synod_transport::ids::Position;
 use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{SnapshotMeta, SnapshotStore, check_install, fresh_part};
 
-use crate::error::{Damage, WalError};
+use crate::error::{Damage, WalError, is_full};
 use crate::files::read_only::ReadOnlyFiles;
 use crate::files::{Files, Handle, RealFiles, absolute, open_if_exists, owned};
 use crate::format::{later_version, position_at, put, put_position, u32_at, u64_at};
+use crate::scrub::{Latest, Scrubber};
 use crate::state::{fatal, open_dir};
+use installed::{Blocks, HEAD, Installed};
 
 const MAGIC: [u8; 8] = *b"synodsnp";
 const NAME: &str = "snapshot";
-const HEAD: usize = 48;
 /// How much is read at a time when opening, in bytes.
 const CHUNK: usize = 1 << 20;
 
-/// A [`SnapshotStore`] in its own directory. Opening it verifies the whole snapshot, in chunks of 1 MiB. If the disk is full, the
-/// new snapshot is abandoned with [`StoreError::Full`]. After any other failed write or sync, the store rejects all further calls.
+/// A [`SnapshotStore`] in its own directory. Opening it verifies the whole snapshot, in chunks of 1 MiB, and each
+/// read verifies what it returns. If the disk is full, the new snapshot is abandoned with [`StoreError::Full`].
+/// After any other failed write or sync, the store rejects all further calls.
 pub struct FileSnapshotStore {
     files: Arc<dyn Files>,
     dir: PathBuf,
     limit: u64,
-    newest: Option<(SnapshotMeta, Arc<dyn Handle>)>,
+    latest: Arc<Latest>,
     incoming: Option<Incoming>,
     failed: Option<String>,
     _lock: Box<dyn Send + Sync>,
@@ -51,6 +55,7 @@ struct Incoming {
     file: Arc<dyn Handle>,
     len: u64,
     checksum: u32,
+    blocks: Blocks,
 }
 
 impl FileSnapshotStore {
@@ -70,7 +75,7 @@ impl FileSnapshotStore {
         let path = dir.as_ref().join(NAME);
         let file = open_if_exists(&ReadOnlyFiles, &path)
             .map_err(WalError::io(format!("opening {}", path.display())))?;
-        file.map(|file| verify(&path, &*file)).transpose()
+        file.map(|file| Ok(verify(&path, file)?.meta)).transpose()
     }
 
     pub(crate) fn open_on(files: Arc<dyn Files>, dir: &Path, limit: u64) -> Result<Self, WalError> {
@@ -78,9 +83,15 @@ impl FileSnapshotStore {
         let path = dir.join(NAME);
         let file =
             open_if_exists(&*files, &path).map_err(WalError::io(format!("opening {}", path.display())))?;
-        let newest = file.map(|file| Ok((verify(&path, &*file)?, file))).transpose()?;
+        let newest = file.map(|file| verify(&path, file).map(Arc::new)).transpose()?;
         owned::remove_legacy(&*files, &dir.join("incoming.tmp"), MAGIC)?;
-        Ok(Self { files, dir: dir.into(), limit, newest, incoming: None, failed: None, _lock: lock })
+        let latest = Arc::new(Latest { files: Arc::clone(&files), installed: Mutex::new(newest) });
+        Ok(Self { files, dir: dir.into(), limit, latest, incoming: None, failed: None, _lock: lock })
+    }
+
+    /// Returns a scrubber for whichever snapshot is the latest.
+    pub fn scrubber(&self) -> Scrubber {
+        Scrubber::of_snapshot(&self.latest)
     }
 
     /// Removes the latest snapshot, if there is one. A log that was purged can't continue without it.
@@ -89,7 +100,7 @@ impl FileSnapshotStore {
     /// [`StoreError::Fatal`].
     pub fn clear(&mut self) -> Result<(), StoreError> {
         self.check_alive()?;
-        if self.newest.take().is_none() {
+        if self.latest.lock().take().is_none() {
             return Ok(());
         }
         let path = self.dir.join(NAME);
@@ -113,7 +124,7 @@ impl FileSnapshotStore {
     /// The new snapshot can't be written. On a full disk, this frees its space, and the latest snapshot stays usable.
     fn fail_incoming(&mut self, error: &std::io::Error) -> StoreError {
         self.incoming = None;
-        if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+        if !is_full(error.kind()) {
             return self.fail(error);
         }
         match self.files.remove(&self.temporary()) {
@@ -122,13 +133,29 @@ impl FileSnapshotStore {
         }
     }
 
+    /// Writes the frame of a complete snapshot, and gives it its name. That isn't durable yet.
+    fn publish(&self, new: Installed, replaces_damage: bool) -> std::io::Result<()> {
+        let (head, tail) = &new.frame;
+        new.file.write_at(tail, HEAD as u64 + new.meta.len)?;
+        new.file.write_at(head, 0)?;
+        new.file.sync_data()?;
+        owned::check_unless_damaged(&*self.files, &new.path, MAGIC, replaces_damage)?;
+        let mut latest = self.latest.lock();
+        self.files.rename(&self.temporary(), &new.path)?;
+        let old = latest.replace(Arc::new(new));
+        // Closing a large file that has no name takes long.
+        drop(latest);
+        drop(old);
+        Ok(())
+    }
+
     fn temporary(&self) -> PathBuf {
         owned::temporary(&self.dir.join(NAME))
     }
 }
 
 /// Reads the whole snapshot and verifies its checksums.
-fn verify(path: &Path, file: &dyn Handle) -> Result<SnapshotMeta, WalError> {
+fn verify(path: &Path, file: Arc<dyn Handle>) -> Result<Installed, WalError> {
     let what = || format!("reading {}", path.display());
     let damaged =
         |from: u64, to: u64, reason| WalError::Corrupt(Damage { file: path.into(), from, to, reason });
@@ -141,7 +168,7 @@ fn verify(path: &Path, file: &dyn Handle) -> Result<SnapshotMeta, WalError> {
         decode(&head).filter(|_| got == HEAD).ok_or_else(|| damaged(0, HEAD as u64, "not a snapshot"))?;
     let end = (HEAD as u64).saturating_add(meta.len);
     let mut chunk = vec![0; CHUNK];
-    let (mut done, mut checksum) = (0u64, 0);
+    let (mut done, mut checksum, mut blocks) = (0u64, 0, Blocks::default());
     while done < meta.len {
         let want = usize::try_from(meta.len - done).unwrap_or(CHUNK).min(CHUNK);
         let part = chunk.get_mut(..want).unwrap_or_default();
@@ -150,6 +177,7 @@ fn verify(path: &Path, file: &dyn Handle) -> Result<SnapshotMeta, WalError> {
             return Err(damaged(HEAD as u64 + done + got as u64, end, "the file ends too early"));
         }
         checksum = crc32c::crc32c_append(checksum, part);
+        blocks.extend(part);
         done += want as u64;
     }
     if checksum != meta.checksum {
@@ -164,7 +192,7 @@ fn verify(path: &Path, file: &dyn Handle) -> Result<SnapshotMeta, WalError> {
         let at = at.ok_or_else(|| damaged(end, end + u64::from(len), "the configuration is damaged"))?;
         meta.configuration = Some((at, Bytes::from(tail).slice(16..)));
     }
-    Ok(meta)
+    Ok(Installed { path: path.into(), file, frame: encode(&meta), meta, blocks, damage: OnceLock::new() })
 }
 
 /// The header, and what follows the content.
@@ -195,29 +223,23 @@ fn decode(head: &[u8; HEAD]) -> Option<SnapshotMeta> {
 impl SnapshotStore for FileSnapshotStore {
     fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
         self.check_alive()?;
-        Ok(self.newest.as_ref().map(|(meta, _)| meta.clone()))
+        Ok(self.latest.lock().as_ref().map(|newest| newest.meta.clone()))
     }
 
     fn read_chunk(&self, offset: u64, max_bytes: usize) -> Result<Bytes, StoreError> {
         self.check_alive()?;
-        let found = self.newest.as_ref().filter(|(meta, _)| offset <= meta.len);
-        let Some((meta, file)) = found else {
+        let Some(newest) = self.latest.lock().clone().filter(|newest| offset <= newest.meta.len) else {
             return Err(StoreError::Misuse("this chunk is outside the snapshot"));
         };
-        let left = usize::try_from(meta.len - offset).unwrap_or(usize::MAX);
-        let mut chunk = vec![0; left.min(max_bytes)];
-        match file.read_at(&mut chunk, HEAD as u64 + offset) {
-            Ok(got) if got == chunk.len() => Ok(chunk.into()),
-            Ok(_) => Err(fatal(&self.dir, "the snapshot ends too early")),
-            Err(error) => Err(fatal(&self.dir, error)),
-        }
+        let read = newest.read(&*newest.file, offset, max_bytes).inspect_err(|error| newest.note(error));
+        read.map_err(|error| StoreError::Fatal(error.to_string()))
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
         self.check_alive()?;
         let created = self.files.create(&self.temporary(), 0);
         let file = created.map_err(|error| self.fail_incoming(&error))?;
-        self.incoming = Some(Incoming { at, file, len: 0, checksum: 0 });
+        self.incoming = Some(Incoming { at, file, len: 0, checksum: 0, blocks: Blocks::default() });
         Ok(())
     }
 
@@ -230,6 +252,7 @@ impl SnapshotStore for FileSnapshotStore {
         if let Err(error) = incoming.file.write_at(fresh, HEAD as u64 + incoming.len) {
             return Err(self.fail_incoming(&error));
         }
+        incoming.blocks.extend(fresh);
         incoming.len += fresh.len() as u64;
         incoming.checksum = crc32c::crc32c_append(incoming.checksum, fresh);
         Ok(())
@@ -237,21 +260,17 @@ impl SnapshotStore for FileSnapshotStore {
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
         self.check_alive()?;
-        let Some(Incoming { at, file, len, checksum }) = self.incoming.take() else {
+        let Some(Incoming { at, file, len, checksum, blocks }) = self.incoming.take() else {
             return Err(StoreError::Misuse("no snapshot is being received"));
         };
-        check_install(&announced, (at, len, checksum), self.newest.as_ref().map(|(newest, _)| newest))?;
-        let (head, tail) = encode(&announced);
-        let installed = file
-            .write_at(&tail, HEAD as u64 + len)
-            .and_then(|()| file.write_at(&head, 0))
-            .and_then(|()| file.sync_data())
-            .and_then(|()| owned::check(&*self.files, &self.dir.join(NAME), MAGIC))
-            .and_then(|()| self.files.rename(&self.temporary(), &self.dir.join(NAME)))
-            .and_then(|()| self.files.sync_dir(&self.dir));
-        installed.map_err(|error| self.fail(&error))?;
-        self.newest = Some((announced, file));
-        Ok(())
+        let old = self.latest.lock().as_ref().map(|old| (old.meta.clone(), old.damage.get().is_some()));
+        let is_damaged = old.as_ref().is_some_and(|(_, is_damaged)| *is_damaged);
+        let must_exceed = old.map(|(meta, _)| meta).filter(|old| !(is_damaged && old.at == at));
+        check_install(&announced, (at, len, checksum), must_exceed.as_ref())?;
+        let (path, frame) = (self.dir.join(NAME), encode(&announced));
+        let new = Installed { path, file, meta: announced, frame, blocks, damage: OnceLock::new() };
+        self.publish(new, is_damaged).map_err(|error| self.fail_incoming(&error))?;
+        self.files.sync_dir(&self.dir).map_err(|error| self.fail(&error))
     }
 
     fn abandon(&mut self) -> Result<(), StoreError> {

@@ -27,7 +27,8 @@ const LIMIT: usize = 16 << 20;
 const VERSION_NAME: &str = "format-version";
 
 /// A [`StateStore`] in its own directory. A new value is written to a temporary file, synced, and renamed over the old
-/// one. If any of this fails, the store rejects all further calls.
+/// one. If the disk is full before that, the old value stays, and the error is [`StoreError::Full`]. After any other failure, the store
+/// rejects all further calls.
 pub struct FileStateStore {
     files: Arc<dyn Files>,
     dir: PathBuf,
@@ -80,6 +81,15 @@ impl FileStateStore {
         }
     }
 
+    /// Like [`StateStore::get`], with an error that tells damage from other failures.
+    ///
+    /// # Errors
+    /// [`WalError::Corrupt`], [`WalError::Newer`], [`WalError::Io`], or [`WalError::Options`] for an invalid name.
+    pub fn verify(&self, name: &str) -> Result<Option<Bytes>, WalError> {
+        check_name(name).map_err(|_| WalError::Options("not a valid name of a value"))?;
+        self.read(name)
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.dir.join(format!("{name}.state"))
     }
@@ -117,8 +127,12 @@ impl FileStateStore {
         bytes.extend_from_slice(&crc(name, value).to_le_bytes());
         bytes.extend_from_slice(value);
         let path = self.path(name);
-        let done = replace(&*self.files, &self.dir, &path, &bytes);
-        self.failed = done.map_err(WalError::io(format!("writing {}", path.display()))).err();
+        let failed = || WalError::io(format!("writing {}", path.display()));
+        let done = match replace(&*self.files, &path, &bytes).map_err(failed()) {
+            Err(error) if error.is_full() => return owned::discard(&*self.files, &path).and(Err(error)),
+            done => done.and_then(|()| self.files.sync_dir(&self.dir).map_err(failed())),
+        };
+        self.failed = done.err();
         self.check_alive()
     }
 }
@@ -159,19 +173,21 @@ impl StateStore for FileStateStore {
         if value.len() > LIMIT {
             return Err(StoreError::Misuse("a value of more than 16 MiB"));
         }
-        self.write(name, value).map_err(|error| StoreError::Fatal(error.to_string()))
+        self.write(name, value).map_err(|error| match self.failed {
+            None if error.is_full() => StoreError::Full,
+            _ => StoreError::Fatal(error.to_string()),
+        })
     }
 }
 
-/// Atomically replaces the content of `path`. It is durable on return.
-fn replace(files: &dyn Files, dir: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+/// Atomically replaces the content of `path`. It is durable once the directory is synced.
+fn replace(files: &dyn Files, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     owned::check(files, path, MAGIC)?;
     let temporary = owned::temporary(path);
     let file = files.create(&temporary, 0)?;
     file.write_at(bytes, 0)?;
     file.sync_data()?;
-    files.rename(&temporary, path)?;
-    files.sync_dir(dir)
+    files.rename(&temporary, path)
 }
 
 impl std::fmt::Debug for FileStateStore {

@@ -11,6 +11,8 @@ use crate::error::WalError;
 use crate::files::{Files, RealFiles, absolute};
 use crate::options::Options;
 use crate::recover::Recovery;
+use crate::scrub::Scrubber;
+use crate::space::SpaceWait;
 
 /// The work that [`WalStore::open`] passes to a thread of the caller. Run it once. It returns after the store is closed.
 pub type SyncWork = Box<dyn FnOnce() + Send>;
@@ -68,6 +70,7 @@ impl WalStore {
     /// # Errors
     /// [`StoreError::Fatal`] if something that was submitted is not durable.
     pub fn close(self) -> Result<(), StoreError> {
+        self.engine.space.set_enabled(false);
         self.engine.queue.close();
         self.engine.join()
     }
@@ -76,11 +79,24 @@ impl WalStore {
     pub fn counters(&self) -> Counters {
         self.engine.counters()
     }
+
+    /// Returns a scrubber for the segments.
+    pub fn scrubber(&self) -> Scrubber {
+        Scrubber::of_log(&self.engine)
+    }
+
+    /// From now on, the log doesn't fail if the disk has no room for its next segment. It takes a smaller one. If even that doesn't fit, it
+    /// tries again every 100 ms until it is closed, and issues no receipts meanwhile.
+    pub fn wait_for_space(&self) -> SpaceWait {
+        self.engine.space.set_enabled(true);
+        self.engine.space.clone()
+    }
 }
 
 /// Tells the sync thread to sync everything submitted and to end, but doesn't wait for it.
 impl Drop for WalStore {
     fn drop(&mut self) {
+        self.engine.space.set_enabled(false);
         self.engine.queue.close();
     }
 }

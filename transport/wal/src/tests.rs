@@ -8,6 +8,7 @@ mod damage;
 #[allow(clippy::cast_possible_truncation)] // sizes of test files
 mod disk;
 mod opening;
+mod running;
 mod sharing;
 mod stores;
 mod support;

@@ -32,6 +32,11 @@ pub(crate) fn remove_unfinished(
     Ok(())
 }
 
+/// Frees the space of an unfinished file, if there is one.
+pub(crate) fn discard(files: &dyn Files, path: &Path) -> Result<(), WalError> {
+    remove_if(files, &temporary(path), || Ok(true))
+}
+
 /// Removes an unfinished segment or snapshot of an earlier release, which can be large. Others might use such a name too, so
 /// it must also begin with a header, or with the zeros that make room for one.
 pub(crate) fn remove_legacy(files: &dyn Files, path: &Path, magic: [u8; 8]) -> Result<(), WalError> {
@@ -66,6 +71,16 @@ pub(crate) fn check(files: &dyn Files, path: &Path, magic: [u8; 8]) -> io::Resul
         FileKind::Other => {}
     }
     if found == magic { Ok(()) } else { Err(foreign(path)) }
+}
+
+/// Like [`check`], for a file that was ours when the store opened it. If it is damaged, its magic number may be too.
+pub(crate) fn check_unless_damaged(
+    files: &dyn Files,
+    path: &Path,
+    magic: [u8; 8],
+    is_damaged: bool,
+) -> io::Result<()> {
+    if is_damaged && files.kind(path)? == FileKind::Regular { Ok(()) } else { check(files, path, magic) }
 }
 
 /// The error for something that is in the way.

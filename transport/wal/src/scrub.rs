@@ -1,0 +1,141 @@
+//! Verifies the files of an open store, a few bytes at a time.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use crate::device::segment_name;
+use crate::engine::Engine;
+use crate::error::{Damage, WalError};
+use crate::extents::unreadable;
+use crate::files::Files;
+use crate::snapshot::installed::{HEAD, Installed};
+
+/// Finds damage in a [`WalStore`](crate::WalStore) or a [`FileSnapshotStore`](crate::FileSnapshotStore) while that is in use. It has no
+/// thread, and doesn't keep the store open.
+///
+/// A store helps to get rid of known damage. A log continues in a new segment, so that a purge can remove the damaged one. A damaged
+/// snapshot may be replaced by one at the same position.
+pub struct Scrubber {
+    target: Target,
+    /// The segment or the snapshot's index, and the offset in it.
+    cursor: Mutex<(u64, u64)>,
+}
+
+enum Target {
+    Log(Weak<Engine>),
+    Snapshot(Weak<Latest>),
+}
+
+/// The latest snapshot. Its file is replaced only while this is locked.
+pub(crate) struct Latest {
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) installed: Mutex<Option<Arc<Installed>>>,
+}
+
+impl Latest {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Arc<Installed>>> {
+        self.installed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Scrubber {
+    pub(crate) fn of_log(engine: &Arc<Engine>) -> Self {
+        Self { target: Target::Log(Arc::downgrade(engine)), cursor: Mutex::default() }
+    }
+
+    pub(crate) fn of_snapshot(latest: &Arc<Latest>) -> Self {
+        Self { target: Target::Snapshot(Arc::downgrade(latest)), cursor: Mutex::default() }
+    }
+
+    /// Verifies about `max_bytes` more, and at least one record. On Linux, it evicts them from the page cache first. Returns how many
+    /// bytes it has read, or `None` at the end of a pass. The next call begins another one then. This blocks.
+    ///
+    /// # Errors
+    /// [`WalError::Io`] if a file can't be read for a reason that isn't [`damage`](Self::damage). The next call skips that file.
+    pub fn step(&self, max_bytes: usize) -> Result<Option<u64>, WalError> {
+        let mut cursor = self.cursor.lock().unwrap_or_else(PoisonError::into_inner);
+        let max_bytes = max_bytes.max(1);
+        let read = match &self.target {
+            Target::Log(log) => log.upgrade().map(|log| step_log(&log, &mut cursor, max_bytes)),
+            Target::Snapshot(it) => it.upgrade().map(|it| step_snapshot(&it, &mut cursor, max_bytes)),
+        };
+        let read = read.unwrap_or(Ok(None))?;
+        if read.is_none() {
+            *cursor = (0, 0);
+        }
+        Ok(read)
+    }
+
+    /// What steps and ordinary reads have found in the files that the store still has.
+    pub fn damage(&self) -> Vec<Damage> {
+        let found = match &self.target {
+            Target::Log(log) => log
+                .upgrade()
+                .map(|log| log.queue.with(|shared| shared.extents.damaged.values().cloned().collect())),
+            Target::Snapshot(it) => {
+                it.upgrade().map(|it| it.lock().iter().filter_map(|it| it.damage.get().cloned()).collect())
+            }
+        };
+        found.unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for Scrubber {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scrubber").field("damage", &self.damage()).finish_non_exhaustive()
+    }
+}
+
+fn step_log(log: &Engine, cursor: &mut (u64, u64), max_bytes: usize) -> Result<Option<u64>, WalError> {
+    let next = log.queue.with(|shared| shared.extents.live.range(cursor.0..).next().map(|(_, it)| *it));
+    let Some(extent) = next else { return Ok(None) };
+    let segment = extent.head.sequence;
+    let from = usize::try_from(cursor.1).ok().filter(|_| segment == cursor.0).unwrap_or(0);
+    let path = log.dir.join(segment_name(segment));
+    *cursor = (segment + 1, 0);
+    let file = log.files.open(&path).map_err(unreadable(&path, 0));
+    match file.and_then(|file| extent.verify((&path, &*file), from, max_bytes)) {
+        Ok(end) => {
+            if end < extent.end {
+                *cursor = (segment, end as u64);
+            }
+            Ok(Some((end - from) as u64))
+        }
+        Err(WalError::Corrupt(damage)) => {
+            log.note_damage(segment, damage);
+            Ok(Some(0))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn step_snapshot(
+    latest: &Latest,
+    cursor: &mut (u64, u64),
+    max_bytes: usize,
+) -> Result<Option<u64>, WalError> {
+    /// The offset once the snapshot is done.
+    const END: u64 = u64::MAX;
+    let opened = latest.lock().as_ref().map(|it| (Arc::clone(it), latest.files.open(&it.path)));
+    let Some((snapshot, file)) = opened.filter(|_| cursor.1 != END) else { return Ok(None) };
+    let (index, len) = (snapshot.meta.at.index.get(), snapshot.meta.len);
+    let from = if index == cursor.0 { cursor.1.min(len) } else { 0 };
+    *cursor = (index, END);
+    let verified = file.map_err(unreadable(&snapshot.path, 0)).and_then(|file| {
+        file.evict(from, max_bytes.saturating_add(HEAD) as u64);
+        if from == 0 {
+            snapshot.verify_frame(&*file)?;
+        }
+        Ok(snapshot.read(&*file, from, max_bytes)?.len() as u64)
+    });
+    match verified.inspect_err(|error| snapshot.note(error)) {
+        Ok(read) => {
+            if from + read < len {
+                cursor.1 = from + read;
+            }
+            Ok(Some(read))
+        }
+        Err(WalError::Corrupt(_)) => Ok(Some(0)),
+        Err(error) => Err(error),
+    }
+}
