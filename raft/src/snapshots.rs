@@ -49,7 +49,8 @@ impl<H: ConfigurationHistory> Raft<H> {
         if self.receiving.take_if(|(receiving, _)| receiving.at.index <= at.index).is_some() {
             self.reply_to_leader(Message::Appended { term: self.term(), matched: at.index }, effects);
         }
-        if self.snapshot.as_ref().is_none_or(|newest| newest.at.index < at.index) {
+        // One at the same index has replaced a damaged one.
+        if self.snapshot.as_ref().is_none_or(|newest| newest.at.index <= at.index) {
             self.snapshot = Some(snapshot);
         }
         Ok(())

@@ -387,6 +387,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
         Self::new(config, history, stored)
     }
 
+    fn set_keep_entries(&mut self, count: u64) {
+        self.config.keep_entries = count;
+    }
+
     fn role(&self) -> Role {
         self.role()
     }

@@ -41,15 +41,17 @@ pub enum StartError {
     Taken(NodeId),
     /// The identity is gone, but the log or the snapshot isn't. Nothing was changed.
     #[error(
-        "the folder `identity` is missing from the data folder, so it is unknown which node this is; restore it, or replace the member"
+        "the folder `identity` or its file `node.state` is missing from the data folder, so it is unknown which node this is; restore it, or replace the member"
     )]
     IdentityLost,
     /// The snapshot is gone that the log continues from.
-    #[error("the snapshot is missing, so this node has lost data; replace the member with a new one")]
+    #[error(
+        "the file `snapshot/snapshot` is missing or too old, so this node has lost data; replace the member with a new one"
+    )]
     SnapshotLost,
     /// The log is gone, and with it what this node has promised to the others. It must not continue under its old id.
     #[error(
-        "the log is missing, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
+        "the log is missing from the folder `log`, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
     )]
     LogLost,
     /// A restore into this data directory was interrupted. Nothing was changed.

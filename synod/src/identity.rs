@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use synod_transport::ids::Incarnation;
 use synod_transport::store::{StateStore, StoreError};
 use synod_transport::wire::{Reader, WireError, Writer};
-use synod_wal::{FileStateStore, WalError};
 
 use crate::environment::Environment;
 
@@ -63,8 +62,9 @@ pub(crate) fn absolute(directory: &Path) -> Result<PathBuf, StoreError> {
 }
 
 /// Locks a data directory, and opens the store of its identity.
-pub(crate) fn open_state(directory: &Path) -> Result<Box<dyn StateStore + Send>, WalError> {
-    let mut state = FileStateStore::open(directory.join("identity"))?;
+#[cfg(feature = "registers")]
+pub(crate) fn open_state(directory: &Path) -> Result<Box<dyn StateStore + Send>, synod_wal::WalError> {
+    let mut state = synod_wal::FileStateStore::open(directory.join("identity"))?;
     state.check_version(VERSION)?;
     Ok(Box::new(state))
 }

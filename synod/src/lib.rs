@@ -82,7 +82,10 @@ pub use {
     error::{OperationError, StartError},
     limits::Limits,
     locks::{Held, Lock, LockError, LockHolder, LockTable, Locks},
-    node::{Folder, Node, NodeBuilder, NodeOptions, Place, Protocol, Recovered, Start, UnknownProtocol},
+    node::{
+        DiskOptions, Folder, Node, NodeBuilder, NodeOptions, Place, Protocol, Recovered, Start,
+        UnknownProtocol,
+    },
     register_client::{ChangeError, RegisterClient},
     remote::{Remote, connect},
     rpc::{MemberStatus, NodeStatus, Overview},

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | facade | this file, `app`, `builder`, `startup` | what users call |
 //! | services | `services`, `shared_log`, `gossip` | the application, watches, locks, registers, the member list |
-//! | group | `group`, `changes`, `bootstrap`, `joining`, `names`, `launch`, `directory` | one protocol instance, its stores and its members |
+//! | group | `group`, `changes`, `bootstrap`, `joining`, `repair`, `names`, `launch`, `directory`, `upkeep` | one protocol instance, its stores and its members |
 //! | rpc | `serve`, `crate::rpc` | requests, routing, flow control |
 //! | endpoint | `lifecycle`, `crate::endpoint`, `crate::identity` | the listener, the identity, the shutdown |
 
@@ -31,14 +31,18 @@ pub(crate) mod metrics;
 mod names;
 mod notes;
 mod options;
+mod peers;
 mod probe;
 mod protocol;
 mod record;
+mod repair;
 mod serve;
 mod services;
 pub(crate) mod shared_log;
+mod space;
 mod startup;
 mod trace_file;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -61,7 +65,7 @@ pub use folder::Folder;
 use group::Group;
 use launch::{Engine, Launch};
 use lifecycle::Lifecycle;
-pub use options::NodeOptions;
+pub use options::{DiskOptions, NodeOptions};
 pub use protocol::{Protocol, UnknownProtocol};
 pub use record::Place;
 

@@ -1,24 +1,36 @@
 //! Where a node keeps its identity, its log and its snapshots.
 
+mod location;
 mod log;
 mod memory;
+mod monitor;
+mod quarantine;
+mod scrub;
 mod slow;
 mod snapshots;
+mod state;
 
 use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use synod_transport::store::{LogStore, SnapshotStore, StateStore};
+use synod_transport::store::{LogStore, SnapshotStore, StateStore, StoreError};
 use synod_wal::{FileSnapshotStore, WalStore};
 
 use crate::error::StartError;
 use crate::identity;
+pub(crate) use location::Location;
 pub(crate) use log::Log;
 pub use memory::MemoryStorage;
+use memory::Part;
+pub(crate) use monitor::Monitor;
+pub(crate) use quarantine::MAX_INCIDENTS;
+use scrub::Scrub;
 pub(crate) use snapshots::Snapshots;
+use state::StateFiles;
 
 /// Why a store can't be opened.
 pub(crate) type OpenError = Box<dyn Error + Send + Sync>;
@@ -29,12 +41,6 @@ pub struct Storage {
     location: Location,
     pub(crate) log: Option<Opener<dyn LogStore + Send>>,
     pub(crate) snapshots: Option<Opener<dyn SnapshotStore + Send>>,
-}
-
-#[derive(Debug)]
-enum Location {
-    Directory(PathBuf),
-    Memory(MemoryStorage),
 }
 
 impl<P: AsRef<Path>> From<P> for Storage {
@@ -55,7 +61,26 @@ impl fmt::Debug for Storage {
     }
 }
 
+impl Location {
+    /// With the default stores.
+    pub(crate) fn into_storage(self) -> Storage {
+        Storage { location: self, log: None, snapshots: None }
+    }
+}
+
 impl Storage {
+    /// `None` if a store was replaced, because nobody knows which files that one has.
+    pub(crate) fn repairable(&self) -> Result<Option<Location>, StoreError> {
+        (self.log.is_none() && self.snapshots.is_none()).then(|| self.absolute()).transpose()
+    }
+
+    fn absolute(&self) -> Result<Location, StoreError> {
+        match &self.location {
+            Location::Directory(directory) => identity::absolute(directory).map(Location::Directory),
+            memory @ Location::Memory(_) => Ok(memory.clone()),
+        }
+    }
+
     pub(crate) fn directory(&self) -> Option<&Path> {
         match &self.location {
             Location::Directory(directory) => Some(directory),
@@ -64,19 +89,24 @@ impl Storage {
     }
 
     /// Takes the lock, and returns the store of the identity. The others are opened when they are needed.
-    pub(crate) fn open(self) -> Result<(Box<dyn StateStore + Send>, Stores), StartError> {
-        let (state, opened): (Box<dyn StateStore + Send>, _) = match &self.location {
+    pub(crate) fn open(mut self) -> Result<(Box<dyn StateStore + Send>, Stores), StartError> {
+        self.location = self.absolute()?;
+        let (state, scrubber, opened): (Box<dyn StateStore + Send>, _, _) = match &self.location {
             Location::Directory(directory) => {
-                let directory = identity::absolute(directory)?;
-                (identity::open_state(&directory)?, Opened::Directory(directory))
+                let state = StateFiles::open(directory)?;
+                let scrubber = state.scrubber();
+                (Box::new(state), Some(scrubber), Opened::Directory(directory.clone()))
             }
             Location::Memory(memory) => {
                 let disk = memory.open()?;
-                (Box::new(disk.clone()), Opened::Memory(disk))
+                (Box::new(disk.clone()), None, Opened::Memory(disk))
             }
         };
         let has_own_log = self.log.is_some();
-        Ok((state, Stores { opened, has_own_log, openers: self, log: None, snapshots: None }))
+        Ok((
+            state,
+            Stores { opened, identity: scrubber, has_own_log, openers: self, log: None, snapshots: None },
+        ))
     }
 }
 
@@ -88,6 +118,7 @@ enum Opened {
 /// The log and the snapshots of a locked directory. All methods block.
 pub(crate) struct Stores {
     opened: Opened,
+    identity: Option<Arc<dyn Scrub>>,
     has_own_log: bool,
     openers: Storage,
     log: Option<Log>,
@@ -98,6 +129,18 @@ impl Stores {
     /// A path that exists as long as nobody has deleted or moved the data.
     pub(crate) fn sentinel(&self) -> Option<PathBuf> {
         self.context().directory.map(|it| it.join(if self.has_own_log { "identity" } else { "log" }))
+    }
+
+    /// Opens all stores.
+    pub(crate) fn monitor(&mut self) -> Result<Monitor, StartError> {
+        Ok(Monitor {
+            location: self.openers.location.clone(),
+            identity: self.identity.clone(),
+            log: self.log()?.scrubber.clone(),
+            wait: self.log()?.wait.clone(),
+            snapshot: self.snapshots()?.scrubber.clone(),
+            snapshot_room: self.snapshots()?.room()?,
+        })
     }
 
     pub(crate) fn log(&mut self) -> Result<&mut Log, StartError> {
@@ -120,14 +163,20 @@ impl Stores {
                 Ok(Log::new(open(&mut context).map_err(StartError::Open)?, 0, context.threads))
             }
             (None, Opened::Memory(disk)) => {
-                Ok(Log::new(Box::new(disk.clone()), disk.writes(), context.threads).slowed(disk.sync_time()))
+                let mut log = Log::new(Box::new(disk.clone()), disk.writes(), context.threads);
+                log.scrubber = Some(disk.verify(Part::Log)?);
+                Ok(log.slowed(disk.sync_time()))
             }
             (None, Opened::Directory(directory)) => {
                 let options = synod_wal::Options::default();
                 let (wal, recovery) =
                     WalStore::open(directory.join("log"), &options, |work| context.spawn(work))?;
                 tracing::info!(?recovery, last = ?wal.summary().last(), "opened the log");
-                Ok(Log::new(Box::new(wal), 0, context.threads))
+                let (scrubber, wait) = (Arc::new(wal.scrubber()), wal.wait_for_space());
+                let mut log = Log::new(Box::new(wal), 0, context.threads);
+                log.scrubber = Some(scrubber);
+                log.wait = wait;
+                Ok(log)
             }
         }
     }
@@ -141,7 +190,11 @@ impl Stores {
             (Some(open), _) => {
                 Ok(Snapshots::new(open(&mut context).map_err(StartError::Open)?, context.threads))
             }
-            (None, Opened::Memory(disk)) => Ok(Snapshots::new(Box::new(disk.clone()), context.threads)),
+            (None, Opened::Memory(disk)) => {
+                let mut snapshots = Snapshots::new(Box::new(disk.clone()), context.threads);
+                snapshots.scrubber = Some(disk.verify(Part::Snapshot)?);
+                Ok(snapshots)
+            }
             (None, Opened::Directory(directory)) => {
                 Ok(Snapshots::in_files(FileSnapshotStore::open(directory.join("snapshot"), u64::MAX)?))
             }

@@ -114,6 +114,9 @@ pub trait ReplicatedLog<H: ConfigurationHistory>:
     /// On a leader: what it knows about its members. This decides which changes are safe.
     fn situation(&self) -> Option<Situation>;
 
+    /// Changes [`Config::keep_entries`] for later snapshots. A node keeps none if its log is damaged or its disk is full.
+    fn set_keep_entries(&mut self, _count: u64) {}
+
     /// Checks what must be true after every step.
     ///
     /// # Errors

@@ -271,6 +271,9 @@ pub enum StoreError {
     /// safe: after a failed sync, a successful one does not mean that earlier data is on disk.
     #[error("the store has failed permanently: {0}")]
     Fatal(String),
+    /// The data that was asked for is damaged, but the store still works. The text names the file.
+    #[error("{0}")]
+    Damaged(String),
 }
 
 /// For services that read or write a snapshot, and for stores on files.

@@ -98,6 +98,10 @@ impl synod::App for KeyValue {
     type Command = Command;
     type Reply = Reply;
 
+    fn frees_space(command: &Command) -> bool {
+        matches!(command, Command::Write { value: None, .. })
+    }
+
     fn apply(&mut self, command: Command, index: u64) -> Reply {
         let (key, value, expect) = match command {
             Command::Read(key) => return Reply::Found(self.get(&key).cloned()),

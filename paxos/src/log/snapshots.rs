@@ -42,7 +42,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             }
         }
         let was_sent = self.receiving.take_if(|(receiving, _)| receiving.at.index <= at.index).is_some();
-        if self.snapshot.as_ref().is_none_or(|newest| newest.at.index < at.index) {
+        // One at the same index has replaced a damaged one.
+        if self.snapshot.as_ref().is_none_or(|newest| newest.at.index <= at.index) {
             self.snapshot = Some(snapshot);
         }
         if was_sent {

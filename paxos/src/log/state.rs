@@ -312,6 +312,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
         Self::new(config, history, stored)
     }
 
+    fn set_keep_entries(&mut self, count: u64) {
+        self.config.keep_entries = count;
+    }
+
     fn role(&self) -> Role {
         match self.state {
             State::Follower => Role::Follower,

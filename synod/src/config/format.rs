@@ -28,6 +28,11 @@ impl Serialize for Config {
             ("queued_bytes", self.limits.queued_bytes),
             ("request_bytes", self.request_bytes),
         ]);
+        let disk = Disk {
+            reserve_bytes: self.disk.reserve_bytes,
+            scrub_rate: self.disk.scrub_bytes_per_second,
+            scrub_interval: duration(self.disk.scrub_interval),
+        };
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("data", &self.data)?;
         map.serialize_entry("listen", &self.listen)?;
@@ -41,8 +46,16 @@ impl Serialize for Config {
         map.serialize_entry("allow_plaintext", &self.allow_plaintext)?;
         map.serialize_entry("tls", &self.tls)?;
         map.serialize_entry("limits", &limits)?;
+        map.serialize_entry("disk", &disk)?;
         map.end()
     }
+}
+
+#[derive(Serialize)]
+struct Disk {
+    reserve_bytes: Option<u64>,
+    scrub_rate: u64,
+    scrub_interval: String,
 }
 
 /// The name of an entry in this section.

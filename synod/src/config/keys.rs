@@ -1,8 +1,8 @@
 //! The names of the settings, and suggestions for names that are almost right.
 
-pub(super) const SECTIONS: [&str; 2] = ["tls", "limits"];
+pub(super) const SECTIONS: [&str; 3] = ["tls", "limits", "disk"];
 
-pub(super) const KEYS: [&str; 20] = [
+pub(super) const KEYS: [&str; 23] = [
     "data",
     "listen",
     "advertise",
@@ -23,6 +23,9 @@ pub(super) const KEYS: [&str; 20] = [
     "limits.watchers",
     "limits.queued_bytes",
     "limits.request_bytes",
+    "disk.reserve_bytes",
+    "disk.scrub_rate",
+    "disk.scrub_interval",
 ];
 
 /// A longer name is no misspelling, and may be a secret.

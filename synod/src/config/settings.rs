@@ -9,7 +9,7 @@ use synod_tcp::{Tls, TlsMode};
 use super::error::ConfigError;
 use super::value::Value;
 use crate::limits::Limits;
-use crate::node::{NodeOptions, Protocol};
+use crate::node::{DiskOptions, NodeOptions, Protocol};
 
 /// The settings of a node or a client, from a TOML file and the environment. `docs/configuration.md` lists the keys.
 ///
@@ -43,6 +43,7 @@ pub struct Config {
     pub(super) tls: Option<TlsSettings>,
     pub(super) limits: Limits,
     pub(super) request_bytes: usize,
+    pub(super) disk: DiskOptions,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize)]
@@ -78,6 +79,7 @@ impl Default for Config {
             tls: None,
             limits: options.limits,
             request_bytes: options.driver.max_frame_bytes,
+            disk: options.disk,
         }
     }
 }
@@ -110,6 +112,9 @@ impl Config {
             "limits.watchers" => self.limits.watchers = value.count(0)?,
             "limits.queued_bytes" => self.limits.queued_bytes = value.size(64 << 10..=1 << 40)?,
             "limits.request_bytes" => self.request_bytes = value.size(4 << 10..=1 << 30)?,
+            "disk.reserve_bytes" => self.disk.reserve_bytes = Some(value.size(0..=1 << 40)? as u64),
+            "disk.scrub_rate" => self.disk.scrub_bytes_per_second = value.size(0..=1 << 30)? as u64,
+            "disk.scrub_interval" => self.disk.scrub_interval = value.duration()?,
             _ => return Err("expected a section with keys".to_owned()),
         }
         Ok(())

@@ -20,7 +20,8 @@ use super::entry::{Entry, Start};
 use super::launch::{Engine, Launch};
 use super::options::NodeOptions;
 use super::protocol::Protocol;
-use super::startup::{Extras, Startup};
+use super::repair::Repair;
+use super::startup::{Extras, Found, Startup};
 use crate::address::resolve_all;
 use crate::backup::error::BackupError;
 use crate::builtin::Builtins;
@@ -150,6 +151,7 @@ impl<A: App> NodeBuilder<A> {
     /// Starts the node. Call it inside a tokio runtime. The node stops with [`Node::stop`], or when it and all its clients are dropped.
     ///
     /// A node that joins returns once it has caught up and votes. One that restarts doesn't wait for the others, but its first calls and reads do.
+    /// One with damaged files waits for a quorum of the others, and then replaces its former self: see `docs/recovery.md`.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing keeps running then, and a node that was joining has left the cluster again.
@@ -183,12 +185,14 @@ impl<A: App> NodeBuilder<A> {
             return Err(StartError::Refused("no node of the cluster was given".to_owned()));
         }
         let Self { storage, app, options, network, environment, engine, skipped, extras, .. } = self;
-        let (must_exist, inner) = (matches!(entry, Entry::Start(Start::Existing)), environment.clone());
-        let open = move || Ok::<_, StartError>((open(storage, must_exist, inner)?, replica(app, skipped)?));
-        let (directory, replica) = environment.blocking(open).await?;
+        let (must_exist, seeds) = (matches!(entry, Entry::Start(Start::Existing)), entry.seeds());
+        let inner = environment.clone();
+        let open =
+            move || Ok::<_, StartError>((find(storage, must_exist, seeds, &inner)?, replica(app, skipped)?));
+        let (found, replica) = environment.blocking(open).await?;
         let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
         let launch = Launch::bind(network, engine, options, environment).await?;
-        Box::pin(Startup { launch, directory, replica, extras }.run(name, entry)).await
+        Box::pin(Startup { launch, found, replica, extras }.run(name, entry)).await
     }
 
     /// Turns the data of a stopped node into a new cluster with this node alone, with its locks and registers. Then start it as usual. Read
@@ -204,7 +208,10 @@ impl<A: App> NodeBuilder<A> {
         let Self { storage, app, options, environment, skipped, .. } = self;
         let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
         environment
-            .blocking(move || open(storage, true, inner)?.recover(replica(app, skipped)?, address))
+            .blocking(move || {
+                let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
+                directory.recover(replica(app, skipped)?, address)
+            })
             .await
     }
 
@@ -284,13 +291,33 @@ impl<A> fmt::Debug for NodeBuilder<A> {
     }
 }
 
-fn open(storage: Storage, must_exist: bool, environment: Environment) -> Result<Directory, StartError> {
+/// Opens the directory of a node that starts.
+fn find(
+    storage: Storage,
+    must_exist: bool,
+    seeds: Vec<String>,
+    environment: &Environment,
+) -> Result<Found, StartError> {
+    let Some(location) = storage.repairable()? else {
+        return open(storage, must_exist, |it| Directory::open(it, environment.clone())).map(Found::Intact);
+    };
+    match open(storage, must_exist, |_| Directory::open_verified(&location, environment.clone())) {
+        Ok(directory) => Ok(Found::Intact(directory)),
+        Err(error) => Repair::after(error, location, seeds, environment).map(Found::Damaged),
+    }
+}
+
+fn open(
+    storage: Storage,
+    must_exist: bool,
+    open: impl FnOnce(Storage) -> Result<Directory, StartError>,
+) -> Result<Directory, StartError> {
     let path = storage.directory().map(std::path::Path::to_owned);
     let missing = || StartError::Missing(path.clone().unwrap_or_else(|| "the `MemoryStorage`".into()));
     if must_exist && path.as_ref().is_some_and(|path| !path.exists()) {
         return Err(missing());
     }
-    let directory = Directory::open(storage, environment)?;
+    let directory = open(storage)?;
     if must_exist && directory.record.place.is_none() && directory.record.joining()?.is_none() {
         return Err(missing());
     }

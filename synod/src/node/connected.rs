@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -51,6 +53,8 @@ pub(super) struct Connected<L> {
     leaving: Vec<NodeId>,
     autopilot: Option<Autopilot>,
     meter: ProtocolMeter,
+    /// How many entries stay behind the next snapshot.
+    keep_entries: Arc<AtomicU64>,
 }
 
 type Told = News<Configuration, ChangeError>;
@@ -74,11 +78,13 @@ impl<L: ReplicatedLog<History>> Connected<L> {
         peers: Peers,
         autopilot: Option<Autopilot>,
         meter: ProtocolMeter,
+        keep_entries: Arc<AtomicU64>,
     ) -> (Self, watch::Receiver<View>) {
         let (at, configuration) = protocol.history().latest();
         let members = (at, configuration.clone());
         let (view, reader) = watch::channel(View { members, matched: BTreeMap::new(), advice: None });
-        let mut connected = Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter };
+        let mut connected =
+            Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter, keep_entries };
         connected.reach_members();
         (connected, reader)
     }
@@ -162,6 +168,9 @@ impl<L: ReplicatedLog<History>> Machine for Connected<L> {
     ) -> Result<(), Fatal> {
         let is_heartbeat = matches!(input, Input::Wake);
         let before = effects.events.len();
+        if matches!(input, Input::Snapshot { .. }) {
+            self.protocol.set_keep_entries(self.keep_entries.load(Ordering::Relaxed));
+        }
         self.protocol.step(now, input, effects)?;
         for event in effects.events.iter().skip(before) {
             if let Event::News { news: News::Members { at, configuration }, .. } = event {

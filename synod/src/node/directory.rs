@@ -5,8 +5,9 @@
 //! | `identity` | which node this is, how often it was started, an unfinished join, host names, and the version of the directory's format |
 //! | `log` | the write-ahead log, with the current term and vote |
 //! | `snapshot` | the latest snapshot, with the members of the cluster |
+//! | `damaged` | files that were found damaged |
 //!
-//! The members are stored nowhere else. A new cluster begins with a snapshot of nothing, which lists its founders. To
+//! Only the log and the snapshot decide who the members are. A new cluster begins with a snapshot of nothing, which lists its founders. To
 //! recover a cluster, a survivor makes a snapshot in which it is the only member, far above all indexes used before.
 
 pub(crate) mod inspect;
@@ -23,18 +24,19 @@ use synod_transport::machine::Message as _;
 use synod_transport::service::Frozen;
 use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, SnapshotStore as _, StoreError};
 use synod_transport::wire::{Reader, Writer};
+use synod_wal::{Damage, WalError};
 
 use super::protocol::Mark;
 use super::record::{Place, Record};
 use crate::environment::{Environment, wall_time};
 use crate::error::StartError;
 use crate::rpc::Charter;
-use crate::storage::{Log, Snapshots, Storage, Stores};
+use crate::storage::{Location, Log, Monitor, Snapshots, Storage, Stores};
 
 /// The id of the node that bootstraps a cluster.
 const FIRST: NodeId = NodeId::new(1);
 /// The name of a record next to the identity. It isn't empty while a restore is unfinished.
-const RESTORING: &str = "restoring";
+pub(super) const RESTORING: &str = "restoring";
 /// How many entries are applied at a time when a cluster is recovered.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -65,6 +67,7 @@ pub(super) struct Parts {
     pub(super) log: Log,
     pub(super) snapshots: Snapshots,
     pub(super) record: Record,
+    pub(super) monitor: Monitor,
     /// Whether this node has bootstrapped a cluster that has had no other member and no command yet. That is still so if it crashed during
     /// its first start.
     pub(super) is_unused: bool,
@@ -72,6 +75,24 @@ pub(super) struct Parts {
 
 impl Directory {
     pub(super) fn open(storage: Storage, environment: Environment) -> Result<Self, StartError> {
+        let mut directory = Self::load(storage, environment)?;
+        directory.record.save()?;
+        Ok(directory)
+    }
+
+    /// Like [`open`](Self::open), but it first looks for all damage that a [repair](super::repair) could heal.
+    pub(super) fn open_verified(location: &Location, environment: Environment) -> Result<Self, StartError> {
+        let mut directory = Self::load(location.clone().into_storage(), environment)?;
+        directory.record.joining()?;
+        directory.record.charter()?;
+        if directory.record.place.is_some() {
+            directory.verify(location)?;
+        }
+        directory.record.save()?;
+        Ok(directory)
+    }
+
+    fn load(storage: Storage, environment: Environment) -> Result<Self, StartError> {
         let (state, stores) = storage.open()?;
         if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
             return Err(StartError::RestoreUnfinished);
@@ -81,8 +102,21 @@ impl Directory {
         if directory.record.place.is_none() && directory.last()? > Position::ZERO {
             return Err(StartError::IdentityLost);
         }
-        directory.record.save()?;
         Ok(directory)
+    }
+
+    fn verify(&mut self, location: &Location) -> Result<(), StartError> {
+        // Opening a log without segments would create one.
+        let file = location.last_segment().map_err(StoreError::from)?.ok_or(StartError::LogLost)?;
+        self.check_complete()?;
+        if self.stores.log()?.summary().base.index > self.newest()?.index {
+            return Err(StartError::SnapshotLost);
+        }
+        if self.last()?.index < self.record.committed {
+            let reason = "the log ends before an entry that this node has applied";
+            return Err(WalError::Corrupt(Damage { file, from: 0, to: 0, reason }).into());
+        }
+        Ok(())
     }
 
     /// Makes this the only member of a new cluster.
@@ -159,21 +193,26 @@ impl Directory {
         Ok(self.stores.log()?.summary().last().max(self.newest()?))
     }
 
-    /// Checks that the node has lost nothing.
-    pub(super) fn into_parts(mut self) -> Result<Parts, StartError> {
+    /// Checks that the node has lost nothing. Returns where its snapshot ends.
+    fn check_complete(&mut self) -> Result<Option<Position>, StartError> {
         let newest = self.stores.snapshots()?.newest()?.map(|snapshot| snapshot.at);
         // A founder has had one from the beginning.
         let founders = self.record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
         if newest.is_none() && self.record.place.is_some_and(|place| place.id.get() <= founders) {
             return Err(StartError::SnapshotLost);
         }
-        let log = self.stores.log()?;
-        let summary = log.summary();
-        if summary.hard_state.ok_or(StartError::LogLost)? == HardState::LOST_ENTRIES
+        if self.stores.log()?.summary().hard_state.ok_or(StartError::LogLost)? == HardState::LOST_ENTRIES
             || self.record.is_outdated()?
         {
             return Err(StartError::EntriesLost);
         }
+        Ok(newest)
+    }
+
+    pub(super) fn into_parts(mut self) -> Result<Parts, StartError> {
+        let newest = self.check_complete()?;
+        let log = self.stores.log()?;
+        let summary = log.summary();
         if newest.is_some_and(|newest| summary.last().index < newest.index) {
             // The node stopped after it had received a snapshot, and before its log continued there.
             log.write(None, newest)?;
@@ -181,6 +220,7 @@ impl Directory {
         let is_unused =
             newest == Some(Position::ZERO) && summary.configurations.is_empty() && !has_command(log)?;
         Ok(Parts {
+            monitor: self.stores.monitor()?,
             log: self.stores.take_log()?,
             snapshots: self.stores.take_snapshots()?,
             record: self.record,

@@ -1,13 +1,14 @@
 //! Gives a data directory its place in a cluster: as a founder, as a new learner, or the one that it has.
 
 use synod_tcp::{parse_address, split_addresses};
-use synod_transport::ids::ClusterId;
+use synod_transport::ids::{ClusterId, NodeId};
 
 use super::bootstrap::{Decision, Search};
 use super::directory::Directory;
 use super::joining::Joiner;
 use super::launch::Launch;
 use super::lobby::Lobby;
+use super::peers::StoredPeers;
 use super::record::Joining;
 use crate::error::StartError;
 
@@ -41,6 +42,17 @@ pub(super) enum Entry {
     Bootstrap(Vec<String>),
 }
 
+impl Entry {
+    /// The nodes that may belong to the same cluster. A list for a single node names only that one.
+    pub(super) fn seeds(&self) -> Vec<String> {
+        match self {
+            Self::Start(Start::Join(seeds)) => seeds.clone(),
+            Self::Bootstrap(peers) if peers.len() > 1 => peers.clone(),
+            _ => Vec::new(),
+        }
+    }
+}
+
 /// What is left to do once the node runs.
 pub(super) struct Plan {
     pub(super) seeds: Vec<String>,
@@ -48,6 +60,8 @@ pub(super) struct Plan {
     pub(super) joining: Option<Joining>,
     /// Whether it has just become one of several founders.
     pub(super) is_founding: bool,
+    /// The ids that it had before a repair.
+    pub(super) former: Vec<NodeId>,
 }
 
 /// Returns the joiner if the node hasn't caught up yet. `name` is the `host:port` that it advertises.
@@ -93,7 +107,8 @@ pub(super) async fn enter<V>(
     launch.engine.mark.check(ClusterId(u128::from_be_bytes(charter.cluster)))?;
     let directory =
         launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
-    Ok((directory, Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true }, None))
+    let plan = Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true, former: Vec::new() };
+    Ok((directory, plan, None))
 }
 
 /// Creates or joins a cluster, unless that has happened.
@@ -108,8 +123,13 @@ async fn begin<V>(
     let may_vote = options.asks_for_vote();
     let has_data = stored.as_ref().map_or(place.is_some(), |joining| joining.has_data);
     let is_joining = stored.is_some() || (place.is_none() && matches!(start, Start::Join(_)));
+    let mut former = Vec::new();
+    if stored.is_some() {
+        (directory, former) = environment.blocking(move || with_former_ids(directory)).await?;
+    }
     let (seeds, wants_vote) = match (start, stored) {
-        (Start::Join(seeds), _) => (seeds, may_vote),
+        // A repair has found the current members, and knows whether this node had a vote.
+        (Start::Join(seeds), _) if former.is_empty() => (seeds, may_vote),
         (_, Some(joining)) => (joining.seeds, joining.wants_vote && may_vote),
         (_, None) => (Vec::new(), false),
     };
@@ -128,5 +148,15 @@ async fn begin<V>(
         directory =
             environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
     }
-    Ok((directory, Plan { seeds, wants_vote, joining, is_founding: false }, joiner))
+    if !former.is_empty() {
+        // They mean nothing if the node has ended up in another cluster.
+        (directory, former) = environment.blocking(move || with_former_ids(directory)).await?;
+    }
+    Ok((directory, Plan { seeds, wants_vote, joining, is_founding: false, former }, joiner))
+}
+
+fn with_former_ids(directory: Directory) -> Result<(Directory, Vec<NodeId>), StartError> {
+    let ids = StoredPeers::load(&directory.record)?.into_iter().flat_map(|peers| peers.ids).map(NodeId::new);
+    let former = ids.filter(|id| directory.record.place.is_none_or(|own| own.id != *id)).collect();
+    Ok((directory, former))
 }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::changes::Changes;
 use super::record::Place;
+use super::space::Space;
 use crate::environment::wall_time;
 use crate::error::OperationError;
 use crate::rpc::{
@@ -36,6 +37,7 @@ pub(crate) struct Group<V> {
     pub(super) is_joined: watch::Sender<bool>,
     /// If the cluster was created from a list of peers.
     pub(super) charter: Option<Charter>,
+    pub(super) space: Space,
     /// Why the node was told to stop.
     pub(super) reason: Arc<OnceLock<String>>,
 }
@@ -158,6 +160,7 @@ impl<V> Group<V> {
             names,
             time: wall_time(),
             stage,
+            is_full: self.space.is_full(self.store.0),
         }))
     }
 

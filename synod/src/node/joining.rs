@@ -124,6 +124,8 @@ pub(super) struct Contact<V> {
     pub(super) wants_vote: bool,
     /// Where the join is recorded, until it is finished.
     pub(super) unfinished: Option<SharedRecord>,
+    /// The ids that it had before a repair. It may have had another address then.
+    pub(super) former: Vec<NodeId>,
     /// The autopilot replaces dead voters itself.
     pub(super) has_autopilot: bool,
 }
@@ -173,12 +175,17 @@ impl<V: Service + 'static> Contact<V> {
         if !is_confirmed {
             return Some(announce);
         }
+        let former = || self.former.iter().copied().filter(|old| *old != id && members.get(*old).is_some());
         if self.wants_vote {
-            return Some(Request::Promote { id: id.get() });
+            let replace = |old: NodeId| Request::Replace { old: old.get(), new: id.get() };
+            return Some(
+                former().find(|old| members.votes(*old)).map_or(Request::Promote { id: id.get() }, replace),
+            );
         }
         let is_ghost =
             |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
-        let ghost = self.group.changes.predecessors(members, id).into_iter().find(is_ghost)?;
+        let ghost =
+            self.group.changes.predecessors(members, id).into_iter().chain(former()).find(is_ghost)?;
         // Until a connection has failed, it may only be slow.
         Some(
             self.group

@@ -27,15 +27,18 @@ use super::names::Names;
 use super::options::NodeOptions;
 use super::protocol::{Mark, Protocol};
 use super::record::SharedRecord;
+use super::space::Space;
 use super::trace_file::ToFile;
-use super::{introduction, notes, probe, trace_file};
+use super::upkeep::{Retention, Upkeep};
+use super::{introduction, notes, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::copies::Lineage;
 use crate::endpoint::{Channel, Endpoint, Ports};
 use crate::environment::Environment;
 use crate::error::StartError;
 use crate::retry::Retry;
-use crate::storage::{Log, Snapshots, Threads};
+use crate::rpc::Router;
+use crate::storage::{Log, Monitor, Snapshots, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -175,7 +178,7 @@ impl<V: Service + Send + 'static> Launch<V> {
                 (parts.record.names()?, parts.record.charter()?, Lineage::load(&parts.record.identity)?);
             Ok((parts, stored, trace.transpose()?, peers))
         };
-        let (Parts { log, mut snapshots, record, is_unused }, stored, trace, (names, charter, lineage)) =
+        let (Parts { log, mut snapshots, record, monitor, is_unused }, stored, trace, (names, charter, lineage)) =
             self.environment.blocking(open).await?;
         snapshots.max_bytes = self.options.max_snapshot_bytes;
 
@@ -198,7 +201,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         let (options, is_inline) = (&self.options, self.environment.is_simulated());
         let setup =
             Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
-        let Driven { handle, control, view, driver, threads } = (self.engine.drive)(
+        let Driven { handle, control, view, driver, threads, retention } = (self.engine.drive)(
             setup,
             &Meter::new(place).in_directory(record.sentinel.as_deref().and_then(std::path::Path::parent)),
         )?;
@@ -215,16 +218,17 @@ impl<V: Service + Send + 'static> Launch<V> {
             asks_for_vote: options.asks_for_vote(),
             is_joined: watch::Sender::new(true),
             charter,
+            space: Space::default(),
             reason: Arc::new(OnceLock::new()),
         };
         let record = SharedRecord::new(record, self.environment.clone());
-        Ok(Assembled { group, driver, threads, record, is_unused, tcp })
+        Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, retention) })
     }
 
     /// Starts the one task that outlives all others of the node.
     fn supervise(self, assembled: Assembled<V>) -> Launched<V> {
         let Self { endpoint, options, environment, .. } = self;
-        let Assembled { group, driver, threads, record, is_unused, tcp } = assembled;
+        let Assembled { group, driver, threads, record, is_unused, tcp, disk } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
         let notes = notes::keep(
@@ -264,6 +268,7 @@ impl<V: Service + Send + 'static> Launch<V> {
             record.clone(),
             environment.clone(),
         ));
+        launched.look_after_disk(disk);
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
         tokio::spawn(async move {
             for task in [driver, notes] {
@@ -283,6 +288,16 @@ impl<V: Service + Send + 'static> Launch<V> {
     }
 }
 
+impl<V: Send + 'static> Launched<V> {
+    fn look_after_disk(&self, (monitor, retention): (Monitor, Retention)) {
+        let (group, environment) = (Arc::clone(&self.group), self.environment.clone());
+        self.lifecycle.spawn(peers::store(Arc::clone(&group), self.record.clone()));
+        let router = Router::new(Arc::clone(&self.ports.network), Vec::new(), Some(group.place.cluster));
+        Upkeep { group, monitor, retention, options: self.options.disk, environment }
+            .spawn(&self.lifecycle, router);
+    }
+}
+
 struct Assembled<V> {
     group: Group<V>,
     driver: BoxFuture<'static, ()>,
@@ -290,6 +305,7 @@ struct Assembled<V> {
     record: SharedRecord,
     is_unused: bool,
     tcp: TcpOptions,
+    disk: (Monitor, Retention),
 }
 
 impl<V> Assembled<V> {
@@ -325,6 +341,7 @@ struct Driven<V> {
     view: watch::Receiver<View>,
     driver: BoxFuture<'static, ()>,
     threads: Vec<JoinHandle<()>>,
+    retention: Retention,
 }
 
 fn drive<L, V>(setup: Setup<'_, V>, meter: &Meter) -> Result<Driven<V>, RestoreError>
@@ -344,10 +361,13 @@ where
         options,
         is_inline,
     } = setup;
+    let retention = Retention::new(config.keep_entries);
+    let keep_entries = Arc::clone(&retention.current);
     let protocol = L::restore(config, history, &stored)?;
     let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
     let autopilot = options.autopilot.map(Autopilot::new);
-    let (machine, view) = Connected::new(protocol, network.peers(), autopilot, meter.protocol());
+    let (machine, view) =
+        Connected::new(protocol, network.peers(), autopilot, meter.protocol(), keep_entries);
     let mut host = Host::new(machine, meter.log(log), service.applied());
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));
@@ -358,5 +378,5 @@ where
     let control = Arc::new(driver.control());
     // The driver logs errors, and the status names them.
     let driver = Box::pin(async move { drop(driver.run().await) });
-    Ok(Driven { handle, control, view, driver, threads })
+    Ok(Driven { handle, control, view, driver, threads, retention })
 }

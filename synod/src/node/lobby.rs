@@ -87,6 +87,7 @@ impl Rpc for Answers {
             names,
             time: wall_time(),
             stage,
+            is_full: false,
         }))
     }
 }

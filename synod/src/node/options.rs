@@ -54,6 +54,27 @@ pub struct NodeOptions {
     /// Records every step of the node in this file, as lines of JSON. `docs/trace.md` describes them. The node waits for these
     /// writes, so use it for debugging only.
     pub trace: Option<PathBuf>,
+    /// The scrub, and when the disk counts as full: see `docs/recovery.md`.
+    pub disk: DiskOptions,
+}
+
+/// How a node looks after its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DiskOptions {
+    /// The disk is full once less is available than this and room for one more snapshot. The reserve is for elections, locks, deletions and
+    /// administration. Default none: 128 MiB, or a quarter of a smaller file system than 512 MiB.
+    pub reserve_bytes: Option<u64>,
+    /// How fast the scrub verifies the log and the snapshot. Zero turns it off. Default 4 MiB, which takes 68 minutes for 16 GiB.
+    pub scrub_bytes_per_second: u64,
+    /// The pause before each pass of the scrub. Default: a minute.
+    pub scrub_interval: Duration,
+}
+
+impl Default for DiskOptions {
+    fn default() -> Self {
+        Self { reserve_bytes: None, scrub_bytes_per_second: 4 << 20, scrub_interval: Duration::from_secs(60) }
+    }
 }
 
 impl NodeOptions {
@@ -75,6 +96,7 @@ impl NodeOptions {
             compare_every: Duration::from_secs(3600),
             format: Format::Cbor,
             trace: None,
+            disk: DiskOptions::default(),
         }
     }
 

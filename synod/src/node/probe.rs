@@ -41,6 +41,7 @@ pub(super) async fn round<V>(group: &Group<V>, router: &Router) {
         {
             let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
             report(SKEW, group.place.id, id, skew);
+            group.space.note(peer.store, peer.is_full);
         }
         // A new node must answer the leader before it gets the members.
         let unknown =

@@ -18,7 +18,7 @@ use crate::rpc::Charter;
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
 const OUTDATED: &str = "outdated";
 /// These contain a version and a value in postcard, or nothing.
-const JOINING: &str = "joining";
+pub(super) const JOINING: &str = "joining";
 const CHARTER: &str = "charter";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
@@ -148,7 +148,7 @@ impl Record {
         self.set(ADDRESS, address.as_ref())
     }
 
-    fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
+    pub(super) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
         let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
         match self.identity.state.get(key)?.as_deref() {
             None | Some([]) => Ok(None),
@@ -162,7 +162,7 @@ impl Record {
     }
 
     /// Writes only what has changed.
-    fn set(&mut self, key: &str, value: Option<&impl Serialize>) -> Result<(), StoreError> {
+    pub(super) fn set(&mut self, key: &str, value: Option<&impl Serialize>) -> Result<(), StoreError> {
         let encoded = value.map(|value| postcard::to_extend(value, vec![VERSION])).transpose();
         let encoded = encoded.map_err(|error| StoreError::Fatal(error.to_string()))?.unwrap_or_default();
         if self.identity.state.get(key)?.unwrap_or_default() == encoded {

@@ -70,6 +70,7 @@ impl<A: App> Services<A> {
         self.group.require_leader()?;
         // A replica that can't read an entry stops.
         Replica::<A>::validate(&request).map_err(Response::Refused)?;
+        self.group.space.admit(|| Replica::<A>::frees_space(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
         if let Some(owner) = owner.filter(|_| is_migrated) {

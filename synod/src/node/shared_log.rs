@@ -75,6 +75,9 @@ impl<A: App> SharedLog<A> {
             .into());
         }
         self.group.require_leader()?;
+        self.group
+            .space
+            .admit(|| matches!(operation.change, Change::Write(None) | Change::Swap { new: None, .. }))?;
         Ok(Response::Done(self.propose(&Command::Register(operation)).await?.into()))
     }
 

@@ -13,6 +13,7 @@ use super::entry::{Entry, Plan, enter};
 use super::joining::{Contact, follow_advice};
 use super::launch::{Launch, Launched};
 use super::record::Joining;
+use super::repair::Repair;
 use super::services::{Services, compare_states, count_sessions, guard_watches};
 use super::shared_log::SharedLog;
 use super::{probe, serve};
@@ -43,10 +44,17 @@ impl Extras {
     }
 }
 
+/// What a data directory has turned out to be.
+#[expect(clippy::large_enum_variant, reason = "there is one for each start")]
+pub(super) enum Found {
+    Intact(Directory),
+    Damaged(Repair),
+}
+
 /// The start of a node with an application.
 pub(super) struct Startup<A> {
     pub(super) launch: Launch<Replica<A>>,
-    pub(super) directory: Directory,
+    pub(super) found: Found,
     pub(super) replica: Replica<A>,
     pub(super) extras: Extras,
 }
@@ -57,8 +65,15 @@ impl<A: App> Startup<A> {
         name: Option<String>,
         entry: Entry,
     ) -> Result<Node<Replica<A>>, StartError> {
-        let Self { mut launch, directory, replica, extras } = self;
-        let (directory, plan, joiner) = match enter(&mut launch, directory, name, entry).await {
+        let Self { mut launch, found, replica, extras } = self;
+        let entered = async {
+            let directory = match found {
+                Found::Intact(directory) => directory,
+                Found::Damaged(repair) => repair.run(&launch).await?,
+            };
+            enter(&mut launch, directory, name, entry).await
+        };
+        let (directory, plan, joiner) = match entered.await {
             Ok(entered) => entered,
             Err(error) => {
                 launch.endpoint.close().await;
@@ -154,6 +169,7 @@ async fn settle<V: Service + 'static>(
         router: Router::new(Arc::clone(&ports.network), plan.seeds.clone(), Some(group.place.cluster)),
         wants_vote,
         unfinished,
+        former: plan.former.clone(),
         has_autopilot: options.autopilot.is_some(),
     };
     let is_current = || async { group.handle.read(Consistency::Linearizable, |_| ()).await.is_ok() };

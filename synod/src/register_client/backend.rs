@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use synod_service::internal::DISK_FULL;
 
 use super::error::ChangeError;
 use super::operation::{Change, MAX_BYTES, Operation, Outcome};
@@ -37,6 +38,7 @@ impl Backend for OverRpc {
                 }
                 Response::InDoubt(_) if operation.change != Change::Read => return Err(ChangeError::Unknown),
                 response if response.is_temporary() && retry.pause().await => {}
+                Response::Refused(why) if why.starts_with(DISK_FULL) => return Err(ChangeError::DiskFull),
                 // The frame was too long to be sent.
                 Response::Refused(_) if operation.len() > MAX_BYTES => {
                     return Err(ChangeError::TooLarge(MAX_BYTES));

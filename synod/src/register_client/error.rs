@@ -27,9 +27,9 @@ pub enum ChangeError {
     /// The client's credentials are missing or invalid, or their role doesn't allow it. The cause is logged. Nothing was done.
     #[error("the cluster doesn't accept these credentials, or their role doesn't allow this")]
     Denied,
-    /// This node's disk is full. It accepts changes again as soon as there is space, and other nodes may do so now. A read only fails if it has to
-    /// write, because the nodes disagree. Nothing was done.
-    #[error("this node's disk is full")]
+    /// The disk is full. Nothing was done, and changes work again as soon as there is space. In an application's log, no quorum has room, and
+    /// deleting still works. On a node of `Registers`, other nodes may have room, and a read fails only if it has to write because the nodes disagree.
+    #[error("the disk is full")]
     DiskFull,
 }
 

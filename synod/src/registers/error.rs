@@ -46,7 +46,7 @@ pub enum RegistersError {
     /// This node has lost its data, and with it what it has promised to the others. They refuse it, so
     /// [replace](crate::Registers::replace_node) it. Once a peer has said so, the folder remembers it, and every later start fails too.
     #[error(
-        "this node has lost its data, and with it what it has promised to the others; replace it with a new node"
+        "this node has lost its data (`registers.redb` or `identity`), and with it what it has promised to the others; replace it with a new node"
     )]
     Lost,
     /// The folder can't be used. Another process may be using it.

@@ -75,6 +75,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
         Response::Overview(overview.clone()),
         Response::NamedOverview(overview, vec![name.clone()]),
         Response::Description(Box::new(Description {
+            is_full: true,
             id: Some(1),
             connected: vec![2],
             store: 2,

@@ -138,6 +138,9 @@ pub(crate) struct Description {
     /// The node's wall clock, in microseconds since 1970.
     pub(crate) time: u64,
     pub(crate) stage: Stage,
+    /// Whether its disk is full. Earlier releases don't say.
+    #[serde(default)]
+    pub(crate) is_full: bool,
 }
 
 /// How far a node is; see `synod/spec/Bootstrap.tla`.

@@ -7,8 +7,10 @@ use std::thread::{self, Thread};
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryRef};
 use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, StoreError};
+use synod_wal::SpaceWait;
 
 use super::Threads;
+use super::scrub::Scrub;
 use super::slow::{SlowSyncs, SyncTime};
 
 /// Any log store. A protocol numbers its writes from 1, so this shifts them past the earlier ones.
@@ -16,17 +18,24 @@ pub(crate) struct Log {
     store: Box<dyn LogStore + Send>,
     earlier: u64,
     slow: Option<SlowSyncs>,
+    pub(super) scrubber: Option<Arc<dyn Scrub>>,
+    pub(super) wait: SpaceWait,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
 
 impl Log {
     pub(super) fn new(store: Box<dyn LogStore + Send>, earlier: u64, threads: Threads) -> Self {
-        Self { store, earlier, slow: None, threads }
+        Self { store, earlier, slow: None, scrubber: None, wait: SpaceWait::default(), threads }
     }
 
     pub(super) fn slowed(self, time: SyncTime) -> Self {
         Self { slow: Some(SlowSyncs::new(time)), ..self }
+    }
+
+    /// A message with a damaged entry is dropped. A damaged entry that has to be applied still stops the node.
+    fn soften(&self, error: StoreError) -> StoreError {
+        self.scrubber.iter().fold(error, |error, scrubber| scrubber.soften(error))
     }
 
     /// Blocks until the change is durable.
@@ -86,7 +95,7 @@ impl LogStore for Log {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        self.store.read(first, last, max_bytes, out)
+        self.store.read(first, last, max_bytes, out).map_err(|error| self.soften(error))
     }
 
     fn visit(
@@ -96,7 +105,7 @@ impl LogStore for Log {
         max_bytes: usize,
         each: &mut dyn FnMut(EntryRef<'_>),
     ) -> Result<(), StoreError> {
-        self.store.visit(first, last, max_bytes, each)
+        self.store.visit(first, last, max_bytes, each).map_err(|error| self.soften(error))
     }
 }
 

@@ -11,7 +11,9 @@ use synod_transport::store::{
     Batch, LogStore, LogSummary, MemLogStore, MemSnapshotStore, MemStateStore, Receipt, SnapshotMeta,
     SnapshotStore, StateStore, StoreError,
 };
+use synod_wal::{Damage, WalError};
 
+use super::scrub::Scrub;
 use super::slow::SyncTime;
 
 /// Takes the place of a data directory, for tests and benchmarks. Clones are the same storage, so a node can restart from it. Every write
@@ -25,16 +27,67 @@ struct Contents {
     writes: u64,
     sync_time: SyncTime,
     snapshots: MemSnapshotStore,
+    /// Takes the place of a damaged snapshot once it is complete.
+    replacement: Option<MemSnapshotStore>,
+    /// The damaged entry, and whether the snapshot is damaged.
+    damaged: (Option<LogIndex>, bool),
+    /// The parts in which the node has found that.
+    noticed: Vec<Part>,
+    is_full: bool,
     /// The lock of the node that uses it.
     owner: Weak<()>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Log,
+    Snapshot,
+}
+
+impl Contents {
+    fn new(owner: Weak<()>) -> Self {
+        Self {
+            state: MemStateStore::new(),
+            log: MemLogStore::new(),
+            writes: 0,
+            sync_time: SyncTime::default(),
+            snapshots: MemSnapshotStore::new(u64::MAX),
+            replacement: None,
+            damaged: (None, false),
+            noticed: Vec::new(),
+            is_full: false,
+            owner,
+        }
+    }
+
+    fn damage(&self, part: Part) -> Option<Damage> {
+        let (file, is_damaged) = match part {
+            Part::Log => ("log", self.damaged.0.is_some()),
+            Part::Snapshot => ("snapshot", self.damaged.1),
+        };
+        is_damaged.then(|| Damage { file: file.into(), from: 0, to: 0, reason: "simulated damage" })
+    }
+
+    /// Reads a part.
+    fn check(&mut self, part: Part) -> Result<(), StoreError> {
+        self.noticed.retain(|it| *it != part);
+        let Some(damage) = self.damage(part) else { return Ok(()) };
+        self.noticed.push(part);
+        Err(StoreError::Fatal(damage.to_string()))
+    }
+
+    fn incoming(&mut self) -> Result<&mut MemSnapshotStore, StoreError> {
+        if self.is_full {
+            Err(StoreError::Full)
+        } else {
+            Ok(self.replacement.as_mut().unwrap_or(&mut self.snapshots))
+        }
+    }
+}
+
 impl Default for MemoryStorage {
     fn default() -> Self {
-        let (state, log, snapshots) =
-            (MemStateStore::new(), MemLogStore::new(), MemSnapshotStore::new(u64::MAX));
-        let (sync_time, owner) = (SyncTime::default(), Weak::new());
-        Self(Arc::new(Mutex::new(Contents { state, log, writes: 0, sync_time, snapshots, owner })))
+        Self(Arc::new(Mutex::new(Contents::new(Weak::new()))))
     }
 }
 
@@ -58,6 +111,47 @@ impl MemoryStorage {
     /// Lets each sync of the running node's log take this long, on tokio's clock.
     pub fn set_sync_time(&self, time: std::time::Duration) {
         self.lock().sync_time.set(time);
+    }
+
+    /// Damages the last entry of the log, if there is one, until that is purged, or undoes the damage. A node notices it as it would on a disk.
+    pub fn set_log_damaged(&self, is_damaged: bool) {
+        let mut contents = self.lock();
+        let (base, last) = (contents.log.summary().base, contents.log.last());
+        contents.damaged.0 = Some(last.index).filter(|_| is_damaged && last > base);
+        contents.noticed.retain(|part| *part != Part::Log);
+    }
+
+    /// Damages the snapshot until that is replaced, or undoes the damage.
+    pub fn set_snapshot_damaged(&self, is_damaged: bool) {
+        let mut contents = self.lock();
+        contents.damaged.1 = is_damaged && contents.snapshots.newest().is_ok_and(|it| it.is_some());
+        contents.noticed.retain(|part| *part != Part::Snapshot);
+    }
+
+    /// Whether the log or the snapshot is still damaged.
+    pub fn is_damaged(&self) -> bool {
+        self.lock().damaged != (None, false)
+    }
+
+    /// Fills the disk, or frees it. A full one takes no snapshots, while the log lives on its preallocated space.
+    pub fn set_full(&self, is_full: bool) {
+        self.lock().is_full = is_full;
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.lock().is_full
+    }
+
+    /// Removes everything but these records.
+    pub(super) fn clear(&self, records: &[&str]) -> Result<(), StoreError> {
+        let mut contents = self.lock();
+        let (is_full, sync_time) = (contents.is_full, contents.sync_time.clone());
+        let mut new = Contents { is_full, sync_time, ..Contents::new(contents.owner.clone()) };
+        for name in records {
+            contents.state.get(name)?.map_or(Ok(()), |value| new.state.set(name, &value))?;
+        }
+        *contents = new;
+        Ok(())
     }
 
     pub(super) fn open(&self) -> Result<Disk, StoreError> {
@@ -90,10 +184,35 @@ impl Disk {
         self.storage.lock().sync_time.clone()
     }
 
+    /// Checks a part as opening its files would, and returns its scrubber.
+    pub(super) fn verify(&self, part: Part) -> Result<Arc<dyn Scrub>, WalError> {
+        match self.storage.lock().damage(part) {
+            Some(damage) => Err(WalError::Corrupt(damage)),
+            None => Ok(Arc::new(MemoryScrubber(self.storage.clone(), part))),
+        }
+    }
+
     fn contents(&self) -> Result<MutexGuard<'_, Contents>, StoreError> {
         let contents = self.storage.lock();
         let is_owner = std::ptr::eq(contents.owner.as_ptr(), Arc::as_ptr(&self.lock));
         if is_owner { Ok(contents) } else { Err(StoreError::Fatal("the node has crashed".to_owned())) }
+    }
+}
+
+struct MemoryScrubber(MemoryStorage, Part);
+
+impl Scrub for MemoryScrubber {
+    fn step(&self, _: usize) -> Result<Option<u64>, WalError> {
+        let mut contents = self.0.lock();
+        if contents.damage(self.1).is_some() && !contents.noticed.contains(&self.1) {
+            contents.noticed.push(self.1);
+        }
+        Ok(None)
+    }
+
+    fn damage(&self) -> Vec<Damage> {
+        let contents = self.0.lock();
+        contents.damage(self.1).into_iter().filter(|_| contents.noticed.contains(&self.1)).collect()
     }
 }
 
@@ -118,7 +237,9 @@ impl LogStore for Disk {
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
         let (mut contents, id) = (self.contents()?, batch.id);
+        let purged = batch.purge_through.map(|through| through.index);
         contents.log.submit(batch)?;
+        contents.damaged.0.take_if(|damaged| Some(*damaged) <= purged);
         contents.writes = id.get();
         Ok(())
     }
@@ -134,7 +255,11 @@ impl LogStore for Disk {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        self.contents()?.log.read(first, last, max_bytes, out)
+        let mut contents = self.contents()?;
+        if contents.damaged.0.is_some_and(|damaged| (first..=last).contains(&damaged)) {
+            contents.check(Part::Log)?;
+        }
+        contents.log.read(first, last, max_bytes, out)
     }
 }
 
@@ -144,22 +269,35 @@ impl SnapshotStore for Disk {
     }
 
     fn read_chunk(&self, offset: u64, max_bytes: usize) -> Result<Bytes, StoreError> {
-        self.contents()?.snapshots.read_chunk(offset, max_bytes)
+        let mut contents = self.contents()?;
+        contents.check(Part::Snapshot)?;
+        contents.snapshots.read_chunk(offset, max_bytes)
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
-        self.contents()?.snapshots.begin(at)
+        let mut contents = self.contents()?;
+        let replaces = contents.damaged.1 && contents.snapshots.newest()?.is_some_and(|it| it.at == at);
+        contents.replacement = replaces.then(|| MemSnapshotStore::new(u64::MAX));
+        contents.incoming()?.begin(at)
     }
 
     fn write_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreError> {
-        self.contents()?.snapshots.write_chunk(offset, chunk)
+        self.contents()?.incoming()?.write_chunk(offset, chunk)
     }
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
-        self.contents()?.snapshots.install(announced)
+        let mut contents = self.contents()?;
+        contents.incoming()?.install(announced)?;
+        if let Some(replacement) = contents.replacement.take() {
+            contents.snapshots = replacement;
+        }
+        contents.damaged.1 = false;
+        Ok(())
     }
 
     fn abandon(&mut self) -> Result<(), StoreError> {
-        self.contents()?.snapshots.abandon()
+        let mut contents = self.contents()?;
+        contents.replacement = None;
+        contents.snapshots.abandon()
     }
 }

@@ -1,4 +1,7 @@
-//! Any snapshot store, with the node's size limit.
+//! Any snapshot store, with the node's size limit. A snapshot that is known to be damaged counts as none, so that the node takes a new one.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use synod_transport::ids::Position;
@@ -6,10 +9,15 @@ use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 use synod_wal::FileSnapshotStore;
 
 use super::Threads;
+use super::scrub::Scrub;
 
 pub(crate) struct Snapshots {
     store: Store,
     pub(crate) max_bytes: u64,
+    pub(super) scrubber: Option<Arc<dyn Scrub>>,
+    /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
+    len: u64,
+    room: Arc<AtomicU64>,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
@@ -21,11 +29,27 @@ enum Store {
 
 impl Snapshots {
     pub(super) fn new(store: Box<dyn SnapshotStore + Send>, threads: Threads) -> Self {
-        Self { store: Store::Other(store), max_bytes: u64::MAX, threads }
+        Self::of(Store::Other(store), None, threads)
     }
 
     pub(super) fn in_files(store: FileSnapshotStore) -> Self {
-        Self { store: Store::Files(Box::new(store)), max_bytes: u64::MAX, threads: Threads::default() }
+        let scrubber = Arc::new(store.scrubber());
+        Self::of(Store::Files(Box::new(store)), Some(scrubber), Threads::default())
+    }
+
+    fn of(store: Store, scrubber: Option<Arc<dyn Scrub>>, threads: Threads) -> Self {
+        Self { store, max_bytes: u64::MAX, scrubber, len: 0, room: Arc::default(), threads }
+    }
+
+    /// See [`Monitor::snapshot_room`](super::Monitor::snapshot_room).
+    pub(super) fn room(&mut self) -> Result<Arc<AtomicU64>, StoreError> {
+        self.len = self.newest()?.map_or(0, |newest| newest.len);
+        self.note_written(0);
+        Ok(Arc::clone(&self.room))
+    }
+
+    fn note_written(&self, bytes: u64) {
+        self.room.store(self.len.saturating_sub(bytes), Ordering::Relaxed);
     }
 
     /// Removes what an interrupted bootstrap has left, if the store can do that. Returns whether it is empty now.
@@ -53,11 +77,13 @@ impl Snapshots {
 
 impl SnapshotStore for Snapshots {
     fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
-        self.store().newest()
+        let is_damaged = self.scrubber.as_ref().is_some_and(|scrubber| !scrubber.damage().is_empty());
+        Ok(self.store().newest()?.filter(|_| !is_damaged))
     }
 
     fn read_chunk(&self, offset: u64, max_bytes: usize) -> Result<Bytes, StoreError> {
-        self.store().read_chunk(offset, max_bytes)
+        let soften = |error| self.scrubber.iter().fold(error, |error, scrubber| scrubber.soften(error));
+        self.store().read_chunk(offset, max_bytes).map_err(soften)
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
@@ -65,17 +91,24 @@ impl SnapshotStore for Snapshots {
     }
 
     fn write_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreError> {
-        if offset.saturating_add(chunk.len() as u64) > self.max_bytes {
+        let end = offset.saturating_add(chunk.len() as u64);
+        if end > self.max_bytes {
             return Err(StoreError::Full);
         }
-        self.store_mut().write_chunk(offset, chunk)
+        let written = self.store_mut().write_chunk(offset, chunk);
+        self.note_written(if written.is_ok() { end } else { 0 });
+        written
     }
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
-        self.store_mut().install(announced)
+        let len = announced.len;
+        let installed = self.store_mut().install(announced).map(|()| self.len = len);
+        self.note_written(0);
+        installed
     }
 
     fn abandon(&mut self) -> Result<(), StoreError> {
+        self.note_written(0);
         self.store_mut().abandon()
     }
 }

@@ -80,6 +80,14 @@ pub trait App: State {
     {
     }
 
+    /// Whether a command makes the state smaller, as a deletion does. A cluster whose disks are full takes only these.
+    fn frees_space(_command: &Self::Command) -> bool
+    where
+        Self: Sized,
+    {
+        false
+    }
+
     /// Answers a question without changing anything, which is cheaper than a command. `None` if this command isn't a question.
     fn query(&self, _question: Self::Command) -> Option<Self::Reply> {
         None

@@ -21,7 +21,13 @@ pub enum CallError {
     /// The lock that fences the command isn't held any more. Nothing happened.
     #[error("the lock that fences this command is no longer held")]
     Fenced,
+    /// No quorum of the nodes has disk space. Reads and commands that [free space](crate::App::frees_space) still work. Nothing happened.
+    #[error("{0}")]
+    DiskFull(String),
 }
+
+/// How a refusal begins if it is a [`CallError::DiskFull`]. Clients of earlier releases understand it too.
+pub const DISK_FULL: &str = "the disk is full";
 
 impl CallError {
     /// Whether the command may have taken effect.

@@ -43,6 +43,7 @@ pub mod internal {
     pub use crate::cluster::Backoff;
     pub use crate::codec::stream_own;
     pub use crate::connection::Connection;
+    pub use crate::error::DISK_FULL;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::reply::extension_reply;

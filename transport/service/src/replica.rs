@@ -200,6 +200,17 @@ impl<A: App> Replica<A> {
         }
     }
 
+    /// Whether a client's request may use the reserve of a full disk: it [frees space](App::frees_space), or opens a session.
+    #[doc(hidden)]
+    pub fn frees_space(request: &Bytes) -> bool {
+        match Request::decode(request) {
+            Ok(Request::Call(Call { format, command, .. })) => {
+                format.decode(&command, Limits::MESSAGE).is_ok_and(|command| A::frees_space(&command))
+            }
+            request => request == Ok(Request::Open),
+        }
+    }
+
     fn execute(&mut self, entry: &Entry) -> Result<Reply, StoreError> {
         let index = entry.position.index.get();
         let (owner, request) =

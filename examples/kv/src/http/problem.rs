@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use synod::CallError;
+use synod::service::internal::DISK_FULL;
 
 use crate::service::Version;
 
@@ -34,7 +35,7 @@ pub enum Problem {
         /// The limit in bytes.
         limit: usize,
     },
-    /// 503 `unavailable`: there is no leader, or no majority. Try again soon.
+    /// 503 `unavailable`: there is no leader, or no majority. Try again soon. Or 507 `disk-full`: only deletions work.
     #[error("{0}")]
     Unavailable(String),
     /// 503 `busy`: the node has too many requests. Try again soon.
@@ -64,6 +65,9 @@ impl IntoResponse for Problem {
             Self::TooSlow => (StatusCode::REQUEST_TIMEOUT, "too-slow"),
             Self::Mismatch(_) => (StatusCode::PRECONDITION_FAILED, "mismatch"),
             Self::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
+            Self::Unavailable(why) if why.starts_with(DISK_FULL) => {
+                (StatusCode::INSUFFICIENT_STORAGE, "disk-full")
+            }
             Self::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Self::Busy => (StatusCode::SERVICE_UNAVAILABLE, "busy"),
             Self::Unknown(_) => (StatusCode::GATEWAY_TIMEOUT, "unknown"),

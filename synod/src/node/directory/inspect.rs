@@ -170,6 +170,10 @@ fn state_names(directory: &Path) -> Result<Vec<String>, synod_transport::store::
 fn check_log(log: &LogSummary, snapshot: Option<&SnapshotMeta>, info: &mut DirectoryInfo) {
     let newest = snapshot.map_or(Position::ZERO, |snapshot| snapshot.at);
     info.last = Some(log.last().max(newest));
+    if log.hard_state.is_some() && log.last().index.max(newest.index) < info.committed {
+        let applied = info.committed;
+        info.problems.push(format!("the log ends before entry {applied}, which the node has applied"));
+    }
     info.committed = info.committed.max(newest.index);
     match log.hard_state {
         None if info.identity.is_some() => info.problems.push(StartError::LogLost.to_string()),

@@ -50,7 +50,7 @@ impl Meter {
         MeteredSnapshots { meter: self.clone(), store, begun: None }
     }
 
-    pub(super) fn labels(&self) -> Vec<Label> {
+    pub(in crate::node) fn labels(&self) -> Vec<Label> {
         self.0.to_vec()
     }
 }

@@ -16,6 +16,10 @@ pub(super) const SNAPSHOT_BYTES: &str = "synod_snapshot_bytes_total";
 pub(super) const SNAPSHOT_DURATION: &str = "synod_snapshot_duration_seconds";
 pub(super) const DISK_AVAILABLE: &str = "synod_disk_available_bytes";
 pub(super) const DISK_SIZE: &str = "synod_disk_size_bytes";
+pub(in crate::node) const DISK_FULL: &str = "synod_disk_full";
+pub(in crate::node) const QUARANTINED: &str = "synod_quarantined_incidents";
+pub(in crate::node) const SCRUB_BYTES: &str = "synod_scrub_bytes_total";
+pub(in crate::node) const SCRUB_PASSES: &str = "synod_scrub_passes_total";
 
 const GAUGES: &[(&str, &str)] = &[
     (HAS_LEADER, "1 if this node knows a leader."),
@@ -26,6 +30,8 @@ const GAUGES: &[(&str, &str)] = &[
     (FOLLOWER_LAG, "On the leader: log entries that a peer lacks."),
     (DISK_AVAILABLE, "Available space in the file system of the data directory."),
     (DISK_SIZE, "Size of the file system of the data directory."),
+    (DISK_FULL, "1 if less than the reserve is available on this node's disk."),
+    (QUARANTINED, "Incidents of damage whose files are still in the data directory."),
     ("synod_connections", "Open connections of clients, and handshakes in progress."),
     ("synod_watchers", "Open watches of remote clients."),
     ("synod_queued_bytes", "Bytes of clients' requests and unsent responses."),
@@ -40,6 +46,8 @@ const COUNTERS: &[(&str, &str)] = &[
     (LEADER_CHANGES, "Terms in which this node has seen a leader."),
     (SNAPSHOTS, "Snapshots that were taken or received."),
     (SNAPSHOT_BYTES, "Bytes of the snapshots that were taken or received."),
+    (SCRUB_BYTES, "Bytes of the log and the snapshot that the scrub has verified."),
+    (SCRUB_PASSES, "Complete passes of the scrub."),
     ("synod_refusals_total", "Refused connections and requests."),
     ("synod_locks_total", "Leases of this process that were at risk or lost."),
     ("synod_lock_renewals_total", "On the leader: renewals of leases."),

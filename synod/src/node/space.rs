@@ -1,0 +1,79 @@
+//! Whose disks are full, and which writes a node refuses for that reason.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use synod_service::internal::DISK_FULL;
+
+use crate::rpc::Response;
+
+/// [`upkeep`](super::upkeep) keeps it up to date.
+#[derive(Default)]
+pub(crate) struct Space {
+    /// Whether the state has a limit, so that writes usually take no lock.
+    is_limited: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The data directories whose disks are full, including this node's.
+    full: BTreeSet<u64>,
+    limit: Option<Limit>,
+}
+
+/// Why this node takes no writes if it leads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Limit {
+    /// Its disk is full, but a quorum has room.
+    HandingOver,
+    /// No quorum has room. If its log is stalled, even commands that free space can't be written.
+    Full { nodes: String, is_stalled: bool },
+}
+
+impl Space {
+    pub(super) fn note(&self, store: u64, is_full: bool) {
+        match is_full {
+            true => self.lock().full.insert(store),
+            false => self.lock().full.remove(&store),
+        };
+    }
+
+    pub(super) fn is_full(&self, store: u64) -> bool {
+        self.lock().full.contains(&store)
+    }
+
+    /// Forgets former members. Returns whether any disk is full.
+    pub(super) fn retain(&self, is_member: impl Fn(u64) -> bool) -> bool {
+        let mut state = self.lock();
+        state.full.retain(|store| is_member(*store));
+        !state.full.is_empty()
+    }
+
+    pub(super) fn limit(&self) -> Option<Limit> {
+        self.lock().limit.clone()
+    }
+
+    pub(super) fn set_limit(&self, limit: Option<Limit>) {
+        self.is_limited.store(limit.is_some(), Ordering::Relaxed);
+        self.lock().limit = limit;
+    }
+
+    /// Fails with the response to a write that must not be proposed.
+    pub(super) fn admit(&self, frees_space: impl FnOnce() -> bool) -> Result<(), Response> {
+        match self.is_limited.load(Ordering::Relaxed).then(|| self.limit()).flatten() {
+            Some(Limit::HandingOver) => {
+                Err(Response::NotDone("the leader's disk is full, and it hands over".to_owned()))
+            }
+            Some(Limit::Full { nodes, is_stalled }) if is_stalled || !frees_space() => {
+                Err(Response::Refused(format!("{DISK_FULL} on {nodes}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,86 @@
+//! Looks after the disk of a running node: it scrubs the files, replaces damaged ones, and watches the free space.
+//!
+//! The state in memory is intact, so a new snapshot makes a damaged snapshot or segment unnecessary. The same frees the space of the log.
+
+mod damage;
+mod full;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use synod_node::SnapshotError;
+
+use super::group::Group;
+use super::lifecycle::Lifecycle;
+use super::metrics::meter::Meter;
+use super::options::DiskOptions;
+use crate::environment::Environment;
+use crate::rpc::Router;
+use crate::storage::Monitor;
+
+/// How often a node looks at its free space, and at the damage that reads have found.
+const TICK: Duration = Duration::from_millis(250);
+
+/// What these tasks share.
+pub(super) struct Upkeep<V> {
+    pub(super) group: Arc<Group<V>>,
+    pub(super) monitor: Monitor,
+    pub(super) retention: Retention,
+    pub(super) options: DiskOptions,
+    pub(super) environment: Environment,
+}
+
+/// How many entries the protocol keeps behind a snapshot.
+pub(super) struct Retention {
+    pub(super) current: Arc<AtomicU64>,
+    /// The configured number. It is locked while `current` is zero.
+    configured: tokio::sync::Mutex<u64>,
+}
+
+impl Retention {
+    pub(super) fn new(keep_entries: u64) -> Self {
+        Self { current: Arc::new(keep_entries.into()), configured: keep_entries.into() }
+    }
+}
+
+impl<V: Send + 'static> Upkeep<V> {
+    /// Starts the tasks. `router` reaches the other members.
+    pub(super) fn spawn(self, lifecycle: &Lifecycle, router: Router) {
+        let upkeep = Arc::new(self);
+        // A step uses the stores, so the node must not release its directory before that has ended.
+        lifecycle.spawn_graceful(damage::scrub(Arc::clone(&upkeep), lifecycle.shutdown.clone()));
+        lifecycle.spawn(async move {
+            tokio::join!(
+                biased;
+                damage::mend(&upkeep),
+                full::measure(&upkeep),
+                full::hand_over(&upkeep, &router),
+                full::reclaim(&upkeep),
+            );
+        });
+    }
+}
+
+impl<V> Upkeep<V> {
+    /// Takes a snapshot, and purges every entry that it includes.
+    async fn compact(&self) -> Result<(), SnapshotError> {
+        let configured = self.retention.configured.lock().await;
+        self.retention.current.store(0, Ordering::Relaxed);
+        let taken = self.group.handle.snapshot().await;
+        // The protocol hears of the snapshot after its caller.
+        tokio::time::sleep(TICK).await;
+        self.retention.current.store(*configured, Ordering::Relaxed);
+        taken.map(drop)
+    }
+
+    /// Asks the stores something, on a blocking thread.
+    async fn look<T: Send + 'static>(&self, look: impl FnOnce(&Monitor) -> T + Send + 'static) -> T {
+        let monitor = self.monitor.clone();
+        self.environment.blocking(move || look(&monitor)).await
+    }
+
+    fn labels(&self) -> Vec<metrics::Label> {
+        Meter::new(self.group.place).labels()
+    }
+}

@@ -1,0 +1,91 @@
+//! A data directory as a whole: its free space, and how its files are set aside. All methods block.
+
+use std::io;
+use std::path::PathBuf;
+
+use synod_transport::store::StateStore;
+use synod_wal::Damage;
+
+use super::memory::MemoryStorage;
+use super::quarantine;
+use super::state::StateFiles;
+use crate::error::StartError;
+
+/// A directory is absolute once its stores are open.
+#[derive(Clone, Debug)]
+pub(crate) enum Location {
+    Directory(PathBuf),
+    Memory(MemoryStorage),
+}
+
+impl Location {
+    /// Takes the lock of a damaged directory. Records that can't be read count as missing.
+    pub(crate) fn salvage(&self) -> Result<Box<dyn StateStore + Send>, StartError> {
+        Ok(match self {
+            Self::Directory(directory) => Box::new(StateFiles::salvage(directory)?),
+            Self::Memory(memory) => Box::new(memory.open()?),
+        })
+    }
+
+    /// The last segment of the default log, or what stands for it. `None` if there is none.
+    pub(crate) fn last_segment(&self) -> io::Result<Option<PathBuf>> {
+        match self {
+            Self::Directory(directory) => Ok(quarantine::segments(directory)?.pop()),
+            Self::Memory(_) => Ok(Some("log".into())),
+        }
+    }
+
+    /// For how many incidents there are files in the quarantine.
+    pub(crate) fn incidents(&self) -> io::Result<usize> {
+        match self {
+            Self::Directory(directory) => Ok(quarantine::incidents(directory)?.len()),
+            Self::Memory(_) => Ok(0),
+        }
+    }
+
+    /// Keeps a file that a running node is about to replace or purge.
+    pub(crate) fn keep(&self, damage: &Damage) {
+        if let Self::Directory(directory) = self {
+            quarantine::keep(directory, damage);
+        }
+    }
+
+    /// Keeps all files of the default stores, and says where.
+    pub(crate) fn keep_all(&self) -> io::Result<PathBuf> {
+        match self {
+            Self::Directory(directory) => quarantine::link(directory, &self.files(&[])?),
+            Self::Memory(_) => Ok("memory".into()),
+        }
+    }
+
+    /// Removes these files, except for some records. If that is interrupted, the rest never looks like an intact node that has lost data:
+    /// the log goes first, from its oldest segment on, and the identity last.
+    pub(crate) fn clear(&self, records: &[&str]) -> io::Result<()> {
+        match self {
+            Self::Directory(_) => quarantine::remove(&self.files(records)?),
+            Self::Memory(memory) => memory.clear(records).map_err(io::Error::other),
+        }
+    }
+
+    /// The available bytes and the size of the file system that holds the log or the snapshots, whichever has less left.
+    pub(crate) fn space(&self) -> io::Result<(u64, u64)> {
+        let directory = match self {
+            Self::Directory(directory) => directory,
+            Self::Memory(memory) => return Ok((if memory.is_full() { 0 } else { u64::MAX }, u64::MAX)),
+        };
+        let measure = |path: &PathBuf| -> io::Result<_> {
+            let found = rustix::fs::statvfs(if path.exists() { path } else { directory })?;
+            Ok((found.f_bavail.saturating_mul(found.f_frsize), found.f_blocks.saturating_mul(found.f_frsize)))
+        };
+        Ok(measure(&directory.join("log"))?.min(measure(&directory.join("snapshot"))?))
+    }
+
+    fn files(&self, except: &[&str]) -> io::Result<Vec<PathBuf>> {
+        let Self::Directory(directory) = self else { return Ok(Vec::new()) };
+        let is_record = |name: &str| name.strip_suffix(".state").is_some_and(|name| !except.contains(&name));
+        let mut records = quarantine::files(&directory.join("identity"), is_record)?;
+        records.sort_by_key(|path| path.ends_with("node.state"));
+        let snapshot = quarantine::files(&directory.join("snapshot"), |name| name == "snapshot")?;
+        Ok([quarantine::segments(directory)?, snapshot, records].concat())
+    }
+}

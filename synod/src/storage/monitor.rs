@@ -1,0 +1,45 @@
+//! What a running node can find out about its stores, which belong to its driver.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use synod_wal::{Damage, SpaceWait};
+
+use super::location::Location;
+use super::scrub::Scrub;
+
+/// It keeps no store open. Replaced stores have no scrubber.
+#[derive(Clone)]
+pub(crate) struct Monitor {
+    pub(crate) location: Location,
+    pub(super) identity: Option<Arc<dyn Scrub>>,
+    pub(super) log: Option<Arc<dyn Scrub>>,
+    pub(super) snapshot: Option<Arc<dyn Scrub>>,
+    pub(super) wait: SpaceWait,
+    pub(super) snapshot_room: Arc<AtomicU64>,
+}
+
+impl Monitor {
+    pub(crate) fn scrubbers(&self) -> Vec<Arc<dyn Scrub>> {
+        [&self.identity, &self.log, &self.snapshot].into_iter().flatten().cloned().collect()
+    }
+
+    pub(crate) fn log_damage(&self) -> Vec<Damage> {
+        self.log.iter().flat_map(|log| log.damage()).collect()
+    }
+
+    /// This may wait for the disk.
+    pub(crate) fn damage(&self) -> Vec<Damage> {
+        self.scrubbers().iter().flat_map(|store| store.damage()).collect()
+    }
+
+    /// Whether the log waits for disk space.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.wait.is_waiting()
+    }
+
+    /// How many more bytes the next snapshot will take, if it is as long as the latest one.
+    pub(crate) fn snapshot_room(&self) -> u64 {
+        self.snapshot_room.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,94 @@
+//! Where damaged files go: `damaged/1`, `damaged/2`, … in the data directory. Each has the layout of a data directory. Only an operator
+//! removes them.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use synod_wal::Damage;
+
+const QUARANTINE: &str = "damaged";
+/// A disk that has damaged files so often should be replaced.
+pub(crate) const MAX_INCIDENTS: usize = 16;
+
+/// The numbers of the incidents whose files are still there.
+pub(super) fn incidents(directory: &Path) -> io::Result<Vec<u64>> {
+    Ok(names(&directory.join(QUARANTINE))?.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+/// The segments of the default log, oldest first.
+pub(super) fn segments(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let is_number = |name: &str| name.len() == 16 && name.bytes().all(|it| it.is_ascii_digit());
+    files(&directory.join("log"), |name| name.strip_suffix(".wal").is_some_and(is_number))
+}
+
+/// The regular files with such a name, sorted.
+pub(super) fn files(directory: &Path, is_ours: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+    let ours = names(directory)?.into_iter().filter(|name| is_ours(name));
+    Ok(ours.map(|name| directory.join(name)).filter(|path| path.is_file()).collect())
+}
+
+/// Keeps a file that a running node is about to replace. Its content is in memory, so the node goes on if that fails.
+pub(super) fn keep(directory: &Path, damage: &Damage) {
+    if !damage.file.exists() {
+        return;
+    }
+    match link(directory, std::slice::from_ref(&damage.file)) {
+        Ok(incident) => tracing::warn!("{} is kept in {}", damage.file.display(), incident.display()),
+        Err(error) => tracing::error!(%error, "cannot keep a copy of {}", damage.file.display()),
+    }
+}
+
+/// Gives files of the data directory a second, durable name in a new incident, and returns that.
+pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
+    let (root, earlier) = (directory.join(QUARANTINE), incidents(directory)?);
+    if earlier.len() >= MAX_INCIDENTS {
+        return Err(io::Error::other(format!("{} is full; delete what is in it", root.display())));
+    }
+    let incident = root.join(earlier.into_iter().max().unwrap_or(0).saturating_add(1).to_string());
+    create(&root)?;
+    create(&incident)?;
+    for file in files {
+        let kept = incident.join(file.strip_prefix(directory).map_err(io::Error::other)?);
+        let parent = kept.parent().unwrap_or(&incident);
+        create(parent)?;
+        // The log or the snapshots may be on another file system.
+        if fs::hard_link(file, &kept).is_err() {
+            fs::copy(file, &kept)?;
+            File::open(&kept)?.sync_all()?;
+        }
+        File::open(parent)?.sync_all()?;
+    }
+    Ok(incident)
+}
+
+/// Removes files in this order, also across a power failure.
+pub(super) fn remove(files: &[PathBuf]) -> io::Result<()> {
+    files.iter().try_for_each(|file| fs::remove_file(file).and_then(|()| sync_parent(file)))
+}
+
+/// Creates no parents, so a data directory that somebody has deleted stays away.
+fn create(directory: &Path) -> io::Result<()> {
+    match fs::DirBuilder::new().mode(0o700).create(directory) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created.and_then(|()| sync_parent(directory)),
+    }
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+fn names(directory: &Path) -> io::Result<Vec<String>> {
+    let entries = match directory.read_dir() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        names.extend(entry?.file_name().into_string().ok());
+    }
+    names.sort();
+    Ok(names)
+}

@@ -1,0 +1,120 @@
+//! The small files in `identity`. Their values stay in memory, so a running node can write a damaged one again.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use synod_transport::store::{StateStore, StoreError};
+use synod_wal::{Damage, FileStateStore, WalError};
+
+use super::quarantine;
+use super::scrub::Scrub;
+use crate::identity::VERSION;
+
+/// Records that a node learns again from its peers. If one is damaged, it counts as missing.
+const HINTS: [&str; 3] = ["address", "names", "peers"];
+
+/// Holds the lock of the data directory.
+pub(super) struct StateFiles(Arc<Mutex<Files>>);
+
+struct Files {
+    directory: PathBuf,
+    store: FileStateStore,
+    /// What was read or written.
+    values: BTreeMap<String, Option<Bytes>>,
+    /// Whether every damaged value counts as missing.
+    is_salvage: bool,
+}
+
+impl StateFiles {
+    pub(super) fn open(directory: &Path) -> Result<Self, WalError> {
+        let mut files = Files::open(directory, false)?;
+        let version = files.store.check_version(VERSION)?;
+        files.values.insert("format-version".to_owned(), Some(version.to_le_bytes().to_vec().into()));
+        Ok(Self(Arc::new(Mutex::new(files))))
+    }
+
+    /// For a directory that is known to be damaged.
+    pub(super) fn salvage(directory: &Path) -> Result<Self, WalError> {
+        Ok(Self(Arc::new(Mutex::new(Files::open(directory, true)?))))
+    }
+
+    /// It repairs what it finds.
+    pub(super) fn scrubber(&self) -> Arc<dyn Scrub> {
+        Arc::new(StateScrubber(Arc::downgrade(&self.0)))
+    }
+}
+
+impl Files {
+    fn open(directory: &Path, is_salvage: bool) -> Result<Self, WalError> {
+        let store = FileStateStore::open(directory.join("identity"))?;
+        Ok(Self { directory: directory.to_owned(), store, values: BTreeMap::new(), is_salvage })
+    }
+
+    fn write(&mut self, name: &str, value: Bytes) -> Result<(), StoreError> {
+        if let Err(WalError::Corrupt(damage)) = self.store.verify(name) {
+            if !self.is_salvage {
+                tracing::error!("{damage}; writing it again");
+                quarantine::keep(&self.directory, &damage);
+            }
+            quarantine::remove(&[damage.file])?;
+        }
+        self.store.set(name, &value)?;
+        self.values.insert(name.to_owned(), Some(value));
+        Ok(())
+    }
+}
+
+impl StateStore for StateFiles {
+    fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+        let mut files = lock(&self.0);
+        if let Some(value) = files.values.get(name) {
+            return Ok(value.clone());
+        }
+        let value = match files.store.verify(name) {
+            Ok(value) => value,
+            Err(WalError::Corrupt(_)) if files.is_salvage || HINTS.contains(&name) => None,
+            Err(WalError::Corrupt(damage)) => return Err(StoreError::Damaged(damage.to_string())),
+            Err(error) => return Err(StoreError::Fatal(error.to_string())),
+        };
+        files.values.insert(name.to_owned(), value.clone());
+        Ok(value)
+    }
+
+    fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError> {
+        lock(&self.0).write(name, Bytes::copy_from_slice(value))
+    }
+}
+
+struct StateScrubber(Weak<Mutex<Files>>);
+
+impl Scrub for StateScrubber {
+    /// These few bytes take one step.
+    fn step(&self, _: usize) -> Result<Option<u64>, WalError> {
+        let Some(files) = self.0.upgrade() else { return Ok(None) };
+        let mut files = lock(&files);
+        for (name, value) in files.values.clone() {
+            match files.store.verify(&name) {
+                Ok(None) if value.is_some() => {
+                    tracing::error!("identity/{name}.state is missing; writing it again")
+                }
+                Err(WalError::Corrupt(_)) => {}
+                Ok(_) => continue,
+                Err(error) => return Err(error),
+            }
+            if let Err(error) = files.write(&name, value.unwrap_or_default()) {
+                tracing::error!(%error, "cannot write identity/{name}.state");
+            }
+        }
+        Ok(None)
+    }
+
+    fn damage(&self) -> Vec<Damage> {
+        Vec::new()
+    }
+}
+
+fn lock(files: &Mutex<Files>) -> MutexGuard<'_, Files> {
+    files.lock().unwrap_or_else(PoisonError::into_inner)
+}

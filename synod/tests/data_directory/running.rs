@@ -1,0 +1,134 @@
+//! Damage and full disks while nodes run.
+
+use std::fs;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synod::testing::Cluster;
+use synod::{CallError, ChangeError, Consistency, MemoryStorage, Node, NodeOptions, Protocol};
+
+use crate::harm::last_group;
+use crate::hosts::{Hosts, Text, files, flip, until};
+use crate::soon;
+
+const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
+
+/// Only one node has the writes that another one needs, and no scrub finds its damage.
+async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions), is_in_log: bool) {
+    let mut hosts = Hosts::start(3, protocol, options).await;
+    hosts.nodes[2].stop().await;
+    hosts.write(0, 3, 100_000).await;
+    hosts.assert_current(0).await;
+    let name = if is_in_log { "log/0000000000000001.wal" } else { "snapshot/snapshot" };
+    if is_in_log {
+        // It has no entry in its cache afterwards.
+        hosts.nodes[0].stop().await;
+        hosts.restart(0).await;
+        hosts.assert_current(0).await;
+    } else {
+        soon(hosts.nodes[0].handle().snapshot()).await.unwrap();
+    }
+    soon(hosts.nodes[0].admin().transfer(Some(hosts.nodes[0].place().id.get()))).await.unwrap();
+    hosts.assert_current(0).await;
+    hosts.nodes[1].stop().await;
+    flip(&hosts.dir(0).join(name), 150_000);
+
+    hosts.restart(2).await;
+    hosts.assert_current(2).await;
+    assert!(hosts.dir(0).join("damaged/1").join(name).exists());
+    hosts.write(2, 1, 10).await;
+    until(async || !is_in_log || !hosts.dir(0).join(name).exists()).await;
+    let before = hosts.nodes[0].place();
+    hosts.nodes[0].stop().await;
+    hosts.restart(0).await;
+    assert_eq!(hosts.nodes[0].place(), before, "its files are intact again");
+}
+
+#[tokio::test]
+async fn a_leader_replaces_a_damaged_snapshot_instead_of_sending_it() {
+    for protocol in PROTOCOLS {
+        a_follower_catches_up(protocol, |options| options.consensus.keep_entries = 0, false).await;
+    }
+}
+
+#[tokio::test]
+async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
+    for protocol in PROTOCOLS {
+        a_follower_catches_up(protocol, |_| (), true).await;
+    }
+}
+
+#[tokio::test]
+async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
+    for protocol in PROTOCOLS {
+        let scrub = |options: &mut NodeOptions| options.disk.scrub_interval = Duration::from_millis(20);
+        let mut hosts = Hosts::start(1, protocol, scrub).await;
+        let dir = hosts.dir(0);
+        for is_removed in [false, true] {
+            hosts.write(0, 2, 1000).await;
+            soon(hosts.nodes[0].handle().snapshot()).await.unwrap();
+            let segment = files(&dir.join("log"), "wal").remove(0);
+            let (snapshot, record) = (dir.join("snapshot/snapshot"), dir.join("identity/charter.state"));
+            for (path, at) in [(&segment, last_group(&segment).offset + 40), (&snapshot, 0), (&record, 0)] {
+                if is_removed {
+                    fs::remove_file(path).unwrap()
+                } else {
+                    flip(path, at)
+                }
+                let is_intact = |path| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"synod"));
+                until(async || {
+                    if *path == segment {
+                        !path.exists() && files(&dir.join("log"), "wal").len() == 1
+                    } else {
+                        is_intact(path)
+                    }
+                })
+                .await;
+                hosts.write(0, 1, 10).await;
+            }
+            assert_eq!(fs::read_dir(dir.join("damaged")).unwrap().count(), 3);
+            hosts.nodes[0].stop().await;
+            hosts.restart(0).await;
+            hosts.assert_current(0).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_reserve_is_measured_on_the_real_file_system() {
+    let hosts = Hosts::start(1, Protocol::Raft, |options| options.disk.reserve_bytes = Some(1 << 60)).await;
+    let write = async || hosts.nodes[0].call(&Some("text".to_owned())).await;
+    until(async || write().await == Err(CallError::DiskFull("the disk is full on node 1".to_owned()))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_need_a_quorum_with_room_and_everything_else_goes_on() {
+    for protocol in PROTOCOLS {
+        let disks = Arc::new(Mutex::new(Vec::<MemoryStorage>::new()));
+        let all = Arc::clone(&disks);
+        let build = move |storage: MemoryStorage| {
+            all.lock().unwrap().push(storage.clone());
+            Node::builder(storage, Text::default()).options(|options| options.protocol = protocol)
+        };
+        let cluster = Cluster::start_with(3, build).await.unwrap();
+        let (disks, remote) = (disks.lock().unwrap().clone(), cluster.remote());
+        let write = async || remote.client::<Text>().call(&Some("x".to_owned())).await;
+        let (first, lock) = (cluster.leader().await, remote.locks().lock("held").await.unwrap());
+
+        disks[first].set_full(true);
+        until(async || cluster.leader().await != first).await;
+        assert_eq!(write().await, Ok(1));
+
+        disks[cluster.leader().await].set_full(true);
+        until(async || matches!(write().await, Err(CallError::DiskFull(_)))).await;
+        assert_eq!(remote.registers().set("key", "value").await, Err(ChangeError::DiskFull));
+        assert!(cluster.node(first).read(Consistency::Linearizable, |it| it.0.len()).await.unwrap() >= 1);
+        assert_eq!(cluster.remote().client::<Text>().call(&None).await, Ok(0), "a new session deletes");
+        remote.admin().transfer(None).await.unwrap();
+        assert!(tokio::time::timeout(Duration::from_secs(60), lock.lost()).await.is_err(), "it is renewed");
+        assert!(matches!(write().await, Err(CallError::DiskFull(_))));
+
+        disks.iter().for_each(|disk| disk.set_full(false));
+        until(async || write().await == Ok(1)).await;
+    }
+}
