@@ -6,6 +6,7 @@ use synod_service::WatchError;
 use tokio::time::timeout;
 
 use crate::Report;
+use crate::disks::{damage_at_start, damage_everywhere, damage_while_running, full_disks};
 use crate::ledger::{Content, Ledger, Length, Stranger};
 use crate::planted::{ChangeError, MemoryStorage, Remote, Start, StartError};
 use crate::workload::{COUNTER, LOCK, TTL, Workload, count_in, note_holder};
@@ -24,10 +25,14 @@ pub(crate) enum Episode {
     Move,
     CrashedHolder,
     LostResponses,
+    DamageAtStart,
+    DamageEverywhere,
+    DamageWhileRunning,
+    FullDisks,
 }
 
 impl Episode {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Chaos,
         Self::Isolation,
         Self::PowerFailure,
@@ -37,6 +42,10 @@ impl Episode {
         Self::Move,
         Self::CrashedHolder,
         Self::LostResponses,
+        Self::DamageAtStart,
+        Self::DamageEverywhere,
+        Self::DamageWhileRunning,
+        Self::FullDisks,
     ];
 
     /// The episode with which a run begins.
@@ -58,6 +67,10 @@ impl Episode {
             Self::Move => "episodes with a new address",
             Self::CrashedHolder => "episodes with a crashed lock holder",
             Self::LostResponses => "episodes with lost responses",
+            Self::DamageAtStart => "episodes in which a damaged node starts",
+            Self::DamageEverywhere => "episodes with a damaged majority",
+            Self::DamageWhileRunning => "episodes with damage in a running node",
+            Self::FullDisks => "episodes with full disks",
         }
     }
 }
@@ -96,6 +109,10 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
             Episode::Move => relocate(world, at),
             Episode::CrashedHolder => crashed_holder(world, leader).await?,
             Episode::LostResponses => lost_responses(world, leader).await?,
+            Episode::DamageAtStart => damage_at_start(world, at).await?,
+            Episode::DamageEverywhere => damage_everywhere(world).await?,
+            Episode::DamageWhileRunning => damage_while_running(world, leader).await?,
+            Episode::FullDisks => full_disks(world, leader).await?,
         }
         world.history.lock().verdict()?;
         // Half of the others are chaos.

@@ -96,4 +96,44 @@ synod_plant::faults! {
     /// A node that has moved tells the cluster its old address.
     NeverMove = "never-move" breaks "a node can move"
         edit("node::changes::relocate", "member.address != address", "false");
+
+    /// A damaged node empties its log, and continues under its old id.
+    KeepIdentity = "keep-identity" breaks "a node never votes on what it has lost"
+        edit("node::repair::set_aside", "location.clear(&[PEERS, JOINING])", "location.clear(&[PEERS, JOINING, \"node\"])");
+
+    /// A repair leaves a directory that counts as empty.
+    JoinUnrecorded = "join-unrecorded" breaks "a damaged node never creates a cluster"
+        edit("node::repair::set_aside", "record.set_joining(Some(&joining))", "record.set_joining(None)");
+
+    /// A damaged node gives up its files as soon as it finds no quorum.
+    RepairAlone = "repair-alone" breaks "files stay until an intact quorum is reachable"
+        edit("node::repair::run", "sleep(PAUSE).await", "self.location.clear(&[PEERS, \"node\"]).map_err(StoreError::from)?; sleep(PAUSE).await");
+
+    /// A leader stops if it can't read what a follower needs.
+    DamageIsFatal = "damage-is-fatal" breaks "a running node survives damage"
+        edit("storage::scrub::soften", "!self.damage().is_empty()", "false");
+
+    /// A damaged snapshot is never replaced on purpose.
+    KeepDamagedSnapshot = "keep-damaged-snapshot" breaks "a running node replaces damaged files"
+        edit("node::upkeep::damage::mend", "known.is_empty()", "true");
+
+    /// The purge keeps the newest entries, even if one of them is damaged.
+    KeepDamagedEntries = "keep-damaged-entries" breaks "a running node replaces damaged files"
+        edit("node::upkeep::compact", "store(0, Ordering::Relaxed)", "store(u64::MAX, Ordering::Relaxed)");
+
+    /// Damage stays until somebody reads it.
+    NoScrub = "no-scrub" breaks "a running node replaces damaged files"
+        edit("node::upkeep::damage::scrub", "rate > 0", "false");
+
+    /// Takes writes although no quorum has room.
+    WriteWhenFull = "write-when-full" breaks "full disks refuse writes"
+        edit("node::space::admit", "is_stalled || !frees_space()", "false");
+
+    /// A leader with a full disk stays the leader.
+    LeadWhenFull = "lead-when-full" breaks "a quorum with room takes writes"
+        edit("node::upkeep::full::hand_over", "group.require_leader().is_ok()", "false");
+
+    /// A disk that was full once counts as full until a restart.
+    StayFull = "stay-full" breaks "writes resume without a restart"
+        edit("node::upkeep::full::measure", "available < needed", "(was_full || available < needed)");
 }

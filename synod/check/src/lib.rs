@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod disks;
 mod episodes;
 mod fault;
 mod history;
@@ -53,6 +54,12 @@ pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> 
         | Fault::AnySeat => Episode::LostDisk,
         Fault::NoWithdrawal => Episode::FailedJoin,
         Fault::NeverMove => Episode::Move,
+        Fault::KeepIdentity | Fault::JoinUnrecorded => Episode::DamageAtStart,
+        Fault::RepairAlone => Episode::DamageEverywhere,
+        Fault::DamageIsFatal | Fault::KeepDamagedSnapshot | Fault::KeepDamagedEntries | Fault::NoScrub => {
+            Episode::DamageWhileRunning
+        }
+        Fault::WriteWhenFull | Fault::LeadWhenFull | Fault::StayFull => Episode::FullDisks,
         _ => Episode::Chaos,
     };
     let mut seeds = seeds.filter(|seed| Episode::first_of(*seed) == episode);
@@ -66,7 +73,7 @@ mod tests {
     #[test]
     fn real_nodes_survive_every_kind_of_episode() {
         let mut seen = BTreeMap::new();
-        for seed in 0..9 {
+        for seed in 0..Episode::ALL.len() as u64 {
             seen.extend(
                 run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters,
             );

@@ -9,7 +9,7 @@ use clap::Parser;
 use indicatif::ProgressBar;
 use synod_node_check::{Fault, find, run};
 
-/// Simulates real nodes under crashes, partitions and lost disks.
+/// Simulates real nodes under crashes, partitions, and lost, damaged and full disks.
 #[derive(Parser)]
 #[command(name = "cargo xtask sim node")]
 struct Flags {

@@ -21,6 +21,9 @@ pub(crate) const HOSTS: usize = 4;
 /// How long anything may take once the faults have ended.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(30);
 
+/// The pause before each pass of the scrub.
+pub(crate) const SCRUB_INTERVAL: Duration = Duration::from_secs(3);
+
 pub(crate) type LedgerNode = Node<Replica<Ledger>>;
 
 pub(crate) struct World {
@@ -119,6 +122,7 @@ impl World {
             options.consensus.election_timeout = ELECTION_TIMEOUT;
             options.consensus.keep_entries = 20;
             options.driver.snapshot_after_commands = 100;
+            options.disk.scrub_interval = SCRUB_INTERVAL;
         });
         if self.has_gossip { builder.gossip("") } else { builder }
     }
