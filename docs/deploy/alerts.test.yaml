@@ -123,6 +123,29 @@ tests:
               summary: The disk is almost full. A snapshot needs room next to the last one.
   - interval: 1m
     input_series:
+      - series: synod_disk_full{node="1"}
+        values: 1x40
+      - series: synod_disk_full{node="2"}
+        values: 0x40
+      - series: synod_quarantined_incidents{node="1"}
+        values: 0x40
+      - series: synod_quarantined_incidents{node="2"}
+        values: 1x40
+    alert_rule_test:
+      - alertname: SynodDiskFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, node: "1" }
+            exp_annotations:
+              summary: The disk is full. Writes are refused unless a quorum has room.
+      - alertname: SynodDamagedFiles
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: A node has set damaged files aside. Check its disk, then empty the directory damaged.
+  - interval: 1m
+    input_series:
       - series: synod_certificate_expiry_timestamp_seconds{instance="a"}
         values: 1100000x40
       - series: synod_certificate_expiry_timestamp_seconds{instance="b"}

@@ -50,6 +50,17 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The disk is almost full. A snapshot needs room next to the last one.
+      - alert: SynodDiskFull
+        expr: synod_disk_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk is full. Writes are refused unless a quorum has room.
+      - alert: SynodDamagedFiles
+        expr: synod_quarantined_incidents > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A node has set damaged files aside. Check its disk, then empty the directory damaged.
       - alert: SynodCertificateExpires
         expr: synod_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m

@@ -5,7 +5,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::ledger::{Ledger, Length};
 use crate::planted::{MemoryStorage, Start};
-use crate::world::{ELECTION_TIMEOUT, HOSTS, RECOVERY, SCRUB_INTERVAL, VOTERS, World};
+use crate::world::{ELECTION_TIMEOUT, HOSTS, LedgerNode, RECOVERY, SCRUB_INTERVAL, VOTERS, World};
 
 /// The node returns under a new id, however it is started, and although it crashes meanwhile.
 pub(crate) async fn damage_at_start(world: &mut World, at: usize) -> Result<(), String> {
@@ -61,8 +61,10 @@ pub(crate) async fn damage_while_running(world: &mut World, leader: usize) -> Re
     let at = if is_needed { leader } else { other };
     if is_needed {
         world.crash(other);
-        sleep(ELECTION_TIMEOUT * 4).await;
     }
+    // An entry that is damaged before it is applied stops the node.
+    sleep(ELECTION_TIMEOUT / 2).await;
+    world.pause(1000).await;
     let (node, storage) = (prepare(world, at).await?, damage(world, at));
     if is_needed {
         world.start(other, Start::Existing);
@@ -106,7 +108,7 @@ pub(crate) async fn full_disks(world: &mut World, leader: usize) -> Result<(), S
 }
 
 /// Makes sure that a node has a snapshot.
-async fn prepare(world: &mut World, at: usize) -> Result<crate::world::LedgerNode, String> {
+async fn prepare(world: &mut World, at: usize) -> Result<LedgerNode, String> {
     let node = world.running(at).await?;
     node.handle().snapshot().await.map_err(|error| format!("host {at} takes no snapshot: {error}"))?;
     Ok(node)

@@ -119,7 +119,7 @@ synod_plant::faults! {
 
     /// The purge keeps the newest entries, even if one of them is damaged.
     KeepDamagedEntries = "keep-damaged-entries" breaks "a running node replaces damaged files"
-        edit("node::upkeep::compact", "store(0, Ordering::Relaxed)", "store(u64::MAX, Ordering::Relaxed)");
+        edit("node::upkeep::compact", "self.retention.current.store(0, Ordering::Relaxed)", "()");
 
     /// Damage stays until somebody reads it.
     NoScrub = "no-scrub" breaks "a running node replaces damaged files"

@@ -165,9 +165,10 @@ async fn find_source(
         response => return Err(no_quorum(response)),
     };
     let leader = overview.members.iter().find(|it| it.id == overview.leader);
-    // With the id of this directory, the leader would forget the node's name.
-    let describe = Request::Describe { store: 0, name: None, is_confirming: false };
-    let charter = match router.request_to(&target(leader.ok_or("the leader is leaving")?), describe).await {
+    let charter = match router
+        .request_to(&target(leader.ok_or("the leader is leaving")?), Request::DESCRIBE)
+        .await
+    {
         Response::Description(leader) if leader.connected.contains(&store) => {
             return Err("the leader is connected to this node's data directory, so this is a copy".to_owned());
         }

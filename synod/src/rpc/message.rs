@@ -82,6 +82,9 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    /// Asks a node about itself, and tells it nothing about the caller.
+    pub(crate) const DESCRIBE: Self = Self::Describe { store: 0, name: None, is_confirming: false };
+
     /// Whether it concerns the node that receives it, so that it isn't routed to the leader.
     pub(super) fn is_for_one_node(&self) -> bool {
         matches!(self, Self::Stale(_) | Self::Status | Self::CanMigrate | Self::Describe { .. })

@@ -113,11 +113,14 @@ impl MemoryStorage {
         self.lock().sync_time.set(time);
     }
 
-    /// Damages the last entry of the log, if there is one, until that is purged, or undoes the damage. A node notices it as it would on a disk.
+    /// Damages an entry until that is purged, or undoes the damage. It is the last one that the snapshot includes, or else the first one in
+    /// the log. A node notices it as it would on a disk.
     pub fn set_log_damaged(&self, is_damaged: bool) {
         let mut contents = self.lock();
         let (base, last) = (contents.log.summary().base, contents.log.last());
-        contents.damaged.0 = Some(last.index).filter(|_| is_damaged && last > base);
+        let covered = contents.snapshots.newest().ok().flatten().map_or(base, |snapshot| snapshot.at);
+        let index = covered.index.max(base.index.next());
+        contents.damaged.0 = Some(index).filter(|_| is_damaged && index <= last.index);
         contents.noticed.retain(|part| *part != Part::Log);
     }
 

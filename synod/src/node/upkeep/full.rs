@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use metrics::{counter, gauge};
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
@@ -11,9 +12,8 @@ use tokio::time::{Instant, sleep};
 use super::{TICK, Upkeep};
 use crate::node::group::Group;
 use crate::node::metrics::names::{DISK_FULL, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
-use crate::node::probe;
 use crate::node::space::Limit;
-use crate::rpc::Router;
+use crate::rpc::{Request, Response, Router};
 use crate::storage::Monitor;
 
 /// The default reserve: two segments of the log, but at most a quarter of the file system.
@@ -61,7 +61,7 @@ pub(super) async fn hand_over<V>(upkeep: &Upkeep<V>, router: &Router) {
         if !group.space.retain(is_member) {
             continue;
         }
-        probe::round(group, router).await;
+        ask_peers(group, router).await;
         if group.require_leader().is_ok() && limit(group, false) == Some(Limit::HandingOver) {
             let progress = group.changes.progress();
             let voters = with_room(group, &members).filter(|id| members.votes(*id));
@@ -91,6 +91,16 @@ pub(super) async fn reclaim<V>(upkeep: &Upkeep<V>) {
         }
         sleep(RECLAIM_PAUSE.max(begun.elapsed().saturating_sub(TICK) * 10)).await;
     }
+}
+
+/// Unlike a [probe](crate::node::probe), this makes nobody store anything.
+async fn ask_peers<V>(group: &Group<V>, router: &Router) {
+    join_all(group.others().iter().map(async |target| {
+        if let Response::Description(peer) = router.request_to(target, Request::DESCRIBE).await {
+            group.space.note(peer.store, peer.is_full);
+        }
+    }))
+    .await;
 }
 
 fn limit<V>(group: &Group<V>, is_stalled: bool) -> Option<Limit> {
