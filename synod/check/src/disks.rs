@@ -1,5 +1,6 @@
 //! The episodes with damaged and full disks.
 
+use synod_node::Consistency;
 use synod_service::CallError;
 use tokio::time::{Instant, sleep};
 
@@ -56,10 +57,18 @@ pub(crate) async fn damage_everywhere(world: &mut World) -> Result<(), String> {
 }
 
 /// The leader has damage in what a follower needs, or a node has some that only its scrub finds.
-pub(crate) async fn damage_while_running(world: &mut World, leader: usize) -> Result<(), String> {
-    let (other, is_needed) = ((leader + 1 + world.pick(HOSTS - 1)) % HOSTS, world.pick(2) == 0);
-    let at = if is_needed { leader } else { other };
+pub(crate) async fn damage_while_running(world: &mut World, at: usize) -> Result<(), String> {
+    let (other, is_needed) = ((at + 1 + world.pick(HOSTS - 1)) % HOSTS, at < VOTERS && world.pick(2) == 0);
+    // Otherwise the next regular snapshot would remove the damage.
+    world.compacts = false;
+    world.start(at, Start::Existing);
+    world.compacts = true;
+    let node = world.running(at).await?;
+    let caught_up = world.history.read(node.read(Consistency::Linearizable, |ledger| ledger.0.len())).await;
+    caught_up.map_err(|error| format!("host {at} doesn't catch up: {error}"))?;
     if is_needed {
+        let transferred = world.operator.admin().transfer(Some(node.place().id.get())).await;
+        transferred.map_err(|error| format!("host {at} can't lead: {error}"))?;
         world.crash(other);
     }
     // An entry that is damaged before it is applied stops the node.

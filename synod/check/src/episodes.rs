@@ -111,7 +111,7 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
             Episode::LostResponses => lost_responses(world, leader).await?,
             Episode::DamageAtStart => damage_at_start(world, at).await?,
             Episode::DamageEverywhere => damage_everywhere(world).await?,
-            Episode::DamageWhileRunning => damage_while_running(world, leader).await?,
+            Episode::DamageWhileRunning => damage_while_running(world, at).await?,
             Episode::FullDisks => full_disks(world, leader).await?,
         }
         world.history.lock().verdict()?;

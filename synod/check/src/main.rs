@@ -22,6 +22,13 @@ struct Flags {
     /// Plant each fault in turn, and show the first seed that reveals it.
     #[arg(long)]
     faults: bool,
+    /// Plant only the faults with these names.
+    #[arg(long, requires = "faults", value_delimiter = ',', value_parser = fault)]
+    only: Vec<Fault>,
+}
+
+fn fault(name: &str) -> Result<Fault, &'static str> {
+    Fault::ALL.iter().copied().find(|fault| fault.name() == name).ok_or("src/fault.rs has no such fault")
 }
 
 fn main() -> ExitCode {
@@ -34,13 +41,14 @@ fn main() -> ExitCode {
                 .inspect_err(|violation| println!("{violation}"))
                 .is_ok()
         }
-        None if flags.faults => plant(flags.seeds),
+        None if !flags.only.is_empty() => plant(&flags.only, flags.seeds),
+        None if flags.faults => plant(Fault::ALL, flags.seeds),
         None => sweep(flags.seeds),
     };
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn plant(seeds: u64) -> bool {
+fn plant(faults: &[Fault], seeds: u64) -> bool {
     let is_found = |fault: &&Fault| {
         let found = find(**fault, 0..seeds);
         let text = found
@@ -49,9 +57,9 @@ fn plant(seeds: u64) -> bool {
         println!("{:26} {text}", fault.name());
         found.is_some()
     };
-    let found = Fault::ALL.iter().filter(is_found).count();
-    println!("{found} of {} planted faults were found", Fault::ALL.len());
-    found == Fault::ALL.len()
+    let found = faults.iter().filter(is_found).count();
+    println!("{found} of {} planted faults were found", faults.len());
+    found == faults.len()
 }
 
 fn sweep(seeds: u64) -> bool {

@@ -37,6 +37,8 @@ pub(crate) struct World {
     has_gossip: bool,
     /// Whether the hosts have names, and all start with the same list of peers.
     pub(crate) has_names: bool,
+    /// Whether the nodes that start now compact their logs within a run.
+    pub(crate) compacts: bool,
     addresses_used: u32,
 }
 
@@ -89,6 +91,7 @@ impl World {
             protocol,
             has_gossip: seed % 8 < 2,
             has_names,
+            compacts: true,
             addresses_used: 4,
         }
     }
@@ -120,8 +123,10 @@ impl World {
         let builder = Node::builder(storage, app).options(|options| {
             (options.protocol, options.votes) = (self.protocol, votes);
             options.consensus.election_timeout = ELECTION_TIMEOUT;
-            options.consensus.keep_entries = 20;
-            options.driver.snapshot_after_commands = 100;
+            if self.compacts {
+                options.consensus.keep_entries = 20;
+                options.driver.snapshot_after_commands = 100;
+            }
             options.disk.scrub_interval = SCRUB_INTERVAL;
         });
         if self.has_gossip { builder.gossip("") } else { builder }
