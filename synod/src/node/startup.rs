@@ -45,7 +45,6 @@ impl Extras {
 }
 
 /// What a data directory has turned out to be.
-#[expect(clippy::large_enum_variant, reason = "there is one for each start")]
 pub(super) enum Found {
     Intact(Directory),
     Damaged(Repair),

@@ -97,7 +97,7 @@ impl Scrub for StateScrubber {
         for (name, value) in files.values.clone() {
             match files.store.verify(&name) {
                 Ok(None) if value.is_some() => {
-                    tracing::error!("identity/{name}.state is missing; writing it again")
+                    tracing::error!("identity/{name}.state is missing; writing it again");
                 }
                 Err(WalError::Corrupt(_)) => {}
                 Ok(_) => continue,

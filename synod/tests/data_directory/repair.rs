@@ -63,7 +63,7 @@ async fn a_minority_heals(protocol: Protocol) {
             2 => soon(builder.start(Start::join(["127.0.0.1:9"]))).await,
             _ => soon(builder.bootstrap(hosts.addresses())).await,
         };
-        hosts.nodes[at] = started.unwrap_or_else(|error| panic!("{damage:?}: {error}"));
+        hosts.nodes[at] = started.map_err(|error| format!("{damage:?}: {error}")).unwrap();
         let after = hosts.nodes[at].place();
         assert!(after.cluster == before.cluster && after.id > before.id, "{damage:?}: {after:?}");
         hosts.settle().await;

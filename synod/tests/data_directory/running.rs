@@ -71,9 +71,9 @@ async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
             let (snapshot, record) = (dir.join("snapshot/snapshot"), dir.join("identity/charter.state"));
             for (path, at) in [(&segment, last_group(&segment).offset + 40), (&snapshot, 0), (&record, 0)] {
                 if is_removed {
-                    fs::remove_file(path).unwrap()
+                    fs::remove_file(path).unwrap();
                 } else {
-                    flip(path, at)
+                    flip(path, at);
                 }
                 let is_intact = |path| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"synod"));
                 until(async || {

@@ -57,8 +57,9 @@ pub(super) async fn mend<V>(upkeep: &Upkeep<V>) {
         for damage in known.iter().filter(|damage| !found.contains(damage)) {
             tracing::info!(node = %group.place.id, "a new snapshot has replaced {}", damage.file.display());
         }
-        for damage in found.iter().filter(|damage| !known.contains(damage)).cloned() {
+        for damage in found.iter().filter(|damage| !known.contains(damage)) {
             tracing::error!(node = %group.place.id, "{damage}; taking a new snapshot to replace it");
+            let damage = damage.clone();
             upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
             pause = MEND_PAUSE;
         }
