@@ -56,6 +56,11 @@ impl Lineage {
         identity.state.set(RECORD, &encoded.map_err(|error| StoreError::Fatal(error.to_string()))?)
     }
 
+    /// Whether this directory was refused because its original was running.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.original.is_some()
+    }
+
     pub(crate) fn running_at(self, address: SocketAddr) -> Self {
         Self { address: Some(address), ..self }
     }

@@ -28,6 +28,7 @@ use synod_wal::{Damage, WalError};
 
 use super::protocol::Mark;
 use super::record::{Place, Record};
+use crate::copies::Lineage;
 use crate::environment::{Environment, wall_time};
 use crate::error::StartError;
 use crate::rpc::Charter;
@@ -85,6 +86,7 @@ impl Directory {
         let mut directory = Self::load(location.clone().into_storage(), environment)?;
         directory.record.joining()?;
         directory.record.charter()?;
+        Lineage::load(&directory.record.identity)?;
         if directory.record.place.is_some() {
             directory.verify(location)?;
         }

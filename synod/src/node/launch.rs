@@ -178,8 +178,12 @@ impl<V: Service + Send + 'static> Launch<V> {
                 (parts.record.names()?, parts.record.charter()?, Lineage::load(&parts.record.identity)?);
             Ok((parts, stored, trace.transpose()?, peers))
         };
-        let (Parts { log, mut snapshots, record, monitor, is_unused }, stored, trace, (names, charter, lineage)) =
-            self.environment.blocking(open).await?;
+        let (
+            Parts { log, mut snapshots, record, monitor, is_unused },
+            stored,
+            trace,
+            (names, charter, lineage),
+        ) = self.environment.blocking(open).await?;
         snapshots.max_bytes = self.options.max_snapshot_bytes;
 
         let ports = self.endpoint.ports();

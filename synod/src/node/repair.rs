@@ -24,6 +24,7 @@ use super::launch::Launch;
 use super::lobby::Lobby;
 use super::peers::{PEERS, StoredPeers};
 use super::record::{JOINING, Joining, Record};
+use crate::copies::Lineage;
 use crate::environment::Environment;
 use crate::error::StartError;
 use crate::rpc::{Charter, MemberStatus, Overview, Request, Response, Router, Rpc as _, Stage, Target};
@@ -82,7 +83,8 @@ impl Repair {
         peers.others.extend(seeds);
         peers.others.extend(record.joining()?.into_iter().flat_map(|joining| joining.seeds));
         let is_restoring = record.identity.state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty());
-        if peers.is_only_voter || peers.others.is_empty() || is_restoring || record.is_outdated()? {
+        let is_refused = record.is_outdated()? || Lineage::load(&record.identity)?.is_copy();
+        if peers.is_only_voter || peers.others.is_empty() || is_restoring || is_refused {
             return Err(damage);
         }
         Ok(Self { damage, location, record, peers })

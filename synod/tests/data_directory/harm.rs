@@ -61,7 +61,7 @@ pub(crate) const ALL: [(File, Harm); 29] = [
     (File::Record("node"), Harm::Remove),
     (File::Record("format-version"), Harm::Flip(9)),
     (File::Record("charter"), Harm::Flip(13)),
-    (File::Record("charter"), Harm::Halve),
+    (File::Record("lineage"), Harm::Halve),
 ];
 
 /// Damages the directory of a stopped node. Returns the name that an error must contain.
