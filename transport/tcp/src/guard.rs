@@ -51,6 +51,8 @@ struct State {
     progress: Progress,
     /// The peers that have accepted a claim, and the progress that each has confirmed. `None` if it doesn't know claims.
     accepted_by: BTreeMap<NodeId, Option<u64>>,
+    /// The peers whose memory of this node was checked. One that is rolled back to an earlier release still stores what it was told since.
+    compared: BTreeMap<NodeId, ()>,
     /// The process of each peer that was admitted last.
     incumbents: BTreeMap<NodeId, Caller>,
     /// The process of each peer for which no rival was found last, and when. That spares its connections the probes.
@@ -202,10 +204,11 @@ impl Guard {
     /// earlier one has reported.
     fn compare_progress(&self, peer: NodeId, remembered: u64) -> Option<u64> {
         let mut state = self.lock();
-        let has_reported = state.accepted_by.get(&peer).is_some_and(Option::is_some);
+        let has_reported = state.compared.contains_key(&peer);
         let limit = if has_reported { state.progress.own } else { self.options.progress.as_ref()?.own };
         (remembered <= limit).then(|| {
             insert(&mut state.accepted_by, peer, Some(remembered));
+            insert(&mut state.compared, peer, ());
             state.progress.own
         })
     }

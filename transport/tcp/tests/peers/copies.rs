@@ -80,3 +80,29 @@ async fn a_backup_with_less_progress_is_refused_even_if_it_counts_up_later() {
     within("a verdict", backup.wait_for(|it| it.peers().superseded() == Some(Superseded::Outdated))).await;
     assert_eq!(backup.stats().dialled, 0);
 }
+
+#[tokio::test]
+async fn a_peer_that_is_rolled_back_and_upgraded_again_does_not_make_this_node_look_outdated() {
+    let (mut a, mut b) = pair(guarded(A), guarded(B)).await;
+    introduce([&a, &b]).await;
+    assert_delivers(&mut a, &mut b).await;
+    a.peers().report_progress(10).await;
+    let (stored, address) = (b.peers().progress(), b.local_addr());
+    assert_eq!(stored.peers, [((A, 0), 10)].into());
+    for (incarnation, progress) in [(2, None), (3, Some(stored))] {
+        b.shutdown().await;
+        within("the end", a.wait_for(|a| Class::ALL.iter().all(|class| !a.is_connected(B, *class)))).await;
+        let mut again = options(B);
+        (again.listen, again.incarnation, again.progress) =
+            (address, Incarnation::new(incarnation), progress);
+        again.peers.insert(A, a.local_addr());
+        b = TcpTransport::bind(again).await.unwrap();
+        assert_eq!(b.peers().introduce(&[]).await, Ok(()));
+        within(
+            "a verdict",
+            a.wait_for(|a| a.is_connected(B, Class::Data) || a.peers().superseded().is_some()),
+        )
+        .await;
+        assert_eq!(a.peers().superseded(), None);
+    }
+}
