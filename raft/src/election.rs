@@ -38,9 +38,9 @@ impl<H: ConfigurationHistory> Raft<H> {
         self.count_votes(effects)
     }
 
-    /// Without pre-vote, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
+    /// Without pre-vote and check-quorum, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
     pub(crate) fn on_leader_down(&mut self) {
-        if !self.config.pre_vote || !matches!(self.state, State::Follower) {
+        if !self.config.pre_vote || !self.config.check_quorum || !matches!(self.state, State::Follower) {
             return;
         }
         self.leader = None;

@@ -42,9 +42,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.count_poll(effects)
     }
 
-    /// Without the poll, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
+    /// Without the poll and check-quorum, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
     pub(super) fn on_leader_down(&mut self) {
-        if !self.config.pre_vote || !matches!(self.state, State::Follower) {
+        if !self.config.pre_vote || !self.config.check_quorum || !matches!(self.state, State::Follower) {
             return;
         }
         self.leader = None;

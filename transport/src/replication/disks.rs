@@ -31,6 +31,8 @@ pub struct DiskLatency {
     has_timed_out: bool,
     /// On a leader: an entry that isn't durable here yet.
     watched: Option<Watched>,
+    /// The end of the log at the last heartbeat.
+    last: LogIndex,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -88,13 +90,16 @@ impl DiskLatency {
         [last, commit, persisted]: [LogIndex; 3],
         config: &Config,
     ) -> bool {
+        let (is_new, mut since) = (core::mem::replace(&mut self.last, last) < last, now);
         if let Some(stored) = self.watched.take_if(|it| it.index <= persisted) {
             self.own = now.since(stored.since).saturating_sub(config.heartbeat_interval);
+            // An older entry may have waited behind that one all along.
+            since = if is_new { now } else { stored.since };
         }
         if last <= persisted {
             return false;
         }
-        let watched = self.watched.get_or_insert(Watched { index: last, since: now, committed_after: None });
+        let watched = self.watched.get_or_insert(Watched { index: last, since, committed_after: None });
         let waited = now.since(watched.since).saturating_add(config.heartbeat_interval);
         commit >= watched.index
             && waited > watched.committed_after.get_or_insert(waited).saturating_mul(SLOWER)
@@ -127,6 +132,16 @@ mod tests {
     #[test]
     fn a_leader_gives_way_only_to_much_faster_disks() {
         assert_eq!([0, 1200, u64::MAX].map(gives_way_at), [Some(1000), Some(3900), None]);
+    }
+
+    /// The leader syncs in 2 s and a quorum in 1 s. A second entry waits behind the first.
+    #[test]
+    fn an_entry_that_is_watched_late_does_not_make_the_quorum_look_fast() {
+        let mut disks = DiskLatency::default();
+        for now in (0..5000).step_by(100) {
+            let indexes = [1 + now / 100, now / 1000, now / 2000].map(|it| LogIndex::new(it.min(2)));
+            assert!(!disks.is_stalled(ms(now), indexes, &config()), "at {now} ms");
+        }
     }
 
     #[test]

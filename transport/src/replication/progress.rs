@@ -172,7 +172,9 @@ impl Progress {
     /// The peer has answered this round of heartbeats. With check-quorum, its number is the time at which it began.
     pub fn heartbeat_answered(&mut self, now: Instant, round: u64, config: &Config) {
         self.unheard = 0;
-        if round > self.round && config.check_quorum {
+        // Reads start rounds too. With more than one sample per interval, a growing queue would soon look normal.
+        let interval = |round: u64| u128::from(round) / config.heartbeat_interval.as_nanos().max(1);
+        if config.check_quorum && interval(round) > interval(self.round) {
             let sent = Instant::from_nanos(round);
             self.bytes.heartbeat_answered(now, sent, config);
             self.timer.round_trip(now.since(sent), config.heartbeat_interval);
