@@ -6,6 +6,7 @@ use synod_service::WatchError;
 use tokio::time::timeout;
 
 use crate::Report;
+use crate::accidents::{copy, slowness};
 use crate::disks::{damage_at_start, damage_everywhere, damage_while_running, full_disks};
 use crate::ledger::{Content, Ledger, Length, Stranger};
 use crate::planted::{ChangeError, MemoryStorage, Remote, Start, StartError};
@@ -29,10 +30,12 @@ pub(crate) enum Episode {
     DamageEverywhere,
     DamageWhileRunning,
     FullDisks,
+    Slowness,
+    Copy,
 }
 
 impl Episode {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Chaos,
         Self::Isolation,
         Self::PowerFailure,
@@ -46,6 +49,8 @@ impl Episode {
         Self::DamageEverywhere,
         Self::DamageWhileRunning,
         Self::FullDisks,
+        Self::Slowness,
+        Self::Copy,
     ];
 
     /// The episode with which a run begins.
@@ -71,6 +76,8 @@ impl Episode {
             Self::DamageEverywhere => "episodes with a damaged majority",
             Self::DamageWhileRunning => "episodes with damage in a running node",
             Self::FullDisks => "episodes with full disks",
+            Self::Slowness => "episodes with slow links and disks",
+            Self::Copy => "episodes with a copied data directory",
         }
     }
 }
@@ -113,6 +120,8 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
             Episode::DamageEverywhere => damage_everywhere(world).await?,
             Episode::DamageWhileRunning => damage_while_running(world, at).await?,
             Episode::FullDisks => full_disks(world, leader).await?,
+            Episode::Slowness => slowness(world, leader).await?,
+            Episode::Copy => copy(world, at).await?,
         }
         world.history.lock().verdict()?;
         // Half of the others are chaos.
@@ -178,7 +187,7 @@ async fn chaos(world: &mut World, workload: &Workload) {
         let (at, other) = (world.pick(HOSTS), world.pick(HOSTS));
         let (network, peer) = (world.host(at).network.clone(), world.host(other).network.clone());
         let client = workload.hosts.get(other % workload.hosts.len()).unwrap_or(&peer);
-        match world.pick(9) {
+        match world.pick(10) {
             0 => world.crash(at),
             1 | 2 => world.start(at, Start::Existing),
             3 => network.isolate(),
@@ -186,6 +195,7 @@ async fn chaos(world: &mut World, workload: &Workload) {
             5 => network.cut(client),
             6 => client.isolate(),
             7 => drop(timeout(ELECTION_TIMEOUT, world.operator.admin().transfer(None)).await),
+            8 if at != other => network.reject(&peer),
             _ => network.heal(),
         }
         world.pause(1200).await;

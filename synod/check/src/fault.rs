@@ -133,6 +133,11 @@ synod_plant::faults! {
     LeadWhenFull = "lead-when-full" breaks "a quorum with room takes writes"
         edit("node::upkeep::full::hand_over", "group.require_leader().is_ok()", "false");
 
+    /// Takes part without asking whether its data directory is a copy.
+    NoIntroduction = "no-introduction" breaks "a copy is refused"
+        edit("node::introduction::introduce",
+            "lineage.introduce(peers, address, members.get(group.place.id).map(|it| it.address)).await", "Ok(())");
+
     /// A disk that was full once counts as full until a restart.
     StayFull = "stay-full" breaks "writes resume without a restart"
         edit("node::upkeep::full::measure", "available < needed", "(was_full || available < needed)");

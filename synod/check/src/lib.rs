@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod accidents;
 mod disks;
 mod episodes;
 mod fault;
@@ -60,6 +61,7 @@ pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> 
             Episode::DamageWhileRunning
         }
         Fault::WriteWhenFull | Fault::LeadWhenFull | Fault::StayFull => Episode::FullDisks,
+        Fault::NoIntroduction => Episode::Copy,
         _ => Episode::Chaos,
     };
     let mut seeds = seeds.filter(|seed| Episode::first_of(*seed) == episode);

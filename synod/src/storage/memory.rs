@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use synod_transport::ids::{LogIndex, Position};
+use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::Entry;
+use synod_transport::store::snapshot::{Chunk, receive};
 use synod_transport::store::{
     Batch, LogStore, LogSummary, MemLogStore, MemSnapshotStore, MemStateStore, Receipt, SnapshotMeta,
     SnapshotStore, StateStore, StoreError,
@@ -106,6 +107,39 @@ impl MemoryStorage {
     /// Takes the storage away from its node, as if that had been killed. The node can't write any more, and another one can start.
     pub fn crash(&self) {
         self.lock().owner = Weak::new();
+    }
+
+    /// Another storage with the same data, like a copy of a data directory.
+    ///
+    /// # Errors
+    /// If the data can't be read.
+    pub fn duplicate(&self) -> Result<Self, StoreError> {
+        let (from, mut to) = (self.lock(), Contents::new(Weak::new()));
+        let (summary, mut entries) = (from.log.summary(), Vec::new());
+        if summary.last() != summary.base {
+            from.log.read(summary.base.index.next(), summary.last().index, usize::MAX, &mut entries)?;
+        }
+        let purged = Some(summary.base).filter(|base| *base != Position::ZERO);
+        for (purge_through, mut append) in [(purged, Vec::new()), (None, entries)] {
+            to.writes += 1;
+            let (id, hard_state) = (WriteId::new(to.writes), summary.hard_state);
+            to.log.submit(Batch {
+                id,
+                truncate_from: None,
+                append: &mut append,
+                hard_state,
+                purge_through,
+            })?;
+        }
+        if let Some(snapshot) = from.snapshots.newest()? {
+            receive(
+                &mut to.snapshots,
+                Chunk { snapshot, offset: 0 },
+                &from.snapshots.read_chunk(0, usize::MAX)?,
+            )?;
+        }
+        to.state = from.state.clone();
+        Ok(Self(Arc::new(Mutex::new(to))))
     }
 
     /// Lets each sync of the running node's log take this long, on tokio's clock.
