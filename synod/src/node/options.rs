@@ -63,7 +63,7 @@ pub struct NodeOptions {
 #[non_exhaustive]
 pub struct DiskOptions {
     /// The disk is full once less is available than this and room for one more snapshot. The reserve is for elections, locks, deletions and
-    /// administration. Default none: 128 MiB, or a quarter of a smaller file system than 512 MiB.
+    /// administration. Default none: 128 MiB, but at most a quarter of the file system without the log's 64 MiB.
     pub reserve_bytes: Option<u64>,
     /// How fast the scrub verifies the log and the snapshot. Zero turns it off. Default 4 MiB, which takes 68 minutes for 16 GiB.
     pub scrub_bytes_per_second: u64,

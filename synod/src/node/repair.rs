@@ -10,16 +10,19 @@
 //! | remove the log, the snapshot and the identity | It is still damaged, or it joins |
 //! | join under a new id, and replace the old one | See [`joining`](super::joining) |
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_tcp::Superseded;
 use synod_transport::ids::ClusterId;
 use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{Directory, RESTORING};
+use super::introduction::store_verdict;
 use super::launch::Launch;
 use super::lobby::Lobby;
 use super::peers::{PEERS, StoredPeers};
@@ -52,6 +55,12 @@ struct Source {
     charter: Option<Charter>,
 }
 
+enum Found {
+    Source(Source),
+    /// The directory is a copy of the node that runs there.
+    Original(SocketAddr),
+}
+
 impl Repair {
     /// Returns the error again unless it is damage that peers may heal. `seeds` are the other nodes that the program has named. This blocks.
     pub(super) fn after(
@@ -68,7 +77,8 @@ impl Repair {
                 | IdentityLost
                 | LogLost
                 | SnapshotLost
-        ) {
+        ) && !is_bad_sector(&damage)
+        {
             return Err(damage);
         }
         let record = Record::load(location.salvage()?, None, environment)?;
@@ -91,7 +101,7 @@ impl Repair {
     }
 
     /// Returns an empty directory that is about to join.
-    pub(super) async fn run<V>(self, launch: &Launch<V>) -> Result<Directory, StartError> {
+    pub(super) async fn run<V>(mut self, launch: &Launch<V>) -> Result<Directory, StartError> {
         let cluster = ClusterId(self.peers.cluster);
         launch.engine.mark.check(cluster)?;
         tracing::error!("{}; repairing this node from its peers", self.damage);
@@ -100,9 +110,13 @@ impl Repair {
         let router = Router::new(network, self.peers.others.clone(), Some(cluster));
         let mut warn_at = Instant::now() + WARNING_DELAY;
         let source = loop {
-            let attempt = find_source(&router, self.peers.store, &self.location, &launch.environment);
+            let attempt = find_source(&router, &self.peers, &self.location, &launch.environment);
             match timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(no_quorum("no response"))) {
-                Ok(source) => break source,
+                Ok(Found::Source(source)) => break source,
+                Ok(Found::Original(at)) => {
+                    let refuse = move || store_verdict(&mut self.record, Superseded::Running(at));
+                    return Err(launch.environment.blocking(refuse).await?);
+                }
                 Err(why) if Instant::now() >= warn_at => {
                     warn_at = Instant::now() + WARNING_DELAY * 6;
                     tracing::warn!(
@@ -150,13 +164,13 @@ impl Repair {
     }
 }
 
-/// One attempt. `store` is the id of the damaged directory. The error says what the node waits for.
+/// One attempt. The error says what the node waits for.
 async fn find_source(
     router: &Router,
-    store: u64,
+    own: &StoredPeers,
     location: &Location,
     environment: &Environment,
-) -> Result<Source, String> {
+) -> Result<Found, String> {
     // A linearizable read needs a quorum, even if the application then refuses the query.
     match router.request(Request::Query(Bytes::new())).await {
         Response::Done(_) | Response::Refused(_) => {}
@@ -166,27 +180,47 @@ async fn find_source(
         Response::Overview(overview) => overview,
         response => return Err(no_quorum(response)),
     };
+    if let Some(original) = find_original(router, &overview, &own.ids).await {
+        return Ok(Found::Original(original));
+    }
     let leader = overview.members.iter().find(|it| it.id == overview.leader);
-    let charter = match router
-        .request_to(&target(leader.ok_or("the leader is leaving")?), Request::DESCRIBE)
-        .await
-    {
-        Response::Description(leader) if leader.connected.contains(&store) => {
-            return Err("the leader is connected to this node's data directory, so this is a copy".to_owned());
-        }
-        Response::Description(leader) => match leader.stage {
-            Stage::Member { charter, .. } => charter,
-            _ => return Err(no_quorum("the leader is restarting")),
-        },
-        Response::Unsupported(_) => None,
-        response => return Err(no_quorum(response)),
-    };
+    let charter =
+        match router.request_to(&target(leader.ok_or("the leader is leaving")?), Request::DESCRIBE).await {
+            Response::Description(leader) if leader.connected.contains(&own.store) => {
+                return Err(
+                    "the leader is connected to this node's data directory, so this may be a copy".to_owned()
+                );
+            }
+            Response::Description(leader) => match leader.stage {
+                Stage::Member { charter, .. } => charter,
+                _ => return Err(no_quorum("the leader is restarting")),
+            },
+            Response::Unsupported(_) => None,
+            response => return Err(no_quorum(response)),
+        };
     let location = location.clone();
     match environment.blocking(move || location.incidents()).await {
-        Ok(..MAX_INCIDENTS) => Ok(Source { overview, charter }),
+        Ok(..MAX_INCIDENTS) => Ok(Found::Source(Source { overview, charter })),
         Ok(count) => Err(format!("`damaged` in the data directory holds {count} incidents; delete them")),
         Err(error) => Err(format!("cannot list `damaged` in the data directory: {error}")),
     }
+}
+
+fn is_bad_sector(error: &StartError) -> bool {
+    let StartError::Files(WalError::Io { what, message, .. }) = error else { return false };
+    what.starts_with("reading ") && *message == std::io::Error::from(rustix::io::Errno::IO).to_string()
+}
+
+/// Where a process runs with one of these ids. Copying the files of a running node can easily look like damage.
+async fn find_original(router: &Router, overview: &Overview, ids: &[u64]) -> Option<SocketAddr> {
+    for member in overview.members.iter().filter(|member| ids.contains(&member.id)) {
+        // A node that waits for its repair answers without an id.
+        let response = router.request_to(&target(member), Request::DESCRIBE).await;
+        if matches!(response, Response::Description(it) if it.id == Some(member.id)) {
+            return Some(member.address);
+        }
+    }
+    None
 }
 
 fn no_quorum(why: impl std::fmt::Display) -> String {

@@ -67,7 +67,10 @@ impl<V> Upkeep<V> {
     async fn compact(&self) -> Result<(), SnapshotError> {
         let configured = self.retention.configured.lock().await;
         self.retention.current.store(0, Ordering::Relaxed);
+        // On a full disk, the log could otherwise take the room that the snapshot needs, and then nothing could ever be purged.
+        let hold = self.group.space.is_full(self.group.store.0).then(|| self.monitor.hold_log());
         let taken = self.group.handle.snapshot().await;
+        drop(hold);
         // The protocol hears of the snapshot after its caller.
         tokio::time::sleep(TICK).await;
         self.retention.current.store(*configured, Ordering::Relaxed);

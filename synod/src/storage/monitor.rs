@@ -33,6 +33,11 @@ impl Monitor {
         self.scrubbers().iter().flat_map(|store| store.damage()).collect()
     }
 
+    /// Keeps the log from growing until the result is dropped.
+    pub(crate) fn hold_log(&self) -> impl Send + use<> {
+        self.wait.hold()
+    }
+
     /// Whether the log waits for disk space.
     pub(crate) fn is_stalled(&self) -> bool {
         self.wait.is_waiting()

@@ -49,9 +49,18 @@ pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
     let incident = root.join(earlier.into_iter().max().unwrap_or(0).saturating_add(1).to_string());
     create(&root)?;
     create(&incident)?;
+    if let Err(error) = fill(&incident, directory, files) {
+        // The originals are still in place, and a part of a copy would only fill the disk.
+        fs::remove_dir_all(&incident)?;
+        return Err(error);
+    }
+    Ok(incident)
+}
+
+fn fill(incident: &Path, directory: &Path, files: &[PathBuf]) -> io::Result<()> {
     for file in files {
         let kept = incident.join(file.strip_prefix(directory).map_err(io::Error::other)?);
-        let parent = kept.parent().unwrap_or(&incident);
+        let parent = kept.parent().unwrap_or(incident);
         create(parent)?;
         // The log or the snapshots may be on another file system.
         if fs::hard_link(file, &kept).is_err() {
@@ -60,7 +69,7 @@ pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
         }
         File::open(parent)?.sync_all()?;
     }
-    Ok(incident)
+    Ok(())
 }
 
 /// Removes files in this order, also across a power failure.
@@ -91,4 +100,18 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
     }
     names.sort();
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_attempt_leaves_no_incident() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = ["there", "missing"].map(|name| directory.path().join(name));
+        fs::write(&files[0], "data").unwrap();
+        assert!(link(directory.path(), &files).is_err());
+        assert_eq!((incidents(directory.path()).unwrap(), files[0].exists()), (vec![], true));
+    }
 }

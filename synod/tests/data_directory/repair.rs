@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use futures_util::future::{join, select_all};
-use synod::{NodeOptions, Protocol, Registers, Start};
+use synod::{NodeOptions, Protocol, Registers, Start, StartError};
 use tokio::time::timeout;
 
 use crate::harm::{ALL, File, Harm, inflict, split_log};
@@ -145,6 +146,27 @@ async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
         hosts.nodes[0] = soon(first).await.unwrap();
         hosts.settle().await;
         hosts.assert_current(0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
+    let mut hosts = Hosts::start(3, Protocol::Raft, short_log).await;
+    for at in 0..3 {
+        hosts.write(at, 1, 1000).await;
+        hosts.assert_current(at).await;
+        soon(hosts.nodes[at].handle().snapshot()).await.unwrap();
+        let copy = hosts.dir(3 + at);
+        assert!(Command::new("cp").arg("-r").args([hosts.dir(at), copy.clone()]).status().unwrap().success());
+        inflict(&copy, SNAPSHOT);
+        hosts.ports.push(8000 + at);
+        let before = hosts.nodes[at].members();
+        let refused = soon(hosts.builder(3 + at).start(Start::Existing)).await.unwrap_err();
+        assert!(
+            matches!(refused, StartError::Copy(original) if original == hosts.nodes[at].address()),
+            "{refused}"
+        );
+        assert_eq!(hosts.nodes[at].members(), before);
     }
 }
 

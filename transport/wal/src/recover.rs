@@ -157,7 +157,7 @@ fn open_segment(
     let what = || format!("opening {name}");
     let handle = files.open(&dir.join(&name)).map_err(WalError::io(what()))?;
     let mut bytes = [0; SEGMENT_HEAD];
-    handle.read_at(&mut bytes, 0).map_err(WalError::io(what()))?;
+    handle.read_at(&mut bytes, 0).map_err(WalError::io(format!("reading {name}")))?;
     if let Some(found) = SegmentHead::version(&bytes).filter(|found| *found > VERSION) {
         return Err(WalError::Newer { file: dir.join(name), found, supported: VERSION });
     }

@@ -17,12 +17,19 @@ pub struct SpaceWait(Arc<Flags>);
 struct Flags {
     is_enabled: AtomicBool,
     is_waiting: AtomicBool,
+    /// Has one more reference for each hold.
+    holds: Arc<()>,
 }
 
 impl SpaceWait {
     /// Whether the disk is so full that no write becomes durable.
     pub fn is_waiting(&self) -> bool {
         self.0.is_waiting.load(Ordering::Relaxed)
+    }
+
+    /// Until the result is dropped, the log waits instead of creating a segment. That leaves the free space to a snapshot.
+    pub fn hold(&self) -> impl Send + Sync + use<> {
+        Arc::clone(&self.0.holds)
     }
 
     pub(crate) fn set_enabled(&self, is_enabled: bool) {
@@ -37,6 +44,11 @@ impl SpaceWait {
     ) -> Result<T, WalError> {
         let mut attempt = size;
         loop {
+            if Arc::strong_count(&self.0.holds) > 1 && self.0.is_enabled.load(Ordering::Relaxed) {
+                self.0.is_waiting.store(true, Ordering::Relaxed);
+                std::thread::sleep(RETRY_INTERVAL);
+                continue;
+            }
             let created = create(attempt);
             let retries =
                 created.as_ref().is_err_and(WalError::is_full) && self.0.is_enabled.load(Ordering::Relaxed);

@@ -16,8 +16,9 @@ use crate::node::space::Limit;
 use crate::rpc::{Request, Response, Router};
 use crate::storage::Monitor;
 
-/// The default reserve: two segments of the log, but at most a quarter of the file system.
-const RESERVE_BYTES: u64 = 128 << 20;
+/// The default reserve: two segments of the log, but at most a quarter of what the current one leaves of the file system.
+const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES;
+const SEGMENT_BYTES: u64 = 64 << 20;
 /// The shortest pause between two snapshots that are meant to free space. It is also ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 
@@ -33,7 +34,8 @@ pub(super) async fn measure<V>(upkeep: &Upkeep<V>) {
         }
         has_failed = measured.is_err();
         let ((available, size), incidents) = measured.unwrap_or(((u64::MAX, u64::MAX), 0));
-        let reserve = upkeep.options.reserve_bytes.unwrap_or(RESERVE_BYTES.min(size / 4));
+        let reserve =
+            upkeep.options.reserve_bytes.unwrap_or(RESERVE_BYTES.min(size.saturating_sub(SEGMENT_BYTES) / 4));
         let needed = reserve.saturating_add(upkeep.monitor.snapshot_room());
         // The margin keeps a disk at its limit from changing its state all the time.
         let needed = needed.saturating_add(if was_full { reserve / 8 } else { 0 });

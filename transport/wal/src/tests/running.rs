@@ -115,6 +115,18 @@ fn a_log_waits_for_space_and_then_continues() {
 }
 
 #[test]
+fn a_log_creates_no_segment_while_it_is_held() {
+    let (disk, mut log) = two_segments();
+    let (space, names) = (log.0.wait_for_space(), disk.names());
+    let hold = space.hold();
+    log.submit(vec![entry(1, 5, 3000)], None);
+    until(|| space.is_waiting());
+    assert_eq!((log.is_durable(), disk.names()), (false, names));
+    drop(hold);
+    until(|| log.is_durable());
+}
+
+#[test]
 fn a_state_store_survives_a_full_disk() {
     let disk = Disk::new(Failure::None);
     let mut store = FileStateStore::open_on(disk.clone(), Path::new(DIR)).unwrap();
