@@ -97,7 +97,13 @@ impl<'a, V> Search<'a, V> {
         if self.launch.is_advertised() {
             return Ok(());
         }
-        if let Some(name) = earlier.filter(|name| self.peers.contains(name)) {
+        // After a move, the list may still name the old place. Nobody would ever reach the node there.
+        let own = self.launch.address;
+        let fits = |name: &String| {
+            let is_other_ip = |listed: SocketAddr| !own.ip().is_unspecified() && listed.ip() != own.ip();
+            name.ends_with(&format!(":{}", own.port())) && !name.parse().is_ok_and(is_other_ip)
+        };
+        if let Some(name) = earlier.filter(|name| self.peers.contains(name) && fits(name)) {
             return self.launch.advertise(name).await;
         }
         self.round(false).await;

@@ -185,6 +185,22 @@ async fn a_cluster_regroups_by_its_stored_names_after_all_addresses_have_changed
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_moves_to_an_address_that_is_not_in_the_list() {
+    let literal = ["10.0.0.1:7000, 10.0.0.2:7000, 10.0.0.3:7000"];
+    for (peers, moved) in [(PEERS, "10.0.0.3:7005"), (literal, "10.0.0.3:7005"), (literal, "10.0.0.9:7000")] {
+        let mut hosts = hosts(3);
+        let nodes = running(hosts.iter().map(|host| tokio::spawn(host.builder().bootstrap(peers)))).await;
+        nodes[0].call(&1).await.unwrap();
+        nodes[2].stop().await;
+        let node = soon(hosts[2].builder().listen(moved).bootstrap(peers)).await.unwrap();
+        assert_eq!(node.call(&1).await.unwrap(), 2, "{moved}");
+        soon(nodes[1].wait_for_members(|it| it.iter().any(|(_, it)| it.address.to_string() == moved))).await;
+        hosts[0].crash();
+        assert_eq!(nodes[1].call(&1).await.unwrap(), 3, "{moved}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_reaches_the_leader_although_its_name_leads_to_a_follower() {
     let hosts = hosts(3);
     let nodes = running(hosts.iter().map(Host::bootstrap)).await;
