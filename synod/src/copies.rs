@@ -132,7 +132,7 @@ impl Tracker {
     pub(crate) async fn finish(&mut self, peers: &Peers, update: Update, saved: Result<(), StoreError>) {
         match saved {
             Ok(()) => (self.stored, self.writes) = (update.lineage, update.writes),
-            Err(error) => tracing::warn!(%error, "cannot store the progress by which backups are recognised"),
+            Err(error) => tracing::warn!(%error, "cannot store the peers' progress in the data directory"),
         }
         peers.report_progress(self.stored.own).await;
     }

@@ -32,6 +32,11 @@ handshakes = 11
 watchers = 12
 queued_bytes = "64MiB"
 request_bytes = 2_000_000
+
+[disk]
+reserve_bytes = "1GiB"
+scrub_rate = 0
+scrub_interval = "1h"
 "#;
 
 /// Errors name the file `synod.toml`.
@@ -58,6 +63,9 @@ fn every_key_reaches_the_options_of_the_node() {
         assert_eq!(consensus.heartbeat_interval, Duration::from_millis(50));
         assert_eq!((limits.connections, limits.handshakes, limits.watchers), (10, 11, 12));
         assert_eq!((limits.queued_bytes, options.driver.max_frame_bytes), (64 << 20, 2_000_000));
+        let disk = options.disk;
+        assert_eq!((disk.reserve_bytes, disk.scrub_bytes_per_second), (Some(1 << 30), 0));
+        assert_eq!(disk.scrub_interval, Duration::from_secs(3600));
     }));
 }
 
@@ -84,6 +92,9 @@ fn every_key_has_a_variable_that_overrides_the_file() {
         ("SYNOD_LIMITS_WATCHERS", "12"),
         ("SYNOD_LIMITS_QUEUED_BYTES", "64Mi"),
         ("SYNOD_LIMITS_REQUEST_BYTES", "2 MB"),
+        ("SYNOD_DISK_RESERVE_BYTES", "1024MiB"),
+        ("SYNOD_DISK_SCRUB_RATE", "0"),
+        ("SYNOD_DISK_SCRUB_INTERVAL", "60m"),
     ];
     assert_eq!(variables.len(), KEYS.len());
     let other = "data = 'other'\nbootstrap = 'z:1'\n[tls]\ncert = 'other'";

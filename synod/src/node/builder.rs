@@ -156,7 +156,7 @@ impl<A: App> NodeBuilder<A> {
     /// # Errors
     /// See [`StartError`]. Nothing keeps running then, and a node that was joining has left the cluster again.
     pub async fn start(self, start: Start) -> Result<Node<Replica<A>>, StartError> {
-        self.run(Entry::Start(start)).await
+        self.enter(Entry::Start(start)).await
     }
 
     /// Like [`start`](Self::start), with the same list of peers on every node and at every start. Each item is the `host:port` of one node, or several with
@@ -173,7 +173,12 @@ impl<A: App> NodeBuilder<A> {
         peers: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Node<Replica<A>>, StartError> {
         let peers = bootstrap::sorted(peers.into_iter().map(Into::into).collect())?;
-        self.run(Entry::Bootstrap(peers)).await
+        self.enter(Entry::Bootstrap(peers)).await
+    }
+
+    async fn enter(self, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
+        let directory = self.storage.directory().map(std::path::Path::to_owned);
+        self.run(entry).await.map_err(|error| super::space::explain(error, directory.as_deref()))
     }
 
     async fn run(mut self, entry: Entry) -> Result<Node<Replica<A>>, StartError> {

@@ -74,12 +74,13 @@ pub(super) async fn keep<V>(group: Arc<Group<V>>, router: Router) {
 pub(super) async fn log_leaders<V>(group: Arc<Group<V>>) {
     let (mut known, own) = (None, group.place.id);
     loop {
-        let status = group.status.borrow().clone();
-        if let Some(leader) = status.leader.filter(|leader| known != Some((*leader, status.term))) {
-            tracing::info!(node = %own, term = %status.term, "node {leader} is the leader");
-            known = Some((leader, status.term));
+        let current = group.status.borrow().clone();
+        if let Some(leader) = current.leader.filter(|leader| known != Some((*leader, current.term))) {
+            tracing::info!(node = %own, term = %current.term, "node {leader} is the leader");
+            known = Some((leader, current.term));
         }
-        sleep(group.election_timeout / 2).await;
+        // The status changes with every command, so waiting for that would cost a wake-up each.
+        sleep(group.election_timeout / 20).await;
     }
 }
 
@@ -89,7 +90,7 @@ pub(super) async fn store_names<V>(group: Arc<Group<V>>, record: SharedRecord) {
     loop {
         let names = book.borrow_and_update().clone();
         if let Err(error) = record.with(move |record| record.set_names(names)).await {
-            tracing::warn!(%error, "cannot store the host names of the members");
+            tracing::warn!(%error, "cannot store the members' addresses in the data directory");
         }
         let Ok(()) = book.changed().await else { return };
     }

@@ -1,11 +1,16 @@
 //! Whose disks are full, and which writes a node refuses for that reason.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use synod_service::internal::DISK_FULL;
+use synod_transport::store::StoreError;
+use synod_wal::WalError;
 
+use crate::error::StartError;
 use crate::rpc::Response;
 
 /// [`upkeep`](super::upkeep) keeps it up to date.
@@ -75,5 +80,39 @@ impl Space {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Names the directory and the remedy if a start has failed for lack of space.
+pub(super) fn explain(error: StartError, directory: Option<&Path>) -> StartError {
+    let Some(directory) = directory else { return error };
+    let what = match &error {
+        StartError::Store(StoreError::Full) => format!("writing to {}", directory.display()),
+        StartError::Files(WalError::Io { what, kind: ErrorKind::StorageFull, .. }) => what.clone(),
+        _ => return error,
+    };
+    let damaged = directory.join("damaged");
+    let hint =
+        if damaged.exists() { format!("; check and delete {}", damaged.display()) } else { String::new() };
+    let message =
+        format!("no space left on the device. A new log needs 64 MiB, and a restart a few blocks{hint}");
+    StartError::Files(WalError::Io { what, message, kind: ErrorKind::StorageFull })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_on_a_full_disk_names_the_directory_and_what_can_be_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = || explain(StoreError::Full.into(), Some(directory.path())).to_string();
+        assert!(
+            text().contains(directory.path().to_str().unwrap()) && !text().contains("damaged"),
+            "{}",
+            text()
+        );
+        std::fs::create_dir(directory.path().join("damaged")).unwrap();
+        assert!(text().ends_with("damaged"), "{}", text());
     }
 }

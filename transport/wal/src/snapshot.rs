@@ -189,7 +189,7 @@ fn verify(path: &Path, file: Arc<dyn Handle>) -> Result<Installed, WalError> {
         let got = file.read_at(&mut tail, end).map_err(WalError::io(what()))?;
         let is_whole = got == len as usize && checksum == Some(crc32c::crc32c(&tail));
         let at = position_at(&tail, 0).filter(|_| is_whole);
-        let at = at.ok_or_else(|| damaged(end, end + u64::from(len), "the configuration is damaged"))?;
+        let at = at.ok_or_else(|| damaged(end, end + u64::from(len), "the list of members is damaged"))?;
         meta.configuration = Some((at, Bytes::from(tail).slice(16..)));
     }
     Ok(Installed { path: path.into(), file, frame: encode(&meta), meta, blocks, damage: OnceLock::new() })

@@ -71,7 +71,7 @@ impl Installed {
         let (head, tail) = &self.frame;
         for (at, expected, reason) in [
             (0, head.as_slice(), "not a snapshot"),
-            (HEAD as u64 + self.meta.len, tail, "the configuration is damaged"),
+            (HEAD as u64 + self.meta.len, tail, "the list of members is damaged"),
         ] {
             if self.read_exact(file, at, expected.len())? != expected {
                 return Err(self.damaged(at, expected.len(), reason));
