@@ -6,6 +6,7 @@ use synod_sim::invariant::{Broken, Invariant};
 use synod_sim::simulation::Simulation;
 use synod_transport::ids::{LogIndex, NodeId, Position, Term};
 use synod_transport::machine::{Machine, Role};
+use synod_transport::trace::Value;
 
 use crate::invariants::{ElectionSafety, LeaderAppendOnly, LeaderCompleteness, log_matching};
 use crate::node::LogState;
@@ -18,7 +19,7 @@ pub(crate) fn all<M: Machine + LogState>() -> Vec<Box<dyn Invariant<M>>> {
         Box::new(CheckLeaderAppendOnly::default()),
         Box::new(CheckLeaderCompleteness::default()),
         Box::new(CheckCommittedIsDurable::default()),
-        Box::new(CheckCore),
+        Box::new(CheckCore::default()),
         Box::new(CheckLeaderVotes::default()),
     ]
 }
@@ -154,8 +155,12 @@ impl<M: Machine + LogState> Invariant<M> for CheckLeaderVotes {
     }
 }
 
-/// The invariants that the core itself checks.
-struct CheckCore;
+/// The invariants that the core itself checks, and one that it would check after a crash: no snapshot has a later term than the stored one.
+#[derive(Default)]
+struct CheckCore {
+    /// Where each log began when that was checked.
+    bases: BTreeMap<NodeId, Position>,
+}
 
 impl<M: Machine + LogState> Invariant<M> for CheckCore {
     fn name(&self) -> &'static str {
@@ -164,6 +169,21 @@ impl<M: Machine + LogState> Invariant<M> for CheckCore {
 
     fn check(&mut self, simulation: &Simulation<M>, touched: NodeId) -> Result<(), Broken> {
         let Some(raft) = simulation.machine(touched) else { return Ok(()) };
-        raft.check_invariants().map_err(|fatal| Broken(fatal.to_string()))
+        raft.check_invariants().map_err(|fatal| Broken(fatal.to_string()))?;
+        let base = raft.log().base();
+        if base == Position::ZERO || self.bases.insert(touched, base) == Some(base) {
+            return Ok(());
+        }
+        let state = simulation.disk(touched).and_then(|disk| disk.durable().hard_state());
+        let stored = match state.map(|state| raft.observe_hard_state(&state)) {
+            Some(Value::Record(fields)) => fields.into_iter().find(|(name, _)| name == "term").map(|it| it.1),
+            other => other,
+        };
+        match stored {
+            Some(Value::Number(term)) if term >= base.term.get() => Ok(()),
+            _ => Err(Broken(format!(
+                "{touched:?} has a snapshot at {base:?}, but its stored term is {stored:?}"
+            ))),
+        }
     }
 }

@@ -49,7 +49,8 @@ fn a_step_that_is_not_allowed_is_explained() {
 #[test]
 fn simulated_runs_are_allowed() {
     let module = Module::read().unwrap();
-    for seed in 0..6 {
+    // The last two have no pre-vote.
+    for seed in [0, 1, 2, 3, 5, 9, 14] {
         match simulated(&module, seed, 3 + 2 * (seed % 2), None) {
             Ok(steps) => assert!(steps > 300, "seed {seed}: {steps} steps"),
             Err(error) => panic!("seed {seed}: {error}"),

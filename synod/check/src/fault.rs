@@ -39,7 +39,9 @@ synod_plant::faults! {
 
     /// Loses the locks and registers when a snapshot is restored.
     SnapshotWithoutBuiltins = "snapshot-without-builtins" breaks "nothing is lost"
-        edit("builtin::restore", "section.map(decode).transpose()", "Ok(None)");
+        edit("builtin::restore", "section.map(decode).transpose()", "Ok(None)")
+        edit("builtin::restore_streaming", "*self = state;", "*self = Self { locks: LockTable::default(), registers: CowMap::default() };
+            drop::<Self>(state);");
 
     /// A holder believes in its lease for three times its TTL.
     LongLease = "long-lease" breaks "a lock has one holder"
