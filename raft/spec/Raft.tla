@@ -488,6 +488,14 @@ Ignore(m) ==
     /\ CarryOut(m.to, Silent(node[m.to]), Without(net, m), disk[m.to], sealed[m.to], <<>>)
     /\ UNCHANGED spent
 
+(* After the leader's process has ended, a server gives up its own pre-vote for that of a better candidate. *)
+StandBack(m) ==
+    /\ ~Exact /\ m.kind = "PreVote" /\ node[m.to].role = "PreCandidate"
+    /\ \E s \in {BecomeFollower(node[m.to], node[m.to].term, 0)} :
+       \E outcome \in {Received(m.to, s, disk[m.to], m, FALSE)} :
+       \E base \in {Without(net, m)} : CarryOut(m.to, outcome, base, disk[m.to], sealed[m.to], <<>>)
+    /\ UNCHANGED spent
+
 (* A server has a complete snapshot of everything up to a position, all of which is committed. If its log lacks that entry, the
    snapshot replaces the log. Purged entries stay in this specification, but only the last one has a term. So a purge is a write that
    changes nothing here. *)

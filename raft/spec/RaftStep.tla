@@ -17,6 +17,7 @@ Hinted ==
         \/ hint.action = "Crash" /\ \E k \in {hint.count} : Crash(n, k)
         \/ hint.action = "ProposeMany" /\ \E k \in {hint.count} : ProposeMany(n, k)
         \/ hint.action = "Receive" /\ \E m \in {hint.message} : Expected(node[n], m) /\ Receive(m)
+        \/ hint.action = "Receive" /\ \E m \in {hint.message} : StandBack(m)
         \/ hint.action = "Duplicate" /\ \E m \in {hint.message} : Expected(node[n], m) /\ Duplicate(m)
         \/ hint.action = "Ignore" /\ \E m \in {hint.message} : Ignore(m)
 

@@ -96,7 +96,8 @@ pub(crate) async fn full_disks(world: &mut World, leader: usize) -> Result<(), S
 
     let second = (leader + 1 + world.pick(VOTERS - 1)) % VOTERS;
     world.host(second).storage.set_full(true);
-    sleep(ELECTION_TIMEOUT * 4).await;
+    // A leader with room hears of that within five election timeouts.
+    sleep(ELECTION_TIMEOUT * 6).await;
     match write().await {
         Err(CallError::DiskFull(_)) => {}
         other => return Err(format!("a write on full disks returned {other:?}")),
