@@ -29,6 +29,10 @@ pub(crate) struct Engine {
     pub(crate) space: SpaceWait,
 }
 
+// Only `files` lacks these, and it has no state that a panic could leave half changed.
+impl std::panic::UnwindSafe for Engine {}
+impl std::panic::RefUnwindSafe for Engine {}
+
 /// Counts since the log was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counters {
