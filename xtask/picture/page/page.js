@@ -149,7 +149,11 @@ function keepAddress() {
   clearTimeout(addressTimer);
   addressTimer = setTimeout(() => { const now = fragment(); if (now !== location.hash) history.replaceState(null, "", now); }, 150);
 }
-addEventListener("hashchange", () => { if (location.hash !== fragment()) goTo(location.hash); });
+// The timer above can overwrite the new fragment before its event arrives.
+addEventListener("hashchange", event => {
+  const { hash } = new URL(event.newURL);
+  if (hash !== fragment()) goTo(hash);
+});
 
 // ---- drawing -------------------------------------------------------------------------------------------------------
 
