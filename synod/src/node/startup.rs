@@ -182,6 +182,8 @@ async fn settle<V: Service + 'static>(
         caught_up.map_err(StartError::Refused)?;
     } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
         // The only voter needs nobody else, so it can be as ready as after its first start.
+        // With Multi-Paxos, a read can succeed before the node leads.
+        until(node, || async { group.require_leader().is_ok() }).await.map_err(StartError::Failed)?;
         until(node, is_current).await.map_err(StartError::Failed)?;
         until(node, || take_address(group)).await.map_err(StartError::Failed)?;
     }
