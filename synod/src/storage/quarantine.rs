@@ -48,7 +48,9 @@ pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
     }
     let incident = root.join(earlier.into_iter().max().unwrap_or(0).saturating_add(1).to_string());
     create(&root)?;
-    create(&incident)?;
+    // This fails if it exists, so the removal below can't reach anybody else's files.
+    fs::DirBuilder::new().mode(0o700).create(&incident)?;
+    sync_parent(&incident)?;
     if let Err(error) = fill(&incident, directory, files) {
         // The originals are still in place, and a part of a copy would only fill the disk.
         fs::remove_dir_all(&incident)?;
@@ -113,5 +115,14 @@ mod tests {
         fs::write(&files[0], "data").unwrap();
         assert!(link(directory.path(), &files).is_err());
         assert_eq!((incidents(directory.path()).unwrap(), files[0].exists()), (vec![], true));
+    }
+
+    #[test]
+    fn a_failed_attempt_keeps_an_incident_that_has_its_number() {
+        let directory = tempfile::tempdir().unwrap();
+        let earlier = directory.path().join(QUARANTINE).join(u64::MAX.to_string());
+        fs::create_dir_all(&earlier).unwrap();
+        assert!(link(directory.path(), &[directory.path().join("missing")]).is_err());
+        assert!(earlier.exists());
     }
 }
