@@ -4,4 +4,5 @@ pub mod autopilot;
 pub mod configuration;
 pub mod detector;
 pub mod gossip;
+pub mod placement;
 pub mod quorum;

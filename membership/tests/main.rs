@@ -4,6 +4,7 @@
 mod configuration;
 mod detector;
 mod gossip;
+mod placement;
 mod quorum;
 mod rules;
 

@@ -1,0 +1,106 @@
+//! The nodes by id, with their loads.
+
+use std::collections::BTreeMap;
+
+use synod_transport::ids::NodeId;
+
+use super::types::{Group, Node, State};
+
+#[derive(Clone, Debug)]
+pub(super) struct Cluster {
+    nodes: BTreeMap<NodeId, Load>,
+}
+
+/// A [`Node`] whose zone is a number.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Load {
+    pub(super) id: NodeId,
+    pub(super) zone: usize,
+    pub(super) state: State,
+    pub(super) capacity: usize,
+    pub(super) replicas: usize,
+    pub(super) leaders: usize,
+}
+
+/// Orders nodes by their replicas, fewest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    pub(super) replicas: usize,
+    scatter: u64,
+    pub(super) id: NodeId,
+}
+
+impl Cluster {
+    pub(super) fn new(nodes: impl IntoIterator<Item = Node>) -> Self {
+        let mut zones = BTreeMap::new();
+        let nodes = nodes.into_iter().map(|Node { id, zone, state, capacity, replicas, leaders }| {
+            let next = zones.len();
+            let zone = *zones.entry(zone).or_insert(next);
+            (id, Load { id, zone, state, capacity, replicas, leaders })
+        });
+        Self { nodes: nodes.collect() }
+    }
+
+    pub(super) fn get(&self, id: NodeId) -> Option<&Load> {
+        self.nodes.get(&id)
+    }
+
+    pub(super) fn with(&self, state: State) -> impl Iterator<Item = &Load> {
+        self.nodes.values().filter(move |node| node.state == state)
+    }
+
+    pub(super) fn state(&self, id: NodeId) -> State {
+        self.get(id).map_or(State::Lost, |node| node.state)
+    }
+
+    pub(super) fn leaders(&self, id: NodeId) -> usize {
+        self.get(id).map_or(0, |node| node.leaders)
+    }
+
+    pub(super) fn is_live(&self, id: NodeId) -> bool {
+        matches!(self.state(id), State::Up | State::Draining)
+    }
+
+    /// Whether `group` may be able to commit. During a move its voters aren't known: a replica that is leaving may
+    /// still vote in place of a target that died.
+    pub(super) fn may_have_majority(&self, group: &Group) -> bool {
+        self.live_holders(group) > group.replicas.len() / 2
+    }
+
+    /// Whether `group` is moving and not stuck.
+    pub(super) fn is_progressing(&self, group: &Group) -> bool {
+        group.is_moving && self.live_holders(group) > group.holders().count() / 2
+    }
+
+    pub(super) fn shift_replica(&mut self, from: Option<NodeId>, to: NodeId) {
+        self.shift(from, to, |node| &mut node.replicas);
+    }
+
+    pub(super) fn shift_leader(&mut self, from: Option<NodeId>, to: NodeId) {
+        self.shift(from, to, |node| &mut node.leaders);
+    }
+
+    fn live_holders(&self, group: &Group) -> usize {
+        group.holders().filter(|&id| self.is_live(id)).count()
+    }
+
+    fn shift(&mut self, from: Option<NodeId>, to: NodeId, field: fn(&mut Load) -> &mut usize) {
+        if let Some(count) = from.and_then(|id| self.nodes.get_mut(&id)).map(field) {
+            *count = count.saturating_sub(1);
+        }
+        if let Some(count) = self.nodes.get_mut(&to).map(field) {
+            *count = count.saturating_add(1);
+        }
+    }
+}
+
+impl Load {
+    /// Ties are broken differently at each load. By id alone, the same few nodes would share all their groups, and
+    /// would have to rebuild a lost one of them without help.
+    pub(super) fn rank(&self) -> Rank {
+        const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+        let mix = |value: u64| (value ^ (value >> 32)).wrapping_mul(GOLDEN_RATIO);
+        let scatter = mix(mix(mix(self.id.get()).wrapping_add(self.replicas as u64)));
+        Rank { replicas: self.replicas, scatter, id: self.id }
+    }
+}
