@@ -98,6 +98,9 @@ impl Placement {
     /// A group gets at most one [`Step::Move`] or [`Step::Add`], and only if it has a live majority. One that is moving gets
     /// none, unless one of its replicas is lost. Balancing waits for a call that has no more urgent moves.
     ///
+    /// While a group has a replica on a node that is down, only its lost and missing replicas are made up for. Any other
+    /// move would stall, because a configuration doesn't shrink by a live voter while a dead one stays.
+    ///
     /// A move counts against `moves_per_node` on every live node of its group, since any of them may have to send the
     /// snapshot. So do groups that are already moving, unless they are stuck without a live majority. Each node gains at
     /// most `leads_per_node` leaders through [`Step::Lead`], and a node that is up gives up at most as many.

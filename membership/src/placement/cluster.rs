@@ -8,7 +8,8 @@ use super::types::{Group, Node, State};
 
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
-    nodes: BTreeMap<NodeId, Load>,
+    /// Invariant: sorted by id, without duplicates.
+    nodes: Vec<Load>,
 }
 
 /// A [`Node`] whose zone is a number.
@@ -38,15 +39,15 @@ impl Cluster {
             let zone = *zones.entry(zone).or_insert(next);
             (id, Load { id, zone, state, capacity, replicas, leaders })
         });
-        Self { nodes: nodes.collect() }
+        Self { nodes: nodes.collect::<BTreeMap<_, _>>().into_values().collect() }
     }
 
     pub(super) fn get(&self, id: NodeId) -> Option<&Load> {
-        self.nodes.get(&id)
+        self.nodes.get(self.position(id)?)
     }
 
     pub(super) fn with(&self, state: State) -> impl Iterator<Item = &Load> {
-        self.nodes.values().filter(move |node| node.state == state)
+        self.nodes.iter().filter(move |node| node.state == state)
     }
 
     pub(super) fn state(&self, id: NodeId) -> State {
@@ -80,15 +81,27 @@ impl Cluster {
         self.shift(from, to, |node| &mut node.leaders);
     }
 
+    fn get_mut(&mut self, id: NodeId) -> Option<&mut Load> {
+        self.position(id).and_then(|position| self.nodes.get_mut(position))
+    }
+
+    /// Planning spends most of its time here. Ids are usually consecutive, which saves the search.
+    fn position(&self, id: NodeId) -> Option<usize> {
+        let offset = id.get().checked_sub(self.nodes.first()?.id.get())?;
+        let guess =
+            usize::try_from(offset).ok().filter(|&at| self.nodes.get(at).is_some_and(|it| it.id == id));
+        guess.or_else(|| self.nodes.binary_search_by_key(&id, |node| node.id).ok())
+    }
+
     fn live_holders(&self, group: &Group) -> usize {
         group.holders().filter(|&id| self.is_live(id)).count()
     }
 
     fn shift(&mut self, from: Option<NodeId>, to: NodeId, field: fn(&mut Load) -> &mut usize) {
-        if let Some(count) = from.and_then(|id| self.nodes.get_mut(&id)).map(field) {
+        if let Some(count) = from.and_then(|id| self.get_mut(id)).map(field) {
             *count = count.saturating_sub(1);
         }
-        if let Some(count) = self.nodes.get_mut(&to).map(field) {
+        if let Some(count) = self.get_mut(to).map(field) {
             *count = count.saturating_add(1);
         }
     }

@@ -20,7 +20,11 @@ pub(super) fn plan(cluster: &mut Cluster, groups: &mut [Cow<'_, Group>], limit: 
     }
     // Repairs go to the emptiest nodes, so balancing meanwhile would only add moves.
     if planner.steps.is_empty() {
-        planner.balance(groups);
+        planner.balance(groups, true);
+    }
+    // A node whose groups can't move distorts the mean of its zone.
+    if planner.moves.is_empty() && planner.has_uneven_zone() {
+        planner.balance(groups, false);
     }
     planner.steps
 }
@@ -85,7 +89,7 @@ impl<'a> Planner<'a> {
             Goal::ReplaceLost => (Some(first(State::Lost)?), None),
             Goal::AddMissing if group.replicas.len() < group.wanted => (None, None),
             Goal::AddMissing => return None,
-            Goal::Drain => (Some(first(State::Draining)?), None),
+            Goal::Drain => (Some(first(State::Draining).filter(|_| first(State::Down).is_none())?), None),
             Goal::Spread => self.most_crowded(group).map(|(crowding, id)| (Some(id), Some(crowding)))?,
         };
         if !self.may_start(group) || (goal == Goal::Spread && !self.is_settled(group)) {
@@ -99,9 +103,9 @@ impl<'a> Planner<'a> {
 
     /// Moves replicas from the fullest nodes to the emptiest.
     ///
-    /// A source must be at or above the mean of its zone, and a target at or below. Otherwise, while the emptiest nodes
-    /// are busy, replicas would go to nodes that have to pass them on.
-    fn balance(&mut self, groups: &mut [Cow<'_, Group>]) {
+    /// With `across_mean`, a source must be at or above the mean of its zone, and a target at or below. Otherwise, while
+    /// the emptiest nodes are busy, replicas would go to nodes that have to pass them on.
+    fn balance(&mut self, groups: &mut [Cow<'_, Group>], across_mean: bool) {
         let mut means = self.means();
         let mut held = BTreeMap::<_, Vec<_>>::new();
         for (index, group) in groups.iter().enumerate() {
@@ -110,15 +114,16 @@ impl<'a> Planner<'a> {
         let mut sources: BinaryHeap<_> = self.cluster.with(State::Up).map(Load::rank).collect();
         while let Some(Rank { id, .. }) = sources.pop() {
             let (Some(&from), Some(held)) = (self.cluster.get(id), held.get_mut(&id)) else { continue };
-            let mean_of = |zone| means.get(&zone).copied().unwrap_or_default();
+            let mean_of = |zone| means.get(&zone).copied().filter(|_| across_mean);
             let helps = |zone, to: &Target| {
                 !to.is_busy
-                    && to.rank.replicas as f64 <= mean_of(zone)
+                    && mean_of(zone).is_none_or(|mean| to.rank.replicas as f64 <= mean)
                     && to.rank.replicas < from.replicas.saturating_sub(1)
             };
             let has_target =
                 self.targets.iter().any(|(&zone, nodes)| nodes.first().is_some_and(|to| helps(zone, to)));
-            if !has_target || self.is_busy(id) || (from.replicas as f64) < mean_of(from.zone) {
+            let is_below = mean_of(from.zone).is_some_and(|mean| (from.replicas as f64) < mean);
+            if !has_target || is_below || self.is_busy(id) {
                 continue;
             }
             while let Some(group) = held.pop().and_then(|index| groups.get_mut(index)) {
@@ -130,6 +135,13 @@ impl<'a> Planner<'a> {
                 }
             }
         }
+    }
+
+    fn has_uneven_zone(&self) -> bool {
+        self.cluster.with(State::Up).any(|from| {
+            let emptiest = self.targets.get(&from.zone).and_then(BTreeSet::first);
+            emptiest.is_some_and(|to| to.rank.replicas < from.replicas.saturating_sub(1))
+        })
     }
 
     /// The mean load of each zone's targets.
@@ -183,10 +195,10 @@ impl<'a> Planner<'a> {
         has_budget && self.cluster.may_have_majority(group)
     }
 
-    /// Whether `group` is at rest and waits for no repair, which a less urgent move would delay.
+    /// Whether `group` is at rest, complete and on nodes that are up. Otherwise a move would delay a repair, or stall.
     fn is_settled(&self, group: &Group) -> bool {
-        let stays = |&id: &NodeId| matches!(self.cluster.state(id), State::Up | State::Down);
-        !group.is_moving && group.replicas.len() >= group.wanted && group.replicas.iter().all(stays)
+        let is_up = |&id: &NodeId| self.cluster.state(id) == State::Up;
+        !group.is_moving && group.replicas.len() >= group.wanted && group.replicas.iter().all(is_up)
     }
 
     fn is_busy(&self, id: NodeId) -> bool {

@@ -154,6 +154,29 @@ fn a_group_without_a_live_majority_stays() {
 }
 
 #[test]
+fn a_drain_waits_until_a_replica_that_is_down_returns() {
+    let mut world = World::new("aaaa");
+    world.nodes[1].state = State::Draining;
+    world.nodes[2].state = State::Down;
+    world.add(&[0, 1, 2]);
+    assert_eq!(world.round(8, 8), []);
+    world.nodes[2].state = State::Up;
+    assert_eq!(world.round(8, 8), [moved(0, 1, 3)]);
+}
+
+#[test]
+fn a_node_whose_groups_cannot_move_does_not_hold_up_the_others() {
+    let mut world = World::new("aaaa");
+    world.nodes[3].state = State::Down;
+    for _ in 0..20 {
+        world.add(&[0, 3]);
+    }
+    world.add(&[1]);
+    world.add(&[1]);
+    assert_eq!(world.round(8, 8), [moved(21, 1, 2)]);
+}
+
+#[test]
 fn extreme_input_causes_no_panic() {
     let mut nodes = [1, 1, 2, u64::MAX].map(|id| Node::new(NodeId::new(id)));
     (nodes[1].replicas, nodes[1].leaders) = (usize::MAX, usize::MAX);

@@ -86,9 +86,11 @@ fn check_replicas(world: &World, group: &Group) {
     let is_free = |node: &&Node| {
         node.state == State::Up && node.replicas < node.capacity && !group.replicas.contains(&node.id)
     };
+    let has = |state| group.replicas.iter().any(|&id| world.node(id).state == state);
     for to in world.nodes.iter().filter(is_free) {
+        assert!(!has(State::Lost));
         assert!(group.replicas.len() >= group.wanted);
-        for from in group.replicas.iter().map(|&id| world.node(id)).filter(|node| node.state != State::Down) {
+        for from in group.replicas.iter().map(|&id| world.node(id)).filter(|_| !has(State::Down)) {
             assert_eq!(from.state, State::Up);
             let others = |zone| {
                 group.replicas.iter().filter(|&&id| id != from.id && world.node(id).zone == zone).count()

@@ -125,7 +125,8 @@ impl World {
         let source = from.map(|id| self.node(id).state);
         assert!(self.live(&old) > old.replicas.len() / 2);
         assert!(!old.is_moving || source == Some(State::Lost));
-        assert_ne!(source, Some(State::Down));
+        let has_down = old.replicas.iter().any(|&id| self.node(id).state == State::Down);
+        assert!(!has_down || matches!(source, None | Some(State::Lost)));
         assert_eq!(self.node(to).state, State::Up);
         assert!(holders(&old).all(|id| id != to));
         assert!(from.map_or(old.replicas.len() < old.wanted, |id| old.replicas.contains(&id)));
