@@ -15,7 +15,7 @@ use crate::device::{Device, Place, segment_name};
 use crate::error::{Damage, WalError};
 use crate::extents::{Extent, Extents, unreadable};
 use crate::files::{Files, Handle, lock_dir};
-use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder};
+use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder, shared_version};
 use crate::log::{Log, Slot, decode_entry};
 use crate::options::Options;
 use crate::recover::{self, Recovery};
@@ -73,6 +73,20 @@ impl Engine {
         options: &Options,
     ) -> Result<(Arc<Self>, Recovery), WalError> {
         options.check()?;
+        let (engine, recovery) = Self::open_any_kind(files, dir, options)?;
+        if shared_version(engine.with_log(|log| log.index.hard_state)).is_some() {
+            let found = "a log that many groups share, not a single log";
+            return Err(WalError::WrongKind { dir: dir.into(), found });
+        }
+        Ok((engine, recovery))
+    }
+
+    /// Opens a single or a shared log, and doesn't check the options.
+    pub(crate) fn open_any_kind(
+        files: Arc<dyn Files>,
+        dir: &Path,
+        options: &Options,
+    ) -> Result<(Arc<Self>, Recovery), WalError> {
         let lock = lock_dir(&*files, dir)?;
         let opened = recover::open(Arc::clone(&files), dir, options.segment_bytes)?;
         let space = opened.device.space.clone();
@@ -120,6 +134,16 @@ impl Engine {
             shared.log.apply(&mut batch);
             Ok(bytes)
         })
+    }
+
+    /// Lets `apply` add a valid batch and return its size in bytes. It is called only if the log takes the batch.
+    pub(crate) fn submit_unchecked(&self, apply: impl FnOnce(&mut Log) -> usize) -> Result<u64, StoreError> {
+        self.queue.submit(|shared, _, room| room.map(|()| apply(&mut shared.log)))
+    }
+
+    /// The newest segment that is known to be damaged.
+    pub(crate) fn newest_damaged(&self) -> Option<u64> {
+        self.queue.with(|shared| shared.extents.damaged.keys().next_back().copied())
     }
 
     /// If the segment is the current one, the log leaves it at once.

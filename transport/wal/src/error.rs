@@ -38,6 +38,15 @@ pub enum WalError {
         /// The highest version that this program reads.
         supported: u32,
     },
+    /// A shared log was opened as a single one, or the other way round. Nothing that was durable has changed.
+    #[error("{dir} contains {found}")]
+    #[non_exhaustive]
+    WrongKind {
+        /// The directory.
+        dir: PathBuf,
+        /// What it contains.
+        found: &'static str,
+    },
 }
 
 impl WalError {

@@ -80,6 +80,16 @@ pub(crate) const MAX_NUMBER: u64 = u64::MAX / 4;
 /// The most bytes in one record.
 pub(crate) const RECORD_MAX: usize = 1 << 30;
 
+/// The hard state of a log that carries a [`SharedLog`](crate::SharedLog), without its last byte, which is the version.
+pub(crate) const SHARED_MAGIC: &[u8] = b"synod: a log that many groups share, in version";
+
+/// The version of the shared log that this hard state marks, if it marks one.
+pub(crate) fn shared_version(hard_state: Option<HardState>) -> Option<u8> {
+    let hard_state = hard_state?;
+    let (version, magic) = hard_state.as_bytes().split_last()?;
+    (magic == SHARED_MAGIC).then_some(*version)
+}
+
 /// The type of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {

@@ -37,7 +37,7 @@ pub(crate) struct Index {
     /// Position of the last entry if `slots` is empty.
     last_if_empty: Position,
     /// The entries that contain configurations.
-    configurations: Vec<(Position, Bytes)>,
+    pub(crate) configurations: Vec<(Position, Bytes)>,
 }
 
 const TRUNCATE: u8 = 1;

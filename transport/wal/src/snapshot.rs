@@ -14,6 +14,7 @@
 //! A new snapshot is written to `snapshot.synod.tmp`. Once it is complete, it gets its header, is synced, and is renamed.
 
 pub(crate) mod installed;
+mod reopened;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ use crate::format::{later_version, position_at, put, put_position, u32_at, u64_a
 use crate::scrub::{Latest, Scrubber};
 use crate::state::{fatal, open_dir};
 use installed::{Blocks, HEAD, Installed};
+use reopened::Reopened;
 
 const MAGIC: [u8; 8] = *b"synodsnp";
 const NAME: &str = "snapshot";
@@ -43,6 +45,9 @@ const CHUNK: usize = 1 << 20;
 pub struct FileSnapshotStore {
     files: Arc<dyn Files>,
     dir: PathBuf,
+    path: PathBuf,
+    /// Whether files are closed after each operation.
+    closes_files: bool,
     limit: u64,
     latest: Arc<Latest>,
     incoming: Option<Incoming>,
@@ -86,7 +91,27 @@ impl FileSnapshotStore {
         let newest = file.map(|file| verify(&path, file).map(Arc::new)).transpose()?;
         owned::remove_legacy(&*files, &dir.join("incoming.tmp"), MAGIC)?;
         let latest = Arc::new(Latest { files: Arc::clone(&files), installed: Mutex::new(newest) });
-        Ok(Self { files, dir: dir.into(), limit, latest, incoming: None, failed: None, _lock: lock })
+        let (dir, closes_files) = (dir.into(), false);
+        Ok(Self { files, dir, path, closes_files, limit, latest, incoming: None, failed: None, _lock: lock })
+    }
+
+    /// Opens one of many stores in a directory that the caller has locked. It keeps no file open, and looks for its snapshot only if that
+    /// `may_exist`.
+    pub(crate) fn open_among_many(
+        files: Arc<dyn Files>,
+        (dir, name): (&Path, &str),
+        limit: u64,
+        may_exist: bool,
+        lock: Box<dyn Send + Sync>,
+    ) -> Result<Self, WalError> {
+        let path = dir.join(name);
+        let file = if may_exist { open_if_exists(&*files, &path) } else { Ok(None) };
+        let file = file.map_err(WalError::io(format!("opening {}", path.display())))?;
+        let newest = file.map(|file| verify(&path, file)).transpose()?;
+        let newest = newest.map(|it| Arc::new(Installed { file: Reopened::at(&files, &path), ..it }));
+        let latest = Arc::new(Latest { files: Arc::clone(&files), installed: Mutex::new(newest) });
+        let (dir, closes_files) = (dir.into(), true);
+        Ok(Self { files, dir, path, closes_files, limit, latest, incoming: None, failed: None, _lock: lock })
     }
 
     /// Returns a scrubber for whichever snapshot is the latest.
@@ -103,11 +128,15 @@ impl FileSnapshotStore {
         if self.latest.lock().take().is_none() {
             return Ok(());
         }
-        let path = self.dir.join(NAME);
-        let removed = owned::check(&*self.files, &path, MAGIC)
-            .and_then(|()| self.files.remove(&path))
+        let removed = owned::check(&*self.files, &self.path, MAGIC)
+            .and_then(|()| self.files.remove(&self.path))
             .and_then(|()| self.files.sync_dir(&self.dir));
         removed.map_err(|error| self.fail(&error))
+    }
+
+    /// Whether a snapshot has the final name, durably or not.
+    pub(crate) fn has_file(&self) -> bool {
+        self.latest.lock().is_some()
     }
 
     fn check_alive(&self) -> Result<(), StoreError> {
@@ -134,11 +163,16 @@ impl FileSnapshotStore {
     }
 
     /// Writes the frame of a complete snapshot, and gives it its name. That isn't durable yet.
-    fn publish(&self, new: Installed, replaces_damage: bool) -> std::io::Result<()> {
+    fn publish(&self, mut new: Installed, replaces_damage: bool) -> std::io::Result<()> {
         let (head, tail) = &new.frame;
         new.file.write_at(tail, HEAD as u64 + new.meta.len)?;
         new.file.write_at(head, 0)?;
         new.file.sync_data()?;
+        if self.closes_files {
+            // The kernel may forget a failed write-back while nobody has the file open. The sync succeeds then.
+            verify(&self.temporary(), self.files.open(&self.temporary())?).map_err(std::io::Error::other)?;
+            new.file = Reopened::at(&self.files, &new.path);
+        }
         owned::check_unless_damaged(&*self.files, &new.path, MAGIC, replaces_damage)?;
         let mut latest = self.latest.lock();
         self.files.rename(&self.temporary(), &new.path)?;
@@ -150,7 +184,7 @@ impl FileSnapshotStore {
     }
 
     fn temporary(&self) -> PathBuf {
-        owned::temporary(&self.dir.join(NAME))
+        owned::temporary(&self.path)
     }
 }
 
@@ -239,6 +273,7 @@ impl SnapshotStore for FileSnapshotStore {
         self.check_alive()?;
         let created = self.files.create(&self.temporary(), 0);
         let file = created.map_err(|error| self.fail_incoming(&error))?;
+        let file = if self.closes_files { Reopened::at(&self.files, &self.temporary()) } else { file };
         self.incoming = Some(Incoming { at, file, len: 0, checksum: 0, blocks: Blocks::default() });
         Ok(())
     }
@@ -267,7 +302,7 @@ impl SnapshotStore for FileSnapshotStore {
         let is_damaged = old.as_ref().is_some_and(|(_, is_damaged)| *is_damaged);
         let must_exceed = old.map(|(meta, _)| meta).filter(|old| !(is_damaged && old.at == at));
         check_install(&announced, (at, len, checksum), must_exceed.as_ref())?;
-        let (path, frame) = (self.dir.join(NAME), encode(&announced));
+        let (path, frame) = (self.path.clone(), encode(&announced));
         let new = Installed { path, file, meta: announced, frame, blocks, damage: OnceLock::new() };
         self.publish(new, is_damaged).map_err(|error| self.fail_incoming(&error))?;
         self.files.sync_dir(&self.dir).map_err(|error| self.fail(&error))

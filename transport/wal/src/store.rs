@@ -60,8 +60,7 @@ impl WalStore {
         spawn: impl FnOnce(SyncWork),
     ) -> Result<(Self, Recovery), WalError> {
         let (engine, recovery) = Engine::open(files, dir, options)?;
-        let thread = SyncThread(Arc::clone(&engine));
-        spawn(Box::new(move || thread.0.queue.write_until_closed()));
+        spawn(sync_work(&engine));
         Ok((Self { engine, submitted: WriteId::ZERO, reported: 0 }, recovery))
     }
 
@@ -99,6 +98,12 @@ impl Drop for WalStore {
         self.engine.space.set_enabled(false);
         self.engine.queue.close();
     }
+}
+
+/// The work of a log's sync thread.
+pub(crate) fn sync_work(engine: &Arc<Engine>) -> SyncWork {
+    let thread = SyncThread(Arc::clone(engine));
+    Box::new(move || thread.0.queue.write_until_closed())
 }
 
 /// Notices the end of the sync thread, even if it never ran.

@@ -1,6 +1,6 @@
 //! The log on disks that fail, lose power or damage data.
 //!
-//! `checks`, `disk` and `support` are also part of `synod-wal-check`, which runs the checks with planted faults.
+//! `checks`, `shared_checks`, `disk` and `support` are also part of `synod-wal-check`, which runs the checks with planted faults.
 
 mod checks;
 mod crash;
@@ -9,6 +9,9 @@ mod damage;
 mod disk;
 mod opening;
 mod running;
+mod shared;
+mod shared_checks;
+mod shared_snapshots;
 mod sharing;
 mod stores;
 mod support;

@@ -43,8 +43,9 @@ impl Wal {
     /// Opens a log and reads all of it. Creates the directory if it doesn't exist. O(bytes in the log).
     ///
     /// # Errors
-    /// [`WalError::Locked`], [`WalError::Corrupt`], [`WalError::Newer`], [`WalError::Io`], [`WalError::Options`]. Nothing was
-    /// changed, except that a torn tail may already be gone after [`WalError::Io`].
+    /// [`WalError::Locked`], [`WalError::Corrupt`], [`WalError::Newer`], [`WalError::Io`], [`WalError::Options`],
+    /// [`WalError::WrongKind`]. Nothing was changed, except that a torn tail may already be gone after [`WalError::Io`] and
+    /// [`WalError::WrongKind`].
     pub fn open(dir: impl AsRef<Path>, options: &Options) -> Result<(Self, Recovery), WalError> {
         Self::open_on(Arc::new(RealFiles), &absolute(dir.as_ref())?, options)
     }

@@ -34,7 +34,12 @@ pub(crate) fn remove_unfinished(
 
 /// Frees the space of an unfinished file, if there is one.
 pub(crate) fn discard(files: &dyn Files, path: &Path) -> Result<(), WalError> {
-    remove_if(files, &temporary(path), || Ok(true))
+    remove_regular(files, &temporary(path))
+}
+
+/// Removes a regular file, whatever it contains.
+pub(crate) fn remove_regular(files: &dyn Files, path: &Path) -> Result<(), WalError> {
+    remove_if(files, path, || Ok(true))
 }
 
 /// Removes an unfinished segment or snapshot of an earlier release, which can be large. Others might use such a name too, so

@@ -93,6 +93,11 @@ impl Disk {
         self.inner().bytes_written
     }
 
+    /// How many files are open. Each has a reference to the disk, and so has the lock.
+    pub(crate) fn open_files(&self) -> usize {
+        Arc::strong_count(&self.0) - 1 - usize::from(self.inner().is_locked)
+    }
+
     /// What a power cut leaves, on a disk that works again. Of the unsynced writes, none, all or some sectors survive. The
     /// last write may also end at any byte.
     pub(crate) fn after_power_cut(&self, rng: &mut Rng) -> Arc<Self> {

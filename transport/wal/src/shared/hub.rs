@@ -1,0 +1,195 @@
+//! What the handles and the two threads share, and who holds the lock when.
+//!
+//! The lock is taken before the engine's. It is never held during I/O, or while a waker is woken or dropped.
+
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Wake, Waker};
+
+use synod_transport::ids::LogIndex;
+use synod_transport::log::Entry;
+use synod_transport::store::StoreError;
+
+use super::contents::Slot;
+use super::rewrite::{Chunk, Rewriter};
+use super::state::State;
+use crate::engine::Engine;
+use crate::options::Options;
+use crate::store::SyncWork;
+
+pub(crate) struct Hub {
+    pub(crate) engine: Arc<Engine>,
+    locked: Mutex<Locked>,
+    /// Notified when there is space to reclaim, and when the log closes.
+    work: Condvar,
+}
+
+pub(super) struct Locked {
+    pub(super) state: State,
+    rewriter: Rewriter,
+    is_closed: bool,
+}
+
+impl Hub {
+    pub(super) fn start(engine: Arc<Engine>, state: State, options: &Options) -> Arc<Self> {
+        let locked = Mutex::new(Locked { state, rewriter: Rewriter::new(options), is_closed: false });
+        let hub = Arc::new(Self { engine, locked, work: Condvar::new() });
+        Arc::new(Receipts(Arc::downgrade(&hub))).wake();
+        hub
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Locked> {
+        self.locked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells both threads to end.
+    pub(super) fn close(&self) {
+        self.lock().is_closed = true;
+        self.work.notify_all();
+        self.engine.space.set_enabled(false);
+        self.engine.queue.close();
+    }
+
+    fn fail(&self, error: StoreError) {
+        let wakers = self.lock().state.fail(error);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Reads entries of a group as described at [`LogStore::read`](synod_transport::store::LogStore::read).
+    pub(super) fn read(
+        &self,
+        id: u64,
+        range: (LogIndex, LogIndex),
+        max_bytes: usize,
+        out: &mut Vec<Entry>,
+    ) -> Result<(), StoreError> {
+        let mut slots = self.locate(id, range, max_bytes)?;
+        loop {
+            let Err(error) = self.read_slots(range.0, &slots, out) else { return Ok(()) };
+            // The entries may have been rewritten since, and their old copies purged.
+            let current = self.locate(id, range, max_bytes)?;
+            if current == slots {
+                return Err(match error {
+                    StoreError::Fatal(why) if self.engine.newest_damaged().is_some() => {
+                        StoreError::Damaged(why)
+                    }
+                    error => error,
+                });
+            }
+            slots = current;
+        }
+    }
+
+    fn locate(
+        &self,
+        id: u64,
+        (first, last): (LogIndex, LogIndex),
+        max_bytes: usize,
+    ) -> Result<Vec<Slot>, StoreError> {
+        let state = &mut self.lock().state;
+        let contents = &state.group(id).contents;
+        if first > last || contents.slot(first).is_none() || contents.slot(last).is_none() {
+            return Err(StoreError::Missing { first, last });
+        }
+        let (mut slots, mut bytes) = (Vec::new(), 0usize);
+        for (slot, _) in contents.slots_from(first).zip(first.get()..=last.get()) {
+            if !slots.is_empty() && bytes.saturating_add(slot.len as usize) > max_bytes {
+                break;
+            }
+            bytes = bytes.saturating_add(slot.len.max(1) as usize);
+            slots.push(*slot);
+        }
+        Ok(slots)
+    }
+
+    /// Appends the entries in these slots to `out`, with indexes from `first` on. After an error, `out` is unchanged.
+    fn read_slots(&self, first: LogIndex, slots: &[Slot], out: &mut Vec<Entry>) -> Result<(), StoreError> {
+        let before = out.len();
+        for run in slots.chunk_by(|slot, next| slot.underlying().next() == next.underlying()) {
+            let Some((from, to)) = run.first().zip(run.last()) else { continue };
+            let read = self.engine.read(from.underlying(), to.underlying(), usize::MAX, out);
+            read.inspect_err(|_| out.truncate(before))?;
+        }
+        let added = out.get_mut(before..).unwrap_or_default();
+        added.iter_mut().zip(0..).for_each(|(entry, offset)| entry.position.index = first.plus(offset));
+        Ok(())
+    }
+
+    /// The first half of a step of reclaiming: returns a chunk to rewrite, and its entries if they can be read.
+    pub(crate) fn read_chunk(&self) -> Option<(Chunk, Option<Vec<Entry>>)> {
+        let planned = {
+            let Locked { state, rewriter, is_closed } = &mut *self.lock();
+            if *is_closed || !rewriter.has_work(state, &self.engine) {
+                return None;
+            }
+            rewriter.plan(state, &self.engine)
+        };
+        let chunk = planned.unwrap_or_else(|error| {
+            self.fail(error);
+            None
+        })?;
+        let mut entries = Vec::new();
+        let is_read = self.read_slots(chunk.first, &chunk.slots, &mut entries).is_ok();
+        Some((chunk, is_read.then_some(entries)))
+    }
+
+    /// The second half.
+    pub(crate) fn write_chunk(&self, (chunk, entries): (Chunk, Option<Vec<Entry>>)) {
+        let written = {
+            let Locked { state, rewriter, is_closed } = &mut *self.lock();
+            if *is_closed { Ok(()) } else { rewriter.finish(state, &self.engine, (&chunk, entries)) }
+        };
+        written.unwrap_or_else(|error| self.fail(error));
+    }
+
+    /// Returns false once the log is closed.
+    fn wait_for_work(&self) -> bool {
+        let is_idle = |it: &mut Locked| !it.is_closed && !it.rewriter.has_work(&it.state, &self.engine);
+        !self.work.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner).is_closed
+    }
+}
+
+/// The engine's waker. The sync thread hands out the receipts itself, which saves a thread switch for each sync.
+struct Receipts(Weak<Hub>);
+
+impl Wake for Receipts {
+    fn wake(self: Arc<Self>) {
+        let Some(hub) = self.0.upgrade() else { return };
+        let (waker, mut reported) = (Waker::from(self), hub.lock().state.durable);
+        loop {
+            match hub.engine.queue.poll(reported, &waker) {
+                Ok(Some(durable)) => reported = durable,
+                Ok(None) => return,
+                Err(error) => return hub.fail(error),
+            }
+            let mut locked = hub.lock();
+            let wakers = locked.state.synced(reported);
+            let has_work = locked.rewriter.has_work(&locked.state, &hub.engine);
+            drop(locked);
+            wakers.into_iter().for_each(Waker::wake);
+            if has_work {
+                hub.work.notify_one();
+            }
+        }
+    }
+}
+
+/// The work of the thread that reclaims space.
+pub(super) fn reclaim_work(hub: &Arc<Hub>) -> SyncWork {
+    let thread = ReclaimThread(Arc::clone(hub));
+    Box::new(move || {
+        while thread.0.wait_for_work() {
+            if let Some(chunk) = thread.0.read_chunk() {
+                thread.0.write_chunk(chunk);
+            }
+        }
+    })
+}
+
+/// Notices the end of that thread, even if it never ran.
+struct ReclaimThread(Arc<Hub>);
+
+impl Drop for ReclaimThread {
+    fn drop(&mut self) {
+        self.0.fail(StoreError::Fatal("the thread that reclaims space has ended".to_owned()));
+    }
+}
