@@ -2,14 +2,17 @@
 //! a blocking task, together with everything that it needs, and gets all of it back when the task ends. Nothing is shared, so
 //! there is nothing to lock.
 
+use core::any::Any;
 use core::future::{Future, poll_fn};
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use tokio::sync::oneshot;
+use tokio::task::{JoinError, JoinHandle};
 
 use crate::error::NodeError;
+use crate::workers::{Workers, spawn};
 
 /// Something that works on a blocking task.
 pub(crate) trait Work: Send + 'static {
@@ -27,7 +30,9 @@ type Ended<W> = Result<Box<W>, NodeError>;
 /// Work that is either here or with a blocking task.
 pub(crate) struct Background<W> {
     here: Option<Box<W>>,
-    task: Option<JoinHandle<Ended<W>>>,
+    task: Option<Task<Ended<W>>>,
+    /// The pool for the tasks, if any.
+    pub(crate) workers: Option<Workers>,
     /// The outcome if there was no task.
     ended: Option<Ended<W>>,
     /// Whether the driver does the work itself.
@@ -42,6 +47,7 @@ impl<W: Work> Background<W> {
         Self {
             here: Some(Box::new(work)),
             task: None,
+            workers: None,
             ended: None,
             is_inline: false,
             is_inline_if_short: false,
@@ -68,7 +74,7 @@ impl<W: Work> Background<W> {
             return;
         }
         self.has_used_threads = true;
-        match spawn(move || work.run().map(|()| work)) {
+        match Task::start(self.workers.as_ref(), move || work.run().map(|()| work)) {
             Ok(task) => self.task = Some(task),
             Err(error) => self.ended = Some(Err(error)),
         }
@@ -81,9 +87,9 @@ impl<W: Work> Background<W> {
             return Poll::Ready(Ok(()));
         }
         let Some(task) = &mut self.task else { return Poll::Pending };
-        let ended = ready!(Pin::new(task).poll(cx));
+        let ended = ready!(task.poll(cx));
         self.task = None;
-        self.here = Some(ended.map_err(|error| failure(&error))??);
+        self.here = Some(ended??);
         Poll::Ready(Ok(()))
     }
 
@@ -99,16 +105,45 @@ impl<W: Work> Background<W> {
     pub(crate) async fn release(&mut self) {
         let Some(work) = self.here.take_if(|_| self.has_used_threads) else { return };
         // Without a thread, or in a runtime that shuts down, tokio drops it instead.
-        let Ok(task) = spawn(move || drop(work)) else { return };
-        if let Some(error) = task.await.err().filter(JoinError::is_panic) {
+        let Ok(mut task) = Task::start(self.workers.as_ref(), move || drop(work)) else { return };
+        if let Err(NodeError::Panicked(error)) = poll_fn(|cx| task.poll(cx)).await {
             tracing::error!(%error, "the service has panicked while it was dropped");
         }
     }
 }
 
-/// Tokio panics if it has no thread and can't start one.
-fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<JoinHandle<T>, NodeError> {
-    catch_unwind(AssertUnwindSafe(|| spawn_blocking(work))).map_err(|_| NodeError::NoThread)
+/// A job on a blocking task of its own, or in a pool.
+enum Task<T> {
+    Own(JoinHandle<T>),
+    Pooled(oneshot::Receiver<Result<T, NodeError>>),
+}
+
+impl<T: Send + 'static> Task<T> {
+    fn start(workers: Option<&Workers>, job: impl FnOnce() -> T + Send + 'static) -> Result<Self, NodeError> {
+        let Some(workers) = workers else { return spawn(job).map(Self::Own) };
+        let (sender, receiver) = oneshot::channel();
+        workers.submit(Box::new(move || {
+            let outcome = catch_unwind(AssertUnwindSafe(job));
+            // The driver may have gone.
+            let _ = sender.send(outcome.map_err(|panic| NodeError::Panicked(panic_text(&*panic).into())));
+        }))?;
+        Ok(Self::Pooled(receiver))
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, NodeError>> {
+        match self {
+            Self::Own(task) => Pin::new(task).poll(cx).map_err(|error| failure(&error)),
+            Self::Pooled(job) => {
+                Pin::new(job).poll(cx).map(|it| it.unwrap_or(Err(NodeError::RuntimeShutdown)))
+            }
+        }
+    }
+}
+
+/// The message of a panic.
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 /// Only a runtime that shuts down cancels a blocking task.

@@ -44,6 +44,7 @@ use crate::timer::Timer;
 use crate::transfers::{Transfers, check_end, check_log};
 use crate::turn::Turn;
 use crate::waiting::{Proposals, Reads};
+use crate::workers::Workers;
 
 /// The shortest time between two timeouts. Tokio's timer is no more precise, and a machine that asks for a time in the past
 /// must not keep the driver busy.
@@ -145,6 +146,15 @@ where
     #[must_use]
     pub fn with_snapshots(mut self, store: impl SnapshotStore + Send + 'static) -> Self {
         self.snapshots = Transfers::new(Some(Box::new(store)));
+        self
+    }
+
+    /// Runs the service on one pool and the snapshot store on another, which many drivers can share. Call it after
+    /// [`with_snapshots`](Self::with_snapshots). With two pools, slow snapshots don't delay commands.
+    #[must_use]
+    pub fn with_workers(mut self, service: &Workers, snapshots: &Workers) -> Self {
+        self.service.workers = Some(service.clone());
+        self.snapshots.work_on(snapshots);
         self
     }
 

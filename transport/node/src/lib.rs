@@ -24,6 +24,7 @@ mod timer;
 mod transfers;
 mod turn;
 mod waiting;
+mod workers;
 
 use synod_transport::host::Host;
 use synod_transport::machine::Machine;
@@ -38,6 +39,7 @@ pub use options::Options;
 pub use request::Consistency;
 pub use status::{Counters, Status};
 pub use synod_transport::service::Service;
+pub use workers::Workers;
 
 /// Creates a node from a host (a protocol and its log store), a network and a service. The node does nothing until you run
 /// [`Driver::run`].

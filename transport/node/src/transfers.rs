@@ -27,6 +27,7 @@ use crate::gate::Gated;
 use crate::options::{COST_BYTES, Options};
 use crate::request::SnapshotReply;
 use crate::store_work::{Job, Outcome, Store, StoreWork};
+use crate::workers::Workers;
 
 /// A peer that has asked for a part of a snapshot within this time still needs the rest.
 const SENDING: Duration = Duration::from_secs(5);
@@ -80,6 +81,12 @@ impl<T: Message> Transfers<T> {
     pub(crate) fn work_inline(&mut self) {
         if let Some(work) = &mut self.work {
             work.is_inline = true;
+        }
+    }
+
+    pub(crate) fn work_on(&mut self, workers: &Workers) {
+        if let Some(work) = &mut self.work {
+            work.workers = Some(workers.clone());
         }
     }
 

@@ -8,7 +8,7 @@ use synod_transport::log::{Entry, EntryKind};
 use synod_transport::service::{Frozen, Service};
 use synod_transport::store::{SnapshotMeta, StoreError};
 
-use crate::background::Work;
+use crate::background::{Work, panic_text};
 use crate::error::NodeError;
 use crate::request::ReadFn;
 use crate::saving::restore;
@@ -69,8 +69,7 @@ impl<V: Service> Turn<V> {
             Ok(result) => return result.map_err(NodeError::Service),
             Err(panic) => panic,
         };
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        let text = panic_text(&*panic);
         let (first, last) = (first.position.index.get(), last.position.index.get());
         let entries =
             if first == last { format!("entry {first}") } else { format!("entries {first} to {last}") };
