@@ -313,6 +313,27 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
         self.config.keep_entries = count;
     }
 
+    fn is_idle(&self) -> bool {
+        match &self.state {
+            State::Leader(led) => led.reads.is_empty() && led.transfer.is_none() && led.change.is_none(),
+            _ => self.asked.is_empty(),
+        }
+    }
+
+    fn restart_timers(&mut self, now: Instant, live: NodeSet) {
+        self.now = self.now.max(now);
+        if let State::Leader(leader) = &mut self.state {
+            (leader.heartbeat_at, leader.check_at) = (self.now, self.now.plus(self.config.election_timeout));
+            (leader.active, leader.active_before) = (NodeSet::EMPTY, live);
+            return;
+        }
+        if self.leader.is_some() {
+            // The clocks have drifted apart meanwhile, so the next heartbeats would seem late.
+            (self.arrival, self.leader_heard_at) = (Arrival::default(), Some(self.now));
+        }
+        self.reset_election_deadline(self.now);
+    }
+
     fn role(&self) -> Role {
         self.role()
     }

@@ -21,8 +21,9 @@ use core::convert::Infallible;
 
 use crate::ids::{LogIndex, NodeId, Position, Term};
 use crate::machine::{Fatal, Machine, Message as _, Role};
-use crate::quorum::{ConfigurationHistory, Situation};
+use crate::quorum::{ConfigurationHistory, NodeSet, Situation};
 use crate::store::{HardState, LogSummary, SnapshotMeta};
+use crate::time::Instant;
 use crate::trace::Value;
 use crate::wire::{Reader, WireError};
 
@@ -118,6 +119,16 @@ pub trait ReplicatedLog<H: ConfigurationHistory>:
 
     /// Changes [`Config::keep_entries`] for later snapshots. A node keeps none if its log is damaged or its disk is full.
     fn set_keep_entries(&mut self, _count: u64) {}
+
+    /// Whether no read, transfer or change waits for anything, so that a driver may withhold [`Input::Wake`](crate::machine::Input::Wake) until it calls
+    /// [`restart_timers`](Self::restart_timers). By default, it may never.
+    fn is_idle(&self) -> bool {
+        false
+    }
+
+    /// Restarts the heartbeat, check-quorum and election timers, because the members had agreed to be silent. A follower counts its leader as just heard. A
+    /// leader presumes the members in `live` to be up when it judges a change or picks a successor. This never extends a leader's lease. A step must follow.
+    fn restart_timers(&mut self, _now: Instant, _live: NodeSet) {}
 
     /// Checks what must be true after every step.
     ///

@@ -247,6 +247,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.state = State::Leading(Box::new(Leader {
             followers: Followers::new(&self.replica, &self.config),
             since: self.now,
+            presumed_live: NodeSet::EMPTY,
             heartbeat_at: self.now.plus(self.config.heartbeat_interval),
             round: 0,
             transfer: None,

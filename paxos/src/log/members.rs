@@ -32,7 +32,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// What determines whether a change is safe, if `leader` led.
     pub(super) fn situation_of(&self, leader: NodeId) -> Situation {
         let live = if self.config.check_quorum {
-            self.heard_within(2 * self.config.election_timeout).union(self.only_self())
+            self.live_within(2 * self.config.election_timeout).union(self.only_self())
         } else {
             NodeSet::first(self.replica.history.members().len())
         };
@@ -44,11 +44,24 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         Situation { leader, committed_own_term, live, caught_up }
     }
 
+    /// The peers that have answered this recently, or had no reason to. Leases must not rely on them.
+    fn live_within(&self, length: core::time::Duration) -> NodeSet {
+        match &self.state {
+            State::Leading(leader) if self.now.since(leader.since) < self.config.election_timeout => {
+                self.heard_within(length).union(leader.presumed_live)
+            }
+            _ => self.heard_within(length),
+        }
+    }
+
     fn append_configuration(&mut self, configuration: ConfigurationOf<H>, effects: &mut EffectsOf<H>) {
         let State::Leading(leader) = &mut self.state else { return };
         let before = self.replica.history.members().clone();
         self.replica.append_configuration(self.promised.into(), configuration, effects);
         leader.followers.change_members(&before, &self.replica, &self.config);
+        let after = self.replica.history.members();
+        let kept = leader.presumed_live.slots().filter_map(|slot| after.slot(before.id(slot)?));
+        leader.presumed_live = kept.fold(NodeSet::EMPTY, NodeSet::with);
         self.advance_commit(effects);
         self.replicate(effects);
     }
@@ -102,7 +115,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     fn successor(&self, could_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let State::Leading(leader) = &self.state else { return None };
         let peers = self.peers().filter(|(_, id)| could_lead(*id));
-        let live = self.heard_within(self.config.election_timeout);
+        let live = self.live_within(self.config.election_timeout);
         let rank = |(slot, id): &(usize, NodeId)| {
             (
                 live.contains(*slot),

@@ -91,7 +91,10 @@ pub(super) struct Source {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Leader {
     pub(super) followers: Followers,
+    /// When it was elected, or its timers were restarted.
     pub(super) since: Instant,
+    /// The peers that count as live for an election timeout after that, without having answered.
+    pub(super) presumed_live: NodeSet,
     pub(super) heartbeat_at: Instant,
     /// The number of the last heartbeat. With check-quorum, it is also the time when it was sent.
     pub(super) round: u64,
@@ -254,6 +257,25 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
 
     fn set_keep_entries(&mut self, count: u64) {
         self.config.keep_entries = count;
+    }
+
+    fn is_idle(&self) -> bool {
+        let is_changing =
+            matches!(&self.state, State::Leading(led) if led.transfer.is_some() || led.change.is_some());
+        !is_changing && self.reads.round.is_none() && self.reads.waiting.is_empty()
+    }
+
+    fn restart_timers(&mut self, now: Instant, live: NodeSet) {
+        self.now = self.now.max(now);
+        if let State::Leading(leader) = &mut self.state {
+            (leader.since, leader.heartbeat_at, leader.presumed_live) = (self.now, self.now, live);
+            return;
+        }
+        if self.leader.is_some() {
+            // The clocks have drifted apart meanwhile, so the next heartbeats would seem late.
+            (self.arrival, self.heard_at) = (Arrival::default(), Some(self.now));
+        }
+        self.reset_deadline(self.now);
     }
 
     fn role(&self) -> Role {

@@ -15,8 +15,15 @@ const RULE: &str = "dependencies";
 pub(super) const PROTOCOLS: &[&str] = &["clock", "idgen", "lease", "raft", "paxos", "membership"];
 
 /// The folders of drivers and adapters.
-const ADAPTERS: &[&str] =
-    &["transport/sim", "transport/wal", "transport/redb", "transport/tcp", "transport/udp", "transport/node"];
+const ADAPTERS: &[&str] = &[
+    "transport/sim",
+    "transport/wal",
+    "transport/redb",
+    "transport/tcp",
+    "transport/udp",
+    "transport/node",
+    "transport/mux",
+];
 
 const TRAITS: &str = "synod-transport";
 

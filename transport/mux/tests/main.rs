@@ -1,0 +1,8 @@
+//! The tests are one program, so that they share compiled code.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+
+mod common;
+mod conformance;
+mod failures;
+mod ports;
+mod simulation;
