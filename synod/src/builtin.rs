@@ -1,7 +1,9 @@
-//! The services that share the log of an application: locks and registers. Everything is postcard, behind a version.
+//! The services that share the log of an application: locks, registers and the catalog of groups. Everything is postcard, behind a version.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -9,22 +11,54 @@ use serde::{Deserialize, Serialize};
 use synod_service::internal::{Extension, stream_own};
 use synod_service::{App as _, CowMap, Frozen, StoreError};
 
+use crate::groups::catalog::{Catalog, Change};
+use crate::groups::mirror::Mirror;
 use crate::locks::table::{LockCommand, LockTable};
 use crate::register_client::operation::Operation;
 
 /// The version of commands and of the state.
 const VERSION: u8 = 1;
+/// The version of a state that the catalog follows. A cluster without groups doesn't use it.
+const WITH_CATALOG: u8 = 2;
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Builtins {
     pub(crate) locks: LockTable,
     pub(crate) registers: CowMap<Bytes, Bytes>,
+    #[serde(skip)]
+    catalog: Catalog,
+    /// If this node hosts groups.
+    #[serde(skip)]
+    mirror: Option<Arc<Mirror>>,
+}
+
+impl Builtins {
+    pub(crate) fn new(mirror: Option<Arc<Mirror>>) -> Self {
+        Self { mirror, ..Self::default() }
+    }
+
+    fn change_catalog(&mut self, changes: Vec<Change>) {
+        let changed: Vec<_> = changes.into_iter().map(|change| self.catalog.apply(change)).collect();
+        self.publish(changed.into_iter().collect());
+    }
+
+    fn replace(&mut self, (state, catalog): (Self, Catalog)) {
+        *self = Self { catalog, mirror: self.mirror.take(), ..state };
+        self.publish(None);
+    }
+
+    fn publish(&self, changed: Option<BTreeSet<u64>>) {
+        if let Some(mirror) = &self.mirror {
+            mirror.publish(self.catalog.clone(), changed);
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     Lock(LockCommand),
     Register(Operation),
+    Catalog(Vec<Change>),
 }
 
 impl Command {
@@ -35,9 +69,15 @@ impl Command {
 
 impl Extension for Builtins {
     fn apply(&mut self, command: &[u8], index: u64) -> Result<Vec<u8>, StoreError> {
-        let reply = match decode(command).map_err(|why| StoreError::Fatal(format!("entry {index} {why}")))? {
+        let reply = match decode(command, VERSION)
+            .map_err(|why| StoreError::Fatal(format!("entry {index} {why}")))?
+        {
             Command::Lock(command) => postcard::to_stdvec(&self.locks.apply(command, index)),
             Command::Register(operation) => postcard::to_stdvec(&operation.apply(&mut self.registers)),
+            Command::Catalog(changes) => {
+                self.change_catalog(changes);
+                Ok(Vec::new())
+            }
         };
         reply.map_err(|error| StoreError::Fatal(format!("the reply to entry {index}: {error}")))
     }
@@ -49,26 +89,35 @@ impl Extension for Builtins {
     fn freeze(&self) -> Frozen {
         let state = self.clone();
         Box::new(move |out| {
-            let bytes = postcard::to_extend(&state, vec![VERSION]).map_err(std::io::Error::other)?;
+            let bytes = match state.catalog == Catalog::default() {
+                true => postcard::to_extend(&state, vec![VERSION]),
+                false => postcard::to_extend(&(&state, &state.catalog), vec![WITH_CATALOG]),
+            };
+            let bytes = bytes.map_err(std::io::Error::other)?;
             drop(state);
             // The log is purged on the strength of it.
-            decode::<Self>(&bytes).map_err(std::io::Error::other)?;
+            decode_state(&bytes).map_err(std::io::Error::other)?;
             out.write_all(&bytes)
         })
     }
 
     fn restore(&mut self, section: Option<&[u8]>) -> Result<(), StoreError> {
-        let state = section.map(decode).transpose();
-        *self = state
-            .map_err(|why| StoreError::Fatal(format!("the state of locks and registers {why}")))?
-            .unwrap_or_default();
+        let state = section.map(decode_state).transpose();
+        let state =
+            state.map_err(|why| StoreError::Fatal(format!("the state of locks and registers {why}")))?;
+        self.replace(state.unwrap_or_default());
         Ok(())
     }
 
     fn restore_streaming(&mut self, section: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
-        let Some((VERSION, state)) = stream_own(section, len)? else { return Ok(false) };
-        *self = state;
-        Ok(true)
+        let (mut version, Some(len)) = ([0], len.checked_sub(1)) else { return Ok(false) };
+        section.read_exact(&mut version)?;
+        let state = match version {
+            [VERSION] => stream_own(section, len)?.map(|state| (state, Catalog::default())),
+            [WITH_CATALOG] => stream_own(section, len)?,
+            _ => None,
+        };
+        Ok(state.map(|state| self.replace(state)).is_some())
     }
 
     fn as_any(&self) -> &dyn Any {
@@ -76,14 +125,21 @@ impl Extension for Builtins {
     }
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+fn decode_state(bytes: &[u8]) -> Result<(Builtins, Catalog), String> {
+    match bytes.first() {
+        Some(&VERSION) => Ok((decode(bytes, VERSION)?, Catalog::default())),
+        _ => decode(bytes, WITH_CATALOG),
+    }
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8], known: u8) -> Result<T, String> {
     match bytes.split_first() {
-        Some((&VERSION, body)) => match postcard::take_from_bytes(body) {
+        Some((&version, body)) if version == known => match postcard::take_from_bytes(body) {
             Ok((value, [])) => Ok(value),
             Ok((_, rest)) => Err(format!("has {} bytes too many", rest.len())),
             Err(error) => Err(format!("can't be read: {error}")),
         },
-        Some((version, _)) => Err(format!("has version {version}, and this program reads version {VERSION}")),
+        Some((version, _)) => Err(format!("has version {version}, and this program reads version {known}")),
         None => Err("is empty".to_owned()),
     }
 }

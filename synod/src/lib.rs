@@ -21,6 +21,8 @@ mod endpoint;
 mod environment;
 #[cfg(feature = "raft")]
 mod error;
+#[cfg(feature = "raft")]
+pub mod groups;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "raft")]
@@ -81,7 +83,7 @@ pub use {
     compat::Opening,
     error::{OperationError, StartError},
     limits::Limits,
-    locks::{Held, Lock, LockError, LockHolder, LockTable, Locks},
+    locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, LockTable, Locks},
     node::{
         DiskOptions, Folder, Node, NodeBuilder, NodeOptions, Place, Protocol, Recovered, Start,
         UnknownProtocol,
@@ -105,8 +107,6 @@ pub use {
 #[doc = include_str!("../../docs/compose.md")]
 struct Compose;
 
-#[cfg(feature = "raft")]
-pub use locks::{LockInfo, LockPage};
 #[cfg(feature = "raft")]
 pub mod backup;
 #[cfg(feature = "fuzzing")]

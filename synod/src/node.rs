@@ -3,7 +3,7 @@
 //! | Layer | Files | Owns |
 //! |---|---|---|
 //! | facade | this file, `app`, `builder`, `startup` | what users call |
-//! | services | `services`, `shared_log`, `gossip` | the application, watches, locks, registers, the member list |
+//! | services | `services`, `shared_log`, `gossip`, `groups` | the application, watches, locks, registers, the member list, further groups |
 //! | group | `group`, `changes`, `bootstrap`, `joining`, `repair`, `names`, `launch`, `directory`, `upkeep` | one protocol instance, its stores and its members |
 //! | rpc | `serve`, `crate::rpc` | requests, routing, flow control |
 //! | endpoint | `lifecycle`, `crate::endpoint`, `crate::identity` | the listener, the identity, the shutdown |
@@ -20,6 +20,7 @@ mod folder;
 #[cfg(feature = "membership")]
 mod gossip;
 pub(crate) mod group;
+mod groups;
 #[cfg(feature = "http")]
 pub(crate) mod health;
 mod introduction;

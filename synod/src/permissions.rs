@@ -2,6 +2,7 @@
 
 use synod_tcp::Role;
 
+use crate::groups::message::CatalogRequest;
 use crate::locks::request::LockRequest;
 use crate::register_client::operation::{Change, Operation};
 use crate::rpc::Request;
@@ -14,10 +15,15 @@ pub(crate) fn authorize(caller: &Caller, request: Request) -> Result<Request, St
     if caller.role < required {
         return Err(format!("{name:?} has the role {}, and this request needs {required}", caller.role));
     }
-    Ok(match request {
-        Request::Call(request) => Request::CallAs { owner: name.clone(), request },
+    Ok(owned_by(name, request))
+}
+
+fn owned_by(name: &str, request: Request) -> Request {
+    match request {
+        Request::Call(request) => Request::CallAs { owner: name.to_owned(), request },
+        Request::InGroup(group, request) => Request::InGroup(group, Box::new(owned_by(name, *request))),
         request => request,
-    })
+    }
 }
 
 fn required_role(request: &Request) -> Role {
@@ -36,6 +42,15 @@ fn required_role(request: &Request) -> Role {
             for_data(Operation::decode(request).is_ok_and(|it| it.change == Change::Read))
         }
         Request::Call(_) => Role::Client,
+        Request::InGroup(_, request) => required_role(request),
+        Request::Catalog(request) => match **request {
+            CatalogRequest::Get { .. } | CatalogRequest::List { .. } | CatalogRequest::Nodes => {
+                Role::ReadOnly
+            }
+            CatalogRequest::Create { .. } => Role::Client,
+            CatalogRequest::Delete { .. } | CatalogRequest::Drain { .. } => Role::Admin,
+            CatalogRequest::Report(_) => Role::Peer,
+        },
         Request::Promote { .. }
         | Request::Replace { .. }
         | Request::Remove { .. }

@@ -8,6 +8,7 @@ use synod_tcp::{Network, Tcp};
 
 use crate::admin::Admin;
 use crate::environment::Environment;
+use crate::groups::Groups;
 use crate::locks::Locks;
 use crate::register_client::RegisterClient;
 use crate::rpc::{Link, Router};
@@ -70,6 +71,11 @@ impl Remote {
     /// Small shared values: those of a node with an application, or those of a cluster of `Registers`.
     pub fn registers(&self) -> RegisterClient {
         RegisterClient::through(&self.link)
+    }
+
+    /// The groups besides the default one.
+    pub fn groups(&self) -> Groups {
+        Groups::through(&self.link)
     }
 
     /// The members and the leader.

@@ -36,9 +36,25 @@ pub(crate) trait Rpc: Send + Sync {
     /// Doesn't retry, and has no deadline. But it ends soon after the node that works on it has failed.
     async fn request(&self, request: Request) -> Response;
 
+    /// Like [`request`](Self::request), but to this node or any, and it follows no redirect.
+    async fn request_via(&self, _node: Option<&Target>, request: Request) -> Response {
+        self.request(request).await
+    }
+
     /// See [`Cluster::enter`].
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
         Ok(None)
+    }
+}
+
+impl Response {
+    /// Where it redirects to.
+    pub(crate) fn target(&self) -> Option<Target> {
+        match self {
+            Self::Redirect(address) => Some(Target::Address(*address)),
+            Self::RedirectByName(address, name) => Some(Target::new(*address, Some(name))),
+            _ => None,
+        }
     }
 }
 

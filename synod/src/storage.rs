@@ -1,5 +1,6 @@
 //! Where a node keeps its identity, its log and its snapshots.
 
+pub(crate) mod groups;
 mod location;
 mod log;
 mod memory;
@@ -15,7 +16,7 @@ use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use synod_transport::store::{LogStore, SnapshotStore, StateStore, StoreError};
@@ -23,6 +24,7 @@ use synod_wal::{FileSnapshotStore, WalStore};
 
 use crate::error::StartError;
 use crate::identity;
+pub(crate) use groups::GroupStores;
 pub(crate) use location::Location;
 pub(crate) use log::Log;
 pub use memory::MemoryStorage;
@@ -136,6 +138,7 @@ impl Stores {
     pub(crate) fn monitor(&mut self) -> Result<Monitor, StartError> {
         Ok(Monitor {
             location: self.openers.location.clone(),
+            owner: if let Opened::Memory(disk) = &self.opened { disk.owner() } else { Weak::new() },
             identity: self.identity.clone(),
             log: self.log()?.scrubber.clone(),
             wait: self.log()?.wait.clone(),
@@ -152,6 +155,12 @@ impl Stores {
     pub(crate) fn snapshots(&mut self) -> Result<&mut Snapshots, StartError> {
         let snapshots = self.take_snapshots()?;
         Ok(self.snapshots.insert(snapshots))
+    }
+
+    pub(crate) fn both(&mut self) -> Result<(&Log, &Snapshots), StartError> {
+        self.log()?;
+        let (snapshots, log) = (self.take_snapshots()?, self.take_log()?);
+        Ok((self.log.insert(log), self.snapshots.insert(snapshots)))
     }
 
     pub(crate) fn take_log(&mut self) -> Result<Log, StartError> {

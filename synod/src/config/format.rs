@@ -33,6 +33,16 @@ impl Serialize for Config {
             scrub_rate: self.disk.scrub_bytes_per_second,
             scrub_interval: duration(self.disk.scrub_interval),
         };
+        let groups = Groups {
+            zone: &self.groups.zone,
+            max_replicas: self.groups.max_replicas,
+            threads: self.groups.threads,
+            snapshot_threads: self.groups.snapshot_threads,
+            max_bytes_in_flight: self.groups.max_bytes_in_flight,
+            max_log_bytes: self.groups.max_log_bytes,
+            max_moves: self.groups.max_moves,
+            replace_after: duration(self.groups.replace_after),
+        };
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("data", &self.data)?;
         map.serialize_entry("listen", &self.listen)?;
@@ -47,6 +57,7 @@ impl Serialize for Config {
         map.serialize_entry("tls", &self.tls)?;
         map.serialize_entry("limits", &limits)?;
         map.serialize_entry("disk", &disk)?;
+        map.serialize_entry("groups", &groups)?;
         map.end()
     }
 }
@@ -56,6 +67,18 @@ struct Disk {
     reserve_bytes: Option<u64>,
     scrub_rate: u64,
     scrub_interval: String,
+}
+
+#[derive(Serialize)]
+struct Groups<'a> {
+    zone: &'a str,
+    max_replicas: usize,
+    threads: usize,
+    snapshot_threads: usize,
+    max_bytes_in_flight: usize,
+    max_log_bytes: u64,
+    max_moves: usize,
+    replace_after: String,
 }
 
 /// The name of an entry in this section.

@@ -1,8 +1,8 @@
 //! The names of the settings, and suggestions for names that are almost right.
 
-pub(super) const SECTIONS: [&str; 3] = ["tls", "limits", "disk"];
+pub(super) const SECTIONS: [&str; 4] = ["tls", "limits", "disk", "groups"];
 
-pub(super) const KEYS: [&str; 23] = [
+pub(super) const KEYS: [&str; 31] = [
     "data",
     "listen",
     "advertise",
@@ -26,6 +26,14 @@ pub(super) const KEYS: [&str; 23] = [
     "disk.reserve_bytes",
     "disk.scrub_rate",
     "disk.scrub_interval",
+    "groups.zone",
+    "groups.max_replicas",
+    "groups.threads",
+    "groups.snapshot_threads",
+    "groups.max_bytes_in_flight",
+    "groups.max_log_bytes",
+    "groups.max_moves",
+    "groups.replace_after",
 ];
 
 /// A longer name is no misspelling, and may be a secret.

@@ -8,6 +8,7 @@ use synod_tcp::{Tls, TlsMode};
 
 use super::error::ConfigError;
 use super::value::Value;
+use crate::groups::GroupOptions;
 use crate::limits::Limits;
 use crate::node::{DiskOptions, NodeOptions, Protocol};
 
@@ -44,6 +45,7 @@ pub struct Config {
     pub(super) limits: Limits,
     pub(super) request_bytes: usize,
     pub(super) disk: DiskOptions,
+    pub(super) groups: GroupOptions,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize)]
@@ -80,6 +82,7 @@ impl Default for Config {
             limits: options.limits,
             request_bytes: options.driver.max_frame_bytes,
             disk: options.disk,
+            groups: options.groups,
         }
     }
 }
@@ -115,6 +118,16 @@ impl Config {
             "disk.reserve_bytes" => self.disk.reserve_bytes = Some(value.size(0..=1 << 40)? as u64),
             "disk.scrub_rate" => self.disk.scrub_bytes_per_second = value.size(0..=1 << 30)? as u64,
             "disk.scrub_interval" => self.disk.scrub_interval = value.duration()?,
+            "groups.zone" => self.groups.zone = value.text()?,
+            "groups.max_replicas" => self.groups.max_replicas = value.count(0)?,
+            "groups.threads" => self.groups.threads = value.count(1)?,
+            "groups.snapshot_threads" => self.groups.snapshot_threads = value.count(1)?,
+            "groups.max_bytes_in_flight" => {
+                self.groups.max_bytes_in_flight = value.size(64 << 10..=1 << 40)?
+            }
+            "groups.max_log_bytes" => self.groups.max_log_bytes = value.size(1 << 20..=1 << 40)? as u64,
+            "groups.max_moves" => self.groups.max_moves = value.count(0)?,
+            "groups.replace_after" => self.groups.replace_after = value.duration()?,
             _ => return Err("expected a section with keys".to_owned()),
         }
         Ok(())
@@ -143,6 +156,7 @@ impl Config {
         (consensus.election_timeout, consensus.heartbeat_interval) =
             (self.election_timeout, self.heartbeat_interval);
         consensus.check().map_err(|error| ConfigError::Inconsistent(error.to_string()))?;
+        self.groups.check().map_err(|why| ConfigError::Inconsistent(why.to_owned()))?;
         self.tls.as_ref().map_or(Ok(()), |tls| tls.files().map(drop))
     }
 }

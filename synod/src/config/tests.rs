@@ -33,6 +33,16 @@ watchers = 12
 queued_bytes = "64MiB"
 request_bytes = 2_000_000
 
+[groups]
+zone = "eu-1a"
+max_replicas = 500
+threads = 3
+snapshot_threads = 1
+max_bytes_in_flight = "8MiB"
+max_log_bytes = "1GiB"
+max_moves = 2
+replace_after = "1h"
+
 [disk]
 reserve_bytes = "1GiB"
 scrub_rate = 0
@@ -63,6 +73,10 @@ fn every_key_reaches_the_options_of_the_node() {
         assert_eq!(consensus.heartbeat_interval, Duration::from_millis(50));
         assert_eq!((limits.connections, limits.handshakes, limits.watchers), (10, 11, 12));
         assert_eq!((limits.queued_bytes, options.driver.max_frame_bytes), (64 << 20, 2_000_000));
+        let groups = &options.groups;
+        assert_eq!((&*groups.zone, groups.max_replicas, groups.max_moves), ("eu-1a", 500, 2));
+        assert_eq!((groups.threads, groups.snapshot_threads, groups.replace_after.as_secs()), (3, 1, 3600));
+        assert_eq!((groups.max_bytes_in_flight, groups.max_log_bytes), (8 << 20, 1 << 30));
         let disk = options.disk;
         assert_eq!((disk.reserve_bytes, disk.scrub_bytes_per_second), (Some(1 << 30), 0));
         assert_eq!(disk.scrub_interval, Duration::from_secs(3600));
@@ -94,6 +108,14 @@ fn every_key_has_a_variable_that_overrides_the_file() {
         ("SYNOD_LIMITS_REQUEST_BYTES", "2 MB"),
         ("SYNOD_DISK_RESERVE_BYTES", "1024MiB"),
         ("SYNOD_DISK_SCRUB_RATE", "0"),
+        ("SYNOD_GROUPS_ZONE", "eu-1a"),
+        ("SYNOD_GROUPS_MAX_REPLICAS", "500"),
+        ("SYNOD_GROUPS_THREADS", "3"),
+        ("SYNOD_GROUPS_SNAPSHOT_THREADS", "1"),
+        ("SYNOD_GROUPS_MAX_BYTES_IN_FLIGHT", "8MiB"),
+        ("SYNOD_GROUPS_MAX_LOG_BYTES", "1GiB"),
+        ("SYNOD_GROUPS_MAX_MOVES", "2"),
+        ("SYNOD_GROUPS_REPLACE_AFTER", "1h"),
         ("SYNOD_DISK_SCRUB_INTERVAL", "60m"),
     ];
     assert_eq!(variables.len(), KEYS.len());

@@ -31,6 +31,10 @@ impl Value {
         }
     }
 
+    pub(super) fn text(self) -> Result<String, String> {
+        if let Self::Text(text) = self { Ok(text) } else { Err(expected("a string")) }
+    }
+
     pub(super) fn address(self) -> Result<String, String> {
         let Self::Text(text) = self else { return Err(expected("host:port, such as \"127.0.0.1:7000\"")) };
         parse_address(&text).map_err(|error| without_quotations(&error.to_string()))

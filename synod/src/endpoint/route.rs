@@ -26,6 +26,8 @@ pub(crate) enum Channel {
     Consensus,
     /// The member list.
     Gossip,
+    /// All groups but the default one.
+    Groups,
 }
 
 impl Channel {
@@ -34,6 +36,7 @@ impl Channel {
         match self {
             Self::Consensus => b"",
             Self::Gossip => b"M",
+            Self::Groups => b"R",
         }
     }
 }
@@ -72,6 +75,7 @@ impl Routes {
         let channel = match first {
             b'S' => Channel::Consensus,
             b'M' => Channel::Gossip,
+            b'R' => Channel::Groups,
             b'g' if lacks_tls => {
                 self.refusals.note("plaintext", from, &NEEDS_TLS);
                 return rpc::refuse(Box::new(stream), rpc::Refusal::Denied(NEEDS_TLS.to_owned())).await;

@@ -7,6 +7,7 @@ use synod_service::{App, CallError, Client, Diverged, Fence, Query, Replica, Wat
 
 use super::Node;
 use super::builder::NodeBuilder;
+use crate::groups::Groups;
 use crate::locks::Locks;
 use crate::register_client::RegisterClient;
 use crate::retry::{DEFAULT_TIMEOUT, Retry};
@@ -73,6 +74,11 @@ impl<A: App> Node<Replica<A>> {
     #[cfg(feature = "idgen")]
     pub async fn snowflakes(&self, name: &str) -> Result<crate::Snowflakes, crate::LockError> {
         self.locks().snowflakes(name).await
+    }
+
+    /// The groups besides this application's, which is the default group: see [`groups`](crate::groups).
+    pub fn groups(&self) -> Groups {
+        Groups::through(&self.link)
     }
 
     /// Small values next to the application, in the same log.

@@ -17,6 +17,7 @@ use super::bootstrap;
 use super::directory::restore::restore_with;
 use super::directory::{Directory, Recovered};
 use super::entry::{Entry, Start};
+use super::groups::kind::Kind;
 use super::launch::{Engine, Launch};
 use super::options::NodeOptions;
 use super::protocol::Protocol;
@@ -140,6 +141,13 @@ impl<A: App> NodeBuilder<A> {
         self
     }
 
+    /// Lets this node host [groups](crate::groups) of a kind. `new` returns the state of a new group, which must be the same every time, and must be
+    /// in memory. Use the same kinds on all nodes.
+    pub fn group_kind<G: App>(mut self, kind: &str, new: impl Fn() -> G + Send + Sync + 'static) -> Self {
+        self.extras.groups.get_or_insert_default().kinds.insert(kind.to_owned(), Arc::new(Kind::of(new)));
+        self
+    }
+
     /// Doesn't execute the command in this log entry. This is the way back if [`App::apply`] panics on a command and you can't correct it:
     /// start **all** members with the index from the error. Later members need it too, until a snapshot covers the entry. It does no harm
     /// to keep it, because a cluster never uses an index twice.
@@ -191,9 +199,10 @@ impl<A: App> NodeBuilder<A> {
         }
         let Self { storage, app, options, network, environment, engine, skipped, extras, .. } = self;
         let (must_exist, seeds) = (matches!(entry, Entry::Start(Start::Existing)), entry.seeds());
-        let inner = environment.clone();
-        let open =
-            move || Ok::<_, StartError>((find(storage, must_exist, seeds, &inner)?, replica(app, skipped)?));
+        let (inner, builtins) = (environment.clone(), extras.builtins());
+        let open = move || {
+            Ok::<_, StartError>((find(storage, must_exist, seeds, &inner)?, replica(app, builtins, skipped)?))
+        };
         let (found, replica) = environment.blocking(open).await?;
         let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
         let launch = Launch::bind(network, engine, options, environment).await?;
@@ -215,7 +224,7 @@ impl<A: App> NodeBuilder<A> {
         environment
             .blocking(move || {
                 let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
-                directory.recover(replica(app, skipped)?, address)
+                directory.recover(replica(app, Builtins::default(), skipped)?, address)
             })
             .await
     }
@@ -238,6 +247,7 @@ impl<A: App> NodeBuilder<A> {
             return Err(StartError::Option("`protocol` has no effect together with `replicated_log`"));
         }
         self.extras.check()?;
+        self.options.groups.check().map_err(StartError::Option)?;
         for why in self.options.ineffective(false) {
             if self.is_strict {
                 return Err(StartError::Option(why));
@@ -329,6 +339,6 @@ fn open(
     Ok(directory)
 }
 
-fn replica<A: App>(app: A, skipped: Vec<u64>) -> Result<Replica<A>, StartError> {
-    Ok(skipped.into_iter().fold(Replica::new(app)?.with_extension(Builtins::default())?, Replica::skip))
+fn replica<A: App>(app: A, builtins: Builtins, skipped: Vec<u64>) -> Result<Replica<A>, StartError> {
+    Ok(skipped.into_iter().fold(Replica::new(app)?.with_extension(builtins)?, Replica::skip))
 }

@@ -5,6 +5,7 @@
 //! | `identity` | which node this is, how often it was started, an unfinished join, host names, and the version of the directory's format |
 //! | `log` | the write-ahead log, with the current term and vote |
 //! | `snapshot` | the latest snapshot, with the members of the cluster |
+//! | `groups-log`, `groups-snapshots` | the same for all other groups, if the node hosts any |
 //! | `damaged` | files that were found damaged |
 //!
 //! Only the log and the snapshot decide who the members are. A new cluster begins with a snapshot of nothing, which lists its founders. To
@@ -169,7 +170,8 @@ impl Directory {
     ) -> Result<Recovered, StartError> {
         let old = self.record.place.ok_or(StartError::New)?;
         let place = Place { cluster: Mark::of(old.cluster).new_cluster(&self.environment)?, ..old };
-        let (last, next_id) = (self.apply_all(&mut service)?, self.next_id()?);
+        let (log, snapshots) = self.stores.both()?;
+        let (last, next_id) = (apply_all(log, snapshots, &mut service)?, self.next_id()?);
         let next = LogIndex::new(wall_time());
         if next <= last.index {
             return Err(StartError::Clock { next, last: last.index });
@@ -275,25 +277,28 @@ impl Directory {
         Ok(next)
     }
 
-    /// Brings a service up to date with everything that is stored here, committed or not. Returns the last entry.
-    fn apply_all(&mut self, service: &mut impl Service) -> Result<Position, StartError> {
-        let applied = service.applied();
-        let newest = restore(service, applied, self.stores.snapshots()?)?.map_or(Position::ZERO, |it| it.at);
-        let log = self.stores.log()?;
-        let (last, mut next) = (log.summary().last(), applied.max(newest.index).next());
-        while next <= last.index {
-            let (mut entries, mut replies) = (Vec::new(), Vec::new());
-            log.read(next, last.index, BATCH_BYTES, &mut entries)?;
-            next = next.plus(entries.len() as u64);
-            entries.retain(|entry| entry.kind == EntryKind::Command);
-            service.apply(&entries, &mut replies)?;
-        }
-        Ok(last.max(newest))
-    }
-
     fn random(&self) -> Result<u64, StartError> {
         self.environment.random().map_err(|_| StartError::Random)
     }
+}
+
+/// Brings a service up to date with everything that is stored, committed or not. Returns the last entry.
+pub(super) fn apply_all(
+    log: &Log,
+    snapshots: &Snapshots,
+    service: &mut impl Service,
+) -> Result<Position, StartError> {
+    let applied = service.applied();
+    let newest = restore(service, applied, snapshots)?.map_or(Position::ZERO, |it| it.at);
+    let (last, mut next) = (log.summary().last(), applied.max(newest.index).next());
+    while next <= last.index {
+        let (mut entries, mut replies) = (Vec::new(), Vec::new());
+        log.read(next, last.index, BATCH_BYTES, &mut entries)?;
+        next = next.plus(entries.len() as u64);
+        entries.retain(|entry| entry.kind == EntryKind::Command);
+        service.apply(&entries, &mut replies)?;
+    }
+    Ok(last.max(newest))
 }
 
 /// Of a log that was never purged.

@@ -1,14 +1,14 @@
 //! The failure detector among the members of a cluster, on the node's port.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::Options;
-use synod_tcp::{Peers, Progress, TcpTransport};
+use synod_tcp::{Progress, TcpTransport};
 
 use super::connected::point_to;
 use super::launch::Launched;
+use super::probe::stay_introduced;
 use crate::endpoint::Channel;
 use crate::error::StartError;
 use crate::members::Members;
@@ -49,17 +49,4 @@ pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Re
         own.leave().await;
     });
     Ok(members)
-}
-
-/// Consensus decides which of two processes stops. Until the other one has, peers may refuse this one's gossip.
-async fn stay_introduced(peers: Peers, period: Duration) {
-    loop {
-        if let Err(verdict) = peers.introduce(&[]).await {
-            tracing::debug!("this node can't gossip yet: {verdict}");
-        }
-        tokio::time::sleep(period).await;
-        while peers.superseded().is_none() {
-            tokio::time::sleep(period).await;
-        }
-    }
 }

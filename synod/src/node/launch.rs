@@ -84,8 +84,8 @@ pub(super) struct Launched<V> {
     pub(super) record: SharedRecord,
     pub(super) is_unused: bool,
     pub(super) ports: Ports,
-    #[cfg(feature = "membership")]
     pub(super) tcp: TcpOptions,
+    pub(super) monitor: Monitor,
     pub(super) options: NodeOptions,
     pub(super) environment: Environment,
 }
@@ -254,16 +254,14 @@ impl<V: Service + Send + 'static> Launch<V> {
         lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
-        #[cfg(not(feature = "membership"))]
-        drop(tcp);
         let launched = Launched {
             group,
             lifecycle,
             record: record.clone(),
             is_unused,
             ports: endpoint.ports().clone(),
-            #[cfg(feature = "membership")]
             tcp,
+            monitor: disk.0.clone(),
             options,
             environment: environment.clone(),
         };

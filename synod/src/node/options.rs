@@ -12,6 +12,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::replication::Config;
 
 use super::protocol::Protocol;
+use crate::groups::GroupOptions;
 use crate::limits::Limits;
 use crate::security::Security;
 
@@ -56,6 +57,8 @@ pub struct NodeOptions {
     pub trace: Option<PathBuf>,
     /// The scrub, and when the disk counts as full: see `docs/recovery.md`.
     pub disk: DiskOptions,
+    /// The zone and the limits of a node with [groups](crate::groups).
+    pub groups: GroupOptions,
 }
 
 /// How a node looks after its disk.
@@ -97,6 +100,7 @@ impl NodeOptions {
             format: Format::Cbor,
             trace: None,
             disk: DiskOptions::default(),
+            groups: GroupOptions::default(),
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use metrics::gauge;
+use synod_tcp::Peers;
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -66,6 +67,19 @@ pub(super) async fn keep<V>(group: Arc<Group<V>>, router: Router) {
         let pause = if is_new { group.election_timeout / 2 } else { group.election_timeout * PROBE_TIMEOUTS };
         if timeout(pause, group.changes.changed(version)).await == Ok(None) {
             return;
+        }
+    }
+}
+
+/// Consensus decides which of two processes stops. Until the other one has, peers may refuse this one's other transports.
+pub(super) async fn stay_introduced(peers: Peers, period: Duration) {
+    loop {
+        if let Err(verdict) = peers.introduce(&[]).await {
+            tracing::debug!("peers don't accept this node yet: {verdict}");
+        }
+        sleep(period).await;
+        while peers.superseded().is_none() {
+            sleep(period).await;
         }
     }
 }

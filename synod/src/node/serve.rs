@@ -10,7 +10,7 @@ use synod_node::Service;
 use super::group::Group;
 use super::launch::Launched;
 use super::lifecycle::{Gate, Lifecycle};
-use crate::rpc::{Link, Request, Response, Router, Rpc, Server, serve};
+use crate::rpc::{Link, Request, Response, Router, Rpc, Server, Target, serve};
 
 /// Begins to answer remote callers with this handler, and returns the link for local ones.
 pub(super) fn open<V: Service + Send + 'static>(node: &Launched<V>, handler: Arc<dyn Rpc>) -> Link {
@@ -51,10 +51,12 @@ impl<V> Gated<V> {
 impl<V: Service + 'static> Rpc for Gated<V> {
     async fn request(&self, request: Request) -> Response {
         // Long polls would delay the stop, and leases must be renewed until the leadership is handed over.
-        let is_counted = !matches!(request, Request::Watch { .. } | Request::Locks(_));
+        let (inner, is_default) =
+            if let Request::InGroup(_, inner) = &request { (&**inner, false) } else { (&request, true) };
+        let is_counted = !matches!(inner, Request::Watch { .. } | Request::Locks(_));
         match is_counted.then(|| self.gate.enter()).transpose() {
             Ok(_open) => match self.handler.request(request).await {
-                Response::Redirect(leader) => self.redirect(leader),
+                Response::Redirect(leader) if is_default => self.redirect(leader),
                 response => response,
             },
             Err(why) => Response::NotDone(why),
@@ -108,6 +110,21 @@ impl<V: Service + 'static> Rpc for Local<V> {
                 }
             }
             response => response,
+        }
+    }
+
+    async fn request_via(&self, node: Option<&Target>, request: Request) -> Response {
+        let Some(node) = node else { return self.handler.request(request).await };
+        let response = self.router.request_to(node, request).await;
+        let own = || {
+            self.group.changes.locate(self.group.place.id).map(|(at, name)| Target::new(at, name.as_deref()))
+        };
+        match response.target() {
+            // The next attempt needs no connection.
+            Some(next) if Some(&next) == own().as_ref() => {
+                Response::NotDone("the leader has changed".to_owned())
+            }
+            _ => response,
         }
     }
 

@@ -12,6 +12,7 @@ use synod_service::{App, Format, Replica, WatchError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::group::Group;
+use super::groups::GroupServer;
 use super::shared_log::SharedLog;
 use crate::backup::server::BackupServer;
 use crate::environment::Environment;
@@ -25,11 +26,14 @@ const CUT_OFF_TIMEOUTS: u32 = 4;
 /// How often the sessions are counted.
 const SESSIONS_INTERVAL: Duration = Duration::from_secs(5);
 
+const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
+
 pub(super) struct Services<A> {
     pub(super) group: Arc<Group<Replica<A>>>,
     pub(super) log: Arc<SharedLog<A>>,
     pub(super) locks: LockServer<A>,
     pub(super) backups: BackupServer<A>,
+    pub(super) groups: Option<GroupServer>,
     pub(super) feed: Feed,
     pub(super) environment: Environment,
 }
@@ -49,6 +53,17 @@ impl<A: App> Rpc for Services<A> {
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
             Request::Register(request) => Box::pin(self.log.register(&request)).await,
             Request::Backup(request) => Box::pin(self.backups.request(request)).await,
+            Request::InGroup(group, request) => match &self.groups {
+                Some(groups) => Ok(Box::pin(groups.request(group, *request)).await),
+                None => Err(Response::Unsupported(format!("this node has no group {group}"))),
+            },
+            Request::Catalog(request) => match &self.groups {
+                Some(groups) => Box::pin(groups.catalog(*request)).await,
+                None => Err(Response::Refused(NO_GROUPS.to_owned())),
+            },
+            request @ (Request::Remove { id } | Request::Replace { old: id, .. }) => {
+                Box::pin(self.remove(id, request)).await
+            }
             Request::CanMigrate => {
                 Box::pin(self.rehearse()).await.map_err(|error| Response::Refused(error.to_string()))
             }
@@ -78,6 +93,13 @@ impl<A: App> Services<A> {
             request = owned_request(&owner, &request).ok_or_else(too_long)?;
         }
         Ok(self.group.propose(request).await)
+    }
+
+    async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
+        if let Some(groups) = &self.groups {
+            groups.before_removal(node).await?;
+        }
+        Ok(self.group.request(request).await)
     }
 
     async fn watch(&self, after: u64) -> Response {

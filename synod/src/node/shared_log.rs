@@ -81,7 +81,7 @@ impl<A: App> SharedLog<A> {
         Ok(Response::Done(self.propose(&Command::Register(operation)).await?.into()))
     }
 
-    async fn propose(&self, command: &Command) -> Result<Vec<u8>, Response> {
+    pub(super) async fn propose(&self, command: &Command) -> Result<Vec<u8>, Response> {
         self.require_builtins().await?;
         let command = command.encode().map_err(|error| Response::Refused(error.to_string()))?;
         extension_reply(&done(self.group.propose(extension_request(command)).await)?).ok_or_else(unreadable)
@@ -119,7 +119,7 @@ impl<A: App> SharedLog<A> {
     }
 
     async fn require_builtins(&self) -> Result<(), Response> {
-        let why = "locks and registers in an application's log need format version 3: run `Admin::migrate`";
+        let why = "locks and registers in an application's log, and groups, need format version 3: run `Admin::migrate`";
         if self.is_migrated().await? { Ok(()) } else { Err(Response::Refused(why.to_owned())) }
     }
 

@@ -10,6 +10,7 @@ use super::Node;
 use super::directory::Directory;
 use super::directory::restore::take_address;
 use super::entry::{Entry, Plan, enter};
+use super::groups::{GroupServer, Hosting};
 use super::joining::{Contact, follow_advice};
 use super::launch::{Launch, Launched};
 use super::record::Joining;
@@ -18,7 +19,9 @@ use super::services::{Services, compare_states, count_sessions, guard_watches};
 use super::shared_log::SharedLog;
 use super::{probe, serve};
 use crate::backup::server::BackupServer;
+use crate::builtin::Builtins;
 use crate::error::StartError;
+use crate::groups::message::check_name;
 use crate::locks::server::LockServer;
 use crate::retry::Retry;
 use crate::rpc::{Request, Response, Router, Rpc, until_final};
@@ -32,6 +35,7 @@ pub(super) struct Extras {
     /// The node's metadata.
     #[cfg(feature = "membership")]
     pub(super) gossip: Option<bytes::Bytes>,
+    pub(super) groups: Option<Hosting>,
 }
 
 impl Extras {
@@ -40,7 +44,14 @@ impl Extras {
         if self.gossip.as_ref().is_some_and(|it| it.len() > synod_membership::gossip::MAX_METADATA) {
             return Err(StartError::Option("the metadata for `gossip` is longer than 512 bytes"));
         }
+        if self.groups.iter().flat_map(|it| it.kinds.keys()).any(|kind| check_name(kind).is_err()) {
+            return Err(StartError::Option("a kind of group has 1 to 255 bytes, and no control characters"));
+        }
         Ok(())
+    }
+
+    pub(super) fn builtins(&self) -> Builtins {
+        Builtins::new(self.groups.as_ref().map(|it| Arc::clone(&it.catalog)))
     }
 }
 
@@ -123,6 +134,12 @@ async fn complete<A: App>(
         until(node, migrate).await.map_err(StartError::Failed)?;
     }
     let log = Arc::new(SharedLog::new(Arc::clone(group)));
+    let groups = match extras.groups {
+        Some(hosting) => Some(host_groups(node, hosting, &log, &plan).await?),
+        None => None,
+    };
+    let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
+    let registered = registered.map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
     let (backups, released) = BackupServer::new(
         Arc::clone(group),
@@ -136,6 +153,7 @@ async fn complete<A: App>(
         log,
         locks,
         backups,
+        groups,
         feed: feed.clone(),
         environment: environment.clone(),
     };
@@ -146,13 +164,37 @@ async fn complete<A: App>(
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
     lifecycle.spawn(count_sessions(Arc::clone(group)));
     settle(node, &*started.link.rpc, plan).await?;
+    if let Some(registered) = registered {
+        // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
+        drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
+    }
     #[cfg(feature = "membership")]
     if let Some(metadata) = extras.gossip {
         return Ok(Node { gossip: Some(Arc::new(super::gossip::start(node, metadata).await?)), ..started });
     }
-    #[cfg(not(feature = "membership"))]
-    let Extras {} = extras;
     Ok(started)
+}
+
+async fn host_groups<A: App>(
+    node: &Launched<Replica<A>>,
+    hosting: Hosting,
+    log: &Arc<SharedLog<A>>,
+    plan: &Plan,
+) -> Result<GroupServer, StartError> {
+    // Only the catalog can tell whether a node on its own has lost groups, or was recovered.
+    if is_alone(node) {
+        let is_current = async || {
+            let read = node.group.handle.read(Consistency::Linearizable, |_| ()).await;
+            read.is_ok() && node.group.require_leader().is_ok()
+        };
+        until(node, is_current).await.map_err(StartError::Failed)?;
+    }
+    hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
+}
+
+fn is_alone<V>(node: &Launched<V>) -> bool {
+    let members = node.group.members();
+    members.ids().len() == 1 && members.votes(node.group.place.id)
 }
 
 /// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.

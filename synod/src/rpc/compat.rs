@@ -39,7 +39,14 @@ pub(super) async fn exchange(
             Err(error) => return (Response::NotDone(format!("{address}: {error}")), None),
         },
     };
-    if matches!(request, Request::Watch { .. } | Request::Register(_) | Request::Describe { .. }) {
+    if matches!(
+        request,
+        Request::Watch { .. }
+            | Request::Register(_)
+            | Request::Describe { .. }
+            | Request::Catalog(_)
+            | Request::InGroup(..)
+    ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));
     }
     let exchanged = within(CLIENT_TIMEOUT, async {

@@ -178,7 +178,11 @@ impl Multiplexer {
             return Ok(());
         }
         self.next_id += 1;
-        let frame = Frame::Request { id: self.next_id, group: DEFAULT_GROUP, request };
+        let (group, request) = match request {
+            Request::InGroup(group, request) => (group, *request),
+            request => (DEFAULT_GROUP, request),
+        };
+        let frame = Frame::Request { id: self.next_id, group, request };
         // The node would close the connection, and all other requests on it would fail.
         if let Err(len) = self.wire.queue_within(&frame, self.max_frame_bytes)? {
             let why = format!("a request of {len} bytes is over the limit of {}", self.max_frame_bytes);

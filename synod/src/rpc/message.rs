@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::message::BackupRequest;
+use crate::groups::message::CatalogRequest;
 
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -79,6 +80,11 @@ pub(crate) enum Request {
     Describe { store: u64, name: Option<String>, is_confirming: bool },
     /// For the backup server.
     Backup(BackupRequest),
+    /// For the catalog of groups.
+    Catalog(Box<CatalogRequest>),
+    /// For another group than the default one. The id travels in the frame, so this stays the last variant.
+    #[serde(skip)]
+    InGroup(u64, Box<Request>),
 }
 
 impl Request {

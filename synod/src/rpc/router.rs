@@ -200,6 +200,18 @@ impl Router {
 
 #[async_trait]
 impl Rpc for Router {
+    async fn request_via(&self, node: Option<&Target>, request: Request) -> Response {
+        let Some(target) = node.cloned().or_else(|| lock(&self.known).next(true)) else { return no_node() };
+        let response = self.send(&target, request).await.unwrap_or_else(|it| self.not_sent(&target, it));
+        if node.is_none() && matches!(response, Response::NotDone(_) | Response::InDoubt(_)) {
+            lock(&self.known).avoid(&target);
+        }
+        match self.leader_in(&response, &target) {
+            Some(Target::Address(address)) => Response::Redirect(address),
+            _ => response,
+        }
+    }
+
     async fn request(&self, request: Request) -> Response {
         if let Some(why) = &self.malformed {
             return Response::Refused(why.clone());

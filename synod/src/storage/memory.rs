@@ -1,5 +1,6 @@
 //! A data directory in memory.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
@@ -35,6 +36,8 @@ struct Contents {
     /// The parts in which the node has found that.
     noticed: Vec<Part>,
     is_full: bool,
+    /// The replicas of other groups.
+    groups: BTreeMap<u64, MemoryStorage>,
     /// The lock of the node that uses it.
     owner: Weak<()>,
 }
@@ -57,6 +60,7 @@ impl Contents {
             damaged: (None, false),
             noticed: Vec::new(),
             is_full: false,
+            groups: BTreeMap::new(),
             owner,
         }
     }
@@ -106,7 +110,9 @@ impl MemoryStorage {
 
     /// Takes the storage away from its node, as if that had been killed. The node can't write any more, and another one can start.
     pub fn crash(&self) {
-        self.lock().owner = Weak::new();
+        let mut contents = self.lock();
+        contents.owner = Weak::new();
+        contents.groups.values().for_each(Self::crash);
     }
 
     /// Another storage with the same data, like a copy of a data directory.
@@ -139,6 +145,9 @@ impl MemoryStorage {
             )?;
         }
         to.state = from.state.clone();
+        for (key, group) in &from.groups {
+            to.groups.insert(*key, group.duplicate()?);
+        }
         Ok(Self(Arc::new(Mutex::new(to))))
     }
 
@@ -179,7 +188,7 @@ impl MemoryStorage {
         self.lock().is_full
     }
 
-    /// Removes everything but these records.
+    /// Removes everything of the default group but these records.
     pub(super) fn clear(&self, records: &[&str]) -> Result<(), StoreError> {
         let mut contents = self.lock();
         let (is_full, sync_time) = (contents.is_full, contents.sync_time.clone());
@@ -187,8 +196,13 @@ impl MemoryStorage {
         for name in records {
             contents.state.get(name)?.map_or(Ok(()), |value| new.state.set(name, &value))?;
         }
+        new.groups = std::mem::take(&mut contents.groups);
         *contents = new;
         Ok(())
+    }
+
+    pub(super) fn groups(&self, owner: Weak<()>) -> GroupDisks {
+        GroupDisks { storage: self.clone(), owner }
     }
 
     pub(super) fn open(&self) -> Result<Disk, StoreError> {
@@ -205,6 +219,51 @@ impl MemoryStorage {
     }
 }
 
+/// The replicas of other groups, as the storage's current node sees them.
+#[derive(Clone)]
+pub(crate) struct GroupDisks {
+    storage: MemoryStorage,
+    owner: Weak<()>,
+}
+
+impl GroupDisks {
+    pub(super) fn get(&self, key: u64) -> Result<MemoryStorage, StoreError> {
+        let mut contents = self.contents()?;
+        let new = Contents { sync_time: contents.sync_time.clone(), ..Contents::new(Weak::new()) };
+        Ok(contents.groups.entry(key).or_insert_with(|| MemoryStorage(Arc::new(Mutex::new(new)))).clone())
+    }
+
+    /// Returns false while it is open.
+    pub(super) fn remove(&self, key: u64) -> Result<bool, StoreError> {
+        let groups = &mut self.contents()?.groups;
+        let is_open = groups.get(&key).is_some_and(|it| it.lock().owner.strong_count() > 0);
+        if !is_open {
+            groups.remove(&key);
+        }
+        Ok(!is_open)
+    }
+
+    pub(super) fn clear(&self) -> Result<(), StoreError> {
+        self.contents().map(|mut contents| contents.groups.clear())
+    }
+
+    pub(super) fn sizes(&self) -> Vec<(u64, u64)> {
+        let size =
+            |it: &MemoryStorage| it.lock().log.summary().runs.iter().map(|run| u64::from(run.bytes)).sum();
+        self.storage.lock().groups.iter().map(|(key, it)| (*key, size(it))).collect()
+    }
+
+    pub(super) fn failure(&self) -> Option<StoreError> {
+        self.contents().err()
+    }
+
+    fn contents(&self) -> Result<MutexGuard<'_, Contents>, StoreError> {
+        let contents = self.storage.lock();
+        let is_owner = contents.owner.ptr_eq(&self.owner);
+        if is_owner { Ok(contents) } else { Err(StoreError::Fatal("the node has crashed".to_owned())) }
+    }
+}
+
 /// The storage, as its current node sees it.
 #[derive(Clone)]
 pub(super) struct Disk {
@@ -213,6 +272,10 @@ pub(super) struct Disk {
 }
 
 impl Disk {
+    pub(super) fn owner(&self) -> Weak<()> {
+        Arc::downgrade(&self.lock)
+    }
+
     pub(super) fn writes(&self) -> u64 {
         self.storage.lock().writes
     }

@@ -1,7 +1,7 @@
 //! What a running node can find out about its stores, which belong to its driver.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use synod_wal::{Damage, SpaceWait};
 
@@ -12,6 +12,8 @@ use super::scrub::Scrub;
 #[derive(Clone)]
 pub(crate) struct Monitor {
     pub(crate) location: Location,
+    /// The lock of a `MemoryStorage`.
+    pub(super) owner: Weak<()>,
     pub(super) identity: Option<Arc<dyn Scrub>>,
     pub(super) log: Option<Arc<dyn Scrub>>,
     pub(super) snapshot: Option<Arc<dyn Scrub>>,

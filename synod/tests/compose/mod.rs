@@ -8,6 +8,7 @@
 
 mod clients;
 mod failover;
+mod groups;
 mod lifecycle;
 mod parts;
 mod services;

@@ -43,6 +43,13 @@ fn requests() -> Vec<(&'static str, Vec<u8>, Role)> {
         ("describe", vec![17, 7, 0, 0], Role::Peer),
         ("begin a backup", vec![18, 0, 0], Role::Admin),
         ("read a backup", vec![18, 1, 7], Role::Admin),
+        ("create a group", vec![19, 0, 1, b'a', 1, b'k', 0, 0], Role::Client),
+        ("describe a group", vec![19, 1, 1, b'a'], Role::ReadOnly),
+        ("list groups", vec![19, 2, 0], Role::ReadOnly),
+        ("delete a group", vec![19, 3, 1], Role::Admin),
+        ("list the nodes of groups", vec![19, 4], Role::ReadOnly),
+        ("drain", vec![19, 5, 1, 1], Role::Admin),
+        ("report to the catalog", vec![19, 6, 0], Role::Peer),
     ]
 }
 

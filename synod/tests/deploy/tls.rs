@@ -166,3 +166,25 @@ async fn registers_without_a_leader_have_tls_and_roles_too() {
     first.stop().await;
     second.stop().await;
 }
+
+#[tokio::test]
+async fn groups_use_the_certificates_the_host_names_and_the_roles() {
+    let (pki, peers) = (Pki::new(), free_addresses::<3>());
+    let tls = pki.tls("node", Role::Peer);
+    let start = |address| {
+        let node = builder(&MemoryStorage::new()).group_kind("sum", Sum::default);
+        node.listen(address).tls(tls.clone()).bootstrap(peers.clone())
+    };
+    let _nodes = soon(futures_util::future::try_join_all(peers.iter().map(start))).await.unwrap();
+    let [writer, reader] = [Role::Client, Role::ReadOnly]
+        .map(|role| Remote::connect_tls(pki.tls("alice", role), &peers).groups());
+    for name in ["a", "b", "c"] {
+        writer.create(name, "sum").await.unwrap();
+        assert_eq!(writer.open::<Sum>(name).await.unwrap().call(&2).await, Ok(2));
+        let sum = reader.open::<Sum>(name).await.unwrap();
+        assert_says(sum.call(&1).await.unwrap_err(), "this request needs client");
+        assert_eq!(sum.ask(&Total).await, Ok(2));
+    }
+    assert_says(writer.delete("a").await.unwrap_err(), "this request needs admin");
+    assert_says(Remote::connect(&peers).groups().list().await.unwrap_err(), "requires TLS");
+}

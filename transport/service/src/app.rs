@@ -93,3 +93,11 @@ pub trait App: State {
         None
     }
 }
+
+/// For a node that only hosts groups, locks or registers.
+impl App for () {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, (): (), _index: u64) {}
+}

@@ -49,6 +49,8 @@ struct Events {
     missing: u64,
     /// No further event up to this index will follow.
     applied: u64,
+    /// If it isn't [`MAX_BYTES`].
+    limit: Option<usize>,
     waiting: Vec<Waker>,
     was_watched: bool,
     is_cut_off: bool,
@@ -61,6 +63,19 @@ impl Feed {
     /// Whether anybody has ever waited for an event.
     pub fn was_watched(&self) -> bool {
         self.lock().was_watched
+    }
+
+    /// Keeps this many bytes until somebody watches.
+    pub fn set_limit(&self, bytes: usize) {
+        self.lock().limit = Some(bytes);
+    }
+
+    /// Drops all events and frees their memory, unless somebody has ever waited for one.
+    pub fn release_unless_watched(&self) {
+        let mut events = self.lock();
+        if let Some((newest, _)) = events.starts.back().copied().filter(|_| !events.was_watched) {
+            (events.starts, events.changes, events.missing) = (VecDeque::new(), VecDeque::new(), newest);
+        }
     }
 
     /// While the node is cut off from the quorum, readers get an error instead of waiting.
@@ -102,7 +117,7 @@ impl Feed {
     pub(crate) fn push(&self, index: u64, command: (Format, &[u8]), reply: (Format, &[u8])) {
         let mut events = self.lock();
         let cost = command.1.len() + reply.1.len() + OVERHEAD;
-        while events.cost() + cost > MAX_BYTES {
+        while events.cost() + cost > events.limit.unwrap_or(MAX_BYTES) {
             if !events.drop_oldest() {
                 events.missing = index;
                 return;
@@ -171,7 +186,7 @@ impl Events {
         reported: &mut u64,
         cx: &mut Context<'_>,
     ) -> Poll<Result<usize, WatchError>> {
-        self.was_watched = true;
+        (self.was_watched, self.limit) = (true, None);
         let position = self.position(after)?;
         if position < self.starts.len() {
             return Poll::Ready(Ok(position));

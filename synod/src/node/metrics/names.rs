@@ -20,8 +20,16 @@ pub(in crate::node) const DISK_FULL: &str = "synod_disk_full";
 pub(in crate::node) const QUARANTINED: &str = "synod_quarantined_incidents";
 pub(in crate::node) const SCRUB_BYTES: &str = "synod_scrub_bytes_total";
 pub(in crate::node) const SCRUB_PASSES: &str = "synod_scrub_passes_total";
+pub(in crate::node) const GROUPS: &str = "synod_groups";
+pub(in crate::node) const GROUP_REPLICAS: &str = "synod_group_replicas";
+pub(in crate::node) const GROUPS_AWAKE: &str = "synod_group_replicas_awake";
+pub(in crate::node) const GROUP_LOG_BYTES: &str = "synod_group_log_bytes";
 
 const GAUGES: &[(&str, &str)] = &[
+    (GROUPS, "Groups in the cluster, besides the default one."),
+    (GROUP_REPLICAS, "Replicas of groups on this node, by state."),
+    (GROUPS_AWAKE, "Replicas on this node that aren't idle."),
+    (GROUP_LOG_BYTES, "Bytes in the logs of all replicas on this node."),
     (HAS_LEADER, "1 if this node knows a leader."),
     (IS_LEADER, "1 if this node is the leader."),
     (TERM, "The current term."),

@@ -41,6 +41,8 @@ enum Kind {
     Call,
     /// With the bytes that it has reserved.
     Query(usize),
+    /// Also with the tick in which it began. Its reservation ends with that, so that a slow group doesn't block the connection.
+    GroupQuery(usize, u64),
     Watch,
     Other,
 }
@@ -85,6 +87,9 @@ pub(super) struct Session<'a> {
     /// Of both.
     held_bytes: usize,
     reply_bytes: usize,
+    /// What queries to other groups have reserved in this tick.
+    group_bytes: usize,
+    tick_count: u64,
     /// All requests but calls. Those are many, and cancelling one would save nothing.
     cancellable: BTreeMap<u64, AbortHandle>,
     share: Share<'a>,
@@ -120,6 +125,8 @@ impl<'a> Session<'a> {
             finished: VecDeque::new(),
             held_bytes: 0,
             reply_bytes: FIRST_REPLY_BYTES,
+            group_bytes: 0,
+            tick_count: 0,
             cancellable: BTreeMap::new(),
             share: Share::new(budget),
             watches: (0, 0),
@@ -179,7 +186,7 @@ impl<'a> Session<'a> {
         !self.is_excessive()
             && self.finished.is_empty()
             && self.running.len() < MAX_REQUESTS
-            && self.held_bytes + self.wire.queued() < MAX_BYTES
+            && self.held_bytes + self.group_bytes + self.wire.queued() < MAX_BYTES
     }
 
     /// A peer's connection is always read, because it carries the requests of many clients.
@@ -209,13 +216,10 @@ impl<'a> Session<'a> {
 
     fn receive(&mut self, frame: Frame, bytes: usize) -> io::Result<()> {
         let (id, response) = match frame {
-            Frame::Request { id, group: DEFAULT_GROUP, request } => match self.start(id, request, bytes) {
+            Frame::Request { id, group, request } => match self.start(id, group, request, bytes) {
                 Ok(()) => return Ok(()),
                 Err(refusal) => (id, refusal),
             },
-            Frame::Request { id, group, .. } => {
-                (id, Response::Unsupported(format!("this node has no group {group}")))
-            }
             Frame::Unreadable { id } => {
                 let why = "this node runs an older version, and doesn't know the request";
                 (id, Response::Unsupported(why.to_owned()))
@@ -230,12 +234,16 @@ impl<'a> Session<'a> {
         self.wire.queue_frame(&Frame::Response { id, response })
     }
 
-    fn start(&mut self, id: u64, request: Request, bytes: usize) -> Result<(), Response> {
+    fn start(&mut self, id: u64, group: u64, request: Request, bytes: usize) -> Result<(), Response> {
         let request =
             authorize(&self.caller, request).map_err(|why| Response::Denied(self.note("role", why)))?;
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
+            Request::Query(_) | Request::Stale(_) if group != DEFAULT_GROUP => {
+                self.group_bytes += self.reply_bytes;
+                Kind::GroupQuery(self.reply_bytes, self.tick_count)
+            }
             Request::Query(_) | Request::Stale(_) => {
                 self.held_bytes += self.reply_bytes;
                 Kind::Query(self.reply_bytes)
@@ -243,6 +251,8 @@ impl<'a> Session<'a> {
             _ => Kind::Other,
         };
         let bytes = bytes + REQUEST_BYTES;
+        let request =
+            if group == DEFAULT_GROUP { request } else { Request::InGroup(group, Box::new(request)) };
         let response = self.handler.request(request);
         self.held_bytes += bytes;
         self.set_busy(true);
@@ -270,12 +280,14 @@ impl<'a> Session<'a> {
     /// Keeps a response until the socket has room, or drops it if the node hasn't. Returns the length of its reply.
     fn hold(&mut self, mut finished: Finished) -> usize {
         let mut len = 0;
-        if let Kind::Query(reserved) = finished.kind {
-            self.held_bytes -= reserved;
+        match finished.kind {
+            Kind::Query(reserved) => self.held_bytes -= reserved,
+            Kind::GroupQuery(reserved, tick) if tick == self.tick_count => self.group_bytes -= reserved,
+            _ => {}
         }
         if let Some(Response::Done(reply)) = &finished.response {
             len = reply.len();
-            if matches!(finished.kind, Kind::Query(_)) {
+            if matches!(finished.kind, Kind::Query(_) | Kind::GroupQuery(..)) {
                 self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
             }
             if len > REQUEST_BYTES && !self.has_room_for_reply(len) {
@@ -310,6 +322,7 @@ impl<'a> Session<'a> {
 
     fn tick(&mut self) -> io::Result<()> {
         let (sent, received) = (self.wire.sent(), self.wire.received());
+        (self.group_bytes, self.tick_count) = (0, self.tick_count + 1);
         self.stalled_ticks = if sent == self.sent { self.stalled_ticks + 1 } else { 0 };
         if self.stalled_ticks > MAX_STALLED_TICKS {
             return Err(io::Error::new(

@@ -1,0 +1,198 @@
+//! Hosts the groups other than the default one.
+//!
+//! ```text
+//!  requests ─▶ controller ─▶ catalog, in the default group ─▶ keeper: starts and erases this node's replicas
+//!                                 ▲                        └▶ steering: a group's leader changes its members
+//!                                 └────────────── what is done ──────────────┘
+//! ```
+//!
+//! Each replica has a driver of its own. They share one transport through `synod-mux`, one log, and two pools of threads.
+
+mod controller;
+mod default;
+mod disk;
+mod host;
+mod keeper;
+pub(super) mod kind;
+mod machine;
+mod replica;
+mod requests;
+mod serve;
+mod steering;
+mod upkeep;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_mux::Multiplexer;
+use synod_node::Workers;
+use synod_service::{App, Replica};
+use synod_tcp::{Progress, TcpOptions, TcpTransport};
+use synod_transport::ids::NodeId;
+use synod_transport::replication::Config;
+use synod_wal::WalError;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::launch::Launched;
+use super::lifecycle::Lifecycle;
+use super::options::NodeOptions;
+use super::probe::stay_introduced;
+use super::shared_log::SharedLog;
+use crate::endpoint::{Channel, Ports};
+use crate::error::StartError;
+use crate::groups::catalog::{Catalog, Change};
+use crate::groups::mirror::Mirror;
+use crate::retry::Retry;
+use crate::rpc::Router;
+use crate::storage::Threads;
+use default::DefaultGroup;
+use disk::{Opened, Opener};
+use host::Host;
+use keeper::Keeper;
+use kind::Kinds;
+use replica::{Factory, failed};
+pub(super) use requests::GroupServer;
+
+/// How many requests for new groups may wait. Further callers wait for a place.
+const CREATIONS: usize = 1024;
+/// At most this many bytes of entries stay behind a group's snapshot.
+const KEEP_BYTES: u64 = 256 << 10;
+/// A node that was dropped closes its shared log a moment after its data directory.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a builder knows about groups.
+#[derive(Default)]
+pub(super) struct Hosting {
+    pub(super) kinds: Kinds,
+    pub(super) catalog: Arc<Mirror>,
+}
+
+/// What groups need from a node, whatever its application.
+struct Context<'a> {
+    default: Arc<dyn DefaultGroup>,
+    lifecycle: &'a Lifecycle,
+    ports: &'a Ports,
+    tcp: &'a TcpOptions,
+    options: &'a NodeOptions,
+}
+
+impl Hosting {
+    /// The node must not have answered a request yet, so that a recovered one is still alone. `former` are its ids before a repair.
+    pub(super) async fn start<A: App>(
+        self,
+        node: &Launched<Replica<A>>,
+        log: Arc<SharedLog<A>>,
+        former: Vec<NodeId>,
+        is_alone: bool,
+    ) -> Result<GroupServer, StartError> {
+        let Launched { lifecycle, ports, tcp, options, .. } = node;
+        let opener = Opener {
+            monitor: node.monitor.clone(),
+            place: node.group.place,
+            former,
+            alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
+            max_snapshot_bytes: options.max_snapshot_bytes,
+            environment: node.environment.clone(),
+        };
+        Box::pin(self.launch(Context { default: log, lifecycle, ports, tcp, options }, Arc::new(opener)))
+            .await
+    }
+
+    async fn launch(self, node: Context<'_>, opener: Arc<Opener>) -> Result<GroupServer, StartError> {
+        let Context { default, lifecycle, options, .. } = &node;
+        let (mux, mut tasks) =
+            connect(&node, opener.environment.random().map_err(|_| StartError::Random)?).await?;
+        let Opened { id, stores, threads } = self.open(&**default, &opener).await?;
+        let host = Arc::new(Host {
+            id,
+            place: opener.place,
+            default: Arc::clone(default),
+            catalog: self.catalog,
+            mux: mux.clone(),
+            router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
+            options: options.groups.clone(),
+            election_timeout: options.consensus.election_timeout,
+            environment: opener.environment.clone(),
+            kinds: self.kinds.keys().cloned().collect(),
+            replicas: Default::default(),
+            bytes_in_flight: 0.into(),
+            is_disk_full: false.into(),
+            redirects: 0.into(),
+        });
+        let factory = Factory {
+            kinds: self.kinds,
+            stores,
+            mux,
+            consensus: Config {
+                keep_bytes: options.consensus.keep_bytes.min(KEEP_BYTES),
+                ..options.consensus.clone()
+            },
+            driver: synod_node::Options { max_news: 1, ..options.driver },
+            workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
+            environment: opener.environment.clone(),
+        };
+        let ((creations, requested), moving) =
+            (tokio::sync::mpsc::channel(CREATIONS), steering::Moving::default());
+        tasks.spawn(controller::run(Arc::clone(&host), requested));
+        tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
+        let (keeper, default) = (Keeper::new(Arc::clone(&host), factory, moving), Arc::clone(default));
+        let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
+        lifecycle.spawn_graceful(async move {
+            keep(keeper, &*default, &shutdown).await;
+            tasks.shutdown().await;
+            environment.blocking(move || drop(Threads(threads))).await;
+        });
+        Ok(GroupServer { host, creations })
+    }
+
+    async fn open(&self, default: &dyn DefaultGroup, opener: &Arc<Opener>) -> Result<Opened, StartError> {
+        let mut retry = Retry::within(LOCK_TIMEOUT);
+        let opened = loop {
+            let inner = Arc::clone(opener);
+            match opener.environment.blocking(move || inner.open()).await {
+                Err(StartError::Files(WalError::Locked(_))) if retry.pause().await => {}
+                opened => break opened?,
+            }
+        };
+        if let Some(catalog) = opener.earlier_catalog().cloned() {
+            let (stores, kinds) = (opened.stores.clone(), self.kinds.clone());
+            let kept = opener.environment.blocking(move || disk::recover(&stores, &catalog, &kinds)).await?;
+            let change = Change::Recover { cluster: opener.place.cluster.0, host: opened.id, kept };
+            default.change(vec![change]).await.map_err(failed)?;
+        }
+        Ok(opened)
+    }
+}
+
+/// Connects to the other nodes, for as long as the tasks run.
+async fn connect(node: &Context<'_>, epoch: u64) -> Result<(Multiplexer, JoinSet<()>), StartError> {
+    let (options, mut tcp, mut shared) = (node.options, node.tcp.clone(), synod_mux::Options::default());
+    // The default group's transport finds out whether this directory is a copy.
+    tcp.progress = Some(Progress::default());
+    tcp.max_frame_bytes = tcp.max_frame_bytes.saturating_add(synod_mux::HEAD_BYTES);
+    (shared.heartbeat_interval, shared.timeout) =
+        (options.consensus.heartbeat_interval, options.consensus.election_timeout);
+    (shared.max_frame_bytes, shared.max_bulk_rate) = (tcp.max_frame_bytes, options.driver.max_snapshot_rate);
+    let network = TcpTransport::bind_on(node.ports.channel(Channel::Groups), tcp).await?;
+    let (peers, default, mut tasks) = (network.peers(), Arc::clone(&node.default), JoinSet::new());
+    let (mux, driver) = synod_mux::start(network, epoch, shared);
+    tasks.spawn(async move {
+        if let Err(error) = driver.run().await {
+            tracing::error!(%error, "the groups have lost their network");
+        }
+    });
+    tasks.spawn(stay_introduced(peers.clone(), options.consensus.election_timeout));
+    let connected = mux.clone();
+    tasks.spawn(async move { default.connect(&peers, &|others| connected.set_peers(others)).await });
+    Ok((mux, tasks))
+}
+
+/// Runs the replicas until the node stops. Without its shared log, it must.
+async fn keep(mut keeper: Keeper, default: &dyn DefaultGroup, shutdown: &CancellationToken) {
+    if let Some(reason) = shutdown.run_until_cancelled(keeper.run()).await {
+        tracing::error!("{reason}");
+        default.end(reason).await;
+    }
+    keeper.close().await;
+}

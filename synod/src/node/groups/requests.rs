@@ -1,0 +1,149 @@
+//! Answers the requests to the catalog, on the leader of the default group.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::controller::Creation;
+use super::host::{Host, reply};
+use crate::groups::catalog::{Assignment, Catalog, Change, Record};
+use crate::groups::message::CatalogRequest;
+use crate::groups::{GroupError, GroupInfo, GroupSpec, NodeInfo, ReplicaInfo};
+use crate::rpc::{Request, Response};
+
+/// How many groups one reply lists.
+const PAGE: usize = 1000;
+
+/// The requests that concern groups. Each error is the response for the caller.
+pub(in crate::node) struct GroupServer {
+    pub(super) host: Arc<Host>,
+    pub(super) creations: mpsc::Sender<Creation>,
+}
+
+impl GroupServer {
+    pub(in crate::node) async fn request(&self, group: u64, request: Request) -> Response {
+        self.host.request(group, request).await
+    }
+
+    pub(in crate::node) async fn catalog(&self, request: CatalogRequest) -> Result<Response, Response> {
+        let host = &self.host;
+        host.default.require_leader()?;
+        host.default.catch_up().await?;
+        Ok(match request {
+            CatalogRequest::Create { name, spec } => reply(self.create(name, spec).await?),
+            CatalogRequest::Get { name } => reply(host.catalog.read(|catalog| {
+                catalog.by_name(&name).map(|(id, it)| info(catalog, id, it)).ok_or(GroupError::NotFound(name))
+            })),
+            CatalogRequest::List { after } => {
+                let catalog = host.catalog.read(Catalog::clone);
+                let ids =
+                    catalog.names.range::<String, _>((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
+                let page = ids.filter_map(|(_, id)| Some(info(&catalog, *id, catalog.groups.get(id)?)));
+                reply(Ok(page.collect::<Vec<_>>()))
+            }
+            CatalogRequest::Delete { id } => {
+                reply(Ok(host.default.change(vec![Change::Delete { group: id }]).await?))
+            }
+            CatalogRequest::Nodes => reply(Ok(self.nodes())),
+            CatalogRequest::Drain { node, is_draining } => reply(self.drain(node, is_draining).await?),
+            CatalogRequest::Report(changes) => reply(Ok(host.accept(changes).await?)),
+        })
+    }
+
+    /// Waits until the catalog knows this node.
+    pub(in crate::node) fn registered(&self) -> impl Future<Output = ()> + use<> {
+        let (host, mut retry) = (Arc::clone(&self.host), crate::retry::Retry::forever());
+        async move { while !host.catalog.read(|it| it.hosts.contains_key(&host.id)) && retry.pause().await {} }
+    }
+
+    /// A node that runs gives away its replicas before it is removed. Those of one that is down are replaced afterwards.
+    pub(in crate::node) async fn before_removal(&self, node: u64) -> Result<(), Response> {
+        self.host.default.require_leader()?;
+        self.host.default.catch_up().await?;
+        let has_replicas =
+            self.host.catalog.read(|it| it.host_of(node).is_some_and(|(_, host)| host.all > 0));
+        if has_replicas && self.host.is_up(node) { self.drain(node, true).await.map(drop) } else { Ok(()) }
+    }
+
+    async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {
+        let host = &self.host;
+        let (definition, founders) = match spec.define(name, host.default.members().ids().len()) {
+            Ok((it, _)) if !host.kinds.contains(&it.kind) => {
+                return Ok(Err(GroupError::UnknownKind(it.kind)));
+            }
+            Ok(defined) => defined,
+            Err(error) => return Ok(Err(error)),
+        };
+        let find = || {
+            host.catalog.read(|catalog| {
+                let (id, record) = catalog.by_name(&definition.name)?;
+                let is_same = record.definition == definition;
+                Some(
+                    is_same
+                        .then(|| info(catalog, id, record))
+                        .ok_or_else(|| GroupError::Exists(definition.name.clone())),
+                )
+            })
+        };
+        if let Some(found) = find() {
+            return Ok(found);
+        }
+        let ((done, outcome), stopped) =
+            (oneshot::channel(), || Response::InDoubt("the node has stopped".to_owned()));
+        let creation = Creation { definition: definition.clone(), founders, done };
+        self.creations.send(creation).await.map_err(|_| stopped())?;
+        match (outcome.await.map_err(|_| stopped())??, find()) {
+            (_, Some(found)) => Ok(found),
+            (Err(error), None) => Ok(Err(error)),
+            (Ok(()), None) => Err(Response::NotDone("the group was deleted at once".to_owned())),
+        }
+    }
+
+    async fn drain(&self, node: u64, is_draining: bool) -> Result<Result<(), GroupError>, Response> {
+        let find =
+            || self.host.catalog.read(|it| it.host_of(node).map(|(_, host)| (host.is_draining, host.all)));
+        let Some((was_draining, _)) = find() else { return Ok(Err(GroupError::UnknownNode(node))) };
+        if was_draining != is_draining {
+            self.host.default.change(vec![Change::Drain { node, is_draining }]).await?;
+        }
+        match find().filter(|(_, left)| is_draining && *left > 0) {
+            Some((_, left)) => Err(Response::NotDone(format!(
+                "node {node} still has {left} replicas; each needs a node that has no replica of its group"
+            ))),
+            None => Ok(Ok(())),
+        }
+    }
+
+    fn nodes(&self) -> Vec<NodeInfo> {
+        let hosts = self.host.catalog.read(|catalog| catalog.hosts.clone());
+        let describe = |host: crate::groups::catalog::Host| NodeInfo {
+            id: host.offer.node,
+            is_up: self.host.is_up(host.offer.node),
+            zone: host.offer.zone,
+            is_draining: host.is_draining,
+            replicas: host.all,
+            leaders: host.leaders,
+        };
+        let mut nodes: Vec<_> = hosts.into_values().map(describe).collect();
+        nodes.sort_by_key(|node| node.id);
+        nodes
+    }
+}
+
+fn info(catalog: &Catalog, id: u64, record: &Record) -> GroupInfo {
+    let definition = record.definition.clone();
+    let describe = |it: &Assignment| ReplicaInfo {
+        node: catalog.node_of(it),
+        state: it.state,
+        is_preferred_leader: it.member == record.leader,
+    };
+    GroupInfo {
+        id,
+        name: definition.name,
+        kind: definition.kind,
+        protocol: definition.protocol,
+        wanted_replicas: definition.replicas,
+        replicas: record.replicas.iter().map(describe).collect(),
+    }
+}

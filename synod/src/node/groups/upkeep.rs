@@ -1,0 +1,103 @@
+//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, and limits the length of the shared log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use metrics::gauge;
+use tokio::task::JoinSet;
+
+use super::host::Host;
+use super::replica::{Factory, Replica};
+use crate::groups::catalog::Key;
+use crate::node::metrics::names::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE};
+use crate::storage::GroupStores;
+
+/// How many snapshots the limit of the log may have in progress. Each can hold a copy of a state.
+const MAX_SNAPSHOTS: usize = 4;
+
+pub(super) struct Upkeep {
+    host: Arc<Host>,
+    /// How many entries and bytes usually stay behind a snapshot.
+    keep: (u64, u64),
+    compaction: JoinSet<()>,
+    /// Whether the logs may have changed since they were measured.
+    is_stale: bool,
+}
+
+impl Upkeep {
+    pub(super) fn new(host: Arc<Host>, factory: &Factory) -> Self {
+        let keep = (factory.consensus.keep_entries, factory.consensus.keep_bytes);
+        Self { host, keep, compaction: JoinSet::new(), is_stale: true }
+    }
+
+    pub(super) fn tick(&mut self, stores: &GroupStores, failed: usize) {
+        let (mut leading, mut following, mut leaderless, mut awake) = (0, 0, 0, 0);
+        for replica in self.host.replicas().values() {
+            let (shown, is_asleep) = (&replica.shown, replica.shown.is_asleep.load(Relaxed));
+            match shown.leader.load(Relaxed) {
+                0 => leaderless += 1,
+                _ if replica.leads() => leading += 1,
+                _ => following += 1,
+            }
+            awake += usize::from(!is_asleep);
+            self.is_stale |= shown.has_worked.load(Relaxed);
+            if is_asleep && shown.has_worked.load(Relaxed) {
+                shown.has_worked.store(false, Relaxed);
+                replica.feed.release_unless_watched();
+            }
+        }
+        let node = self.host.place.id.get().to_string();
+        let states =
+            [("leading", leading), ("following", following), ("leaderless", leaderless), ("failed", failed)];
+        for (state, count) in states {
+            gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => state).set(count as f64);
+        }
+        gauge!(GROUPS_AWAKE, "node" => node.clone()).set(awake as f64);
+        gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
+        self.host.is_disk_full.store(self.host.default.is_full(), Relaxed);
+        while self.compaction.try_join_next().is_some() {}
+        if self.compaction.is_empty() && std::mem::take(&mut self.is_stale) {
+            let sizes = stores.sizes();
+            gauge!(GROUP_LOG_BYTES, "node" => node)
+                .set(sizes.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>());
+            self.compact(sizes);
+        }
+    }
+
+    pub(super) async fn close(&mut self) {
+        self.compaction.shutdown().await;
+    }
+
+    /// Takes snapshots of the groups with the longest logs, until the others have half of the limit.
+    fn compact(&mut self, mut sizes: Vec<(u64, u64)>) {
+        let (mut total, limit) =
+            (sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), self.host.options.max_log_bytes);
+        if total <= limit {
+            return;
+        }
+        sizes.sort_unstable_by_key(|(key, bytes)| (*bytes, *key));
+        let mut longest = Vec::new();
+        while let Some((key, bytes)) = sizes.pop().filter(|_| total > limit / 2) {
+            total -= bytes;
+            // Followers that are a little behind shouldn't need the snapshot, unless it would free too little then.
+            let keep = if bytes > self.keep.1.saturating_mul(2) { self.keep.0 } else { 0 };
+            longest.extend(self.host.replicas().get(&Key(key)).map(|replica| (Arc::clone(replica), keep)));
+        }
+        let timeout = self.host.election_timeout;
+        self.compaction.spawn(async move {
+            use futures_util::StreamExt as _;
+            // A group whose application hangs must not keep the others from their turn.
+            let each = async |(replica, keep)| {
+                drop(tokio::time::timeout(timeout * 30, snapshot(replica, keep)).await)
+            };
+            futures_util::stream::iter(longest).for_each_concurrent(MAX_SNAPSHOTS, each).await;
+        });
+    }
+}
+
+async fn snapshot(replica: Arc<Replica>, keep_entries: u64) {
+    replica.shown.keep_entries.store(keep_entries, Relaxed);
+    if let Err(error) = replica.handle.snapshot().await {
+        tracing::warn!(group = replica.key.group(), %error, "cannot shorten the log of a group");
+    }
+}

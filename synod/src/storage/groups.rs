@@ -1,0 +1,121 @@
+//! The stores of all groups but the default one, by key. All methods may block.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use synod_transport::store::StoreError;
+use synod_wal::{SharedLog, SharedSnapshots};
+
+use super::location::Location;
+use super::log::Log;
+use super::memory::GroupDisks;
+use super::monitor::Monitor;
+use super::snapshots::Snapshots;
+use super::{Storage, StoreContext, Threads, quarantine};
+use crate::error::StartError;
+
+pub(crate) const LOG: &str = "groups-log";
+pub(crate) const SNAPSHOTS: &str = "groups-snapshots";
+
+#[derive(Clone)]
+pub(crate) enum GroupStores {
+    Files(SharedLog, SharedSnapshots),
+    Memory(GroupDisks),
+}
+
+impl Monitor {
+    /// The threads end once the stores are dropped.
+    pub(crate) fn open_groups(
+        &self,
+        max_snapshot_bytes: u64,
+        threads: &mut Threads,
+    ) -> Result<GroupStores, StartError> {
+        let directory = match &self.location {
+            Location::Directory(directory) => directory,
+            Location::Memory(memory) => return Ok(GroupStores::Memory(memory.groups(self.owner.clone()))),
+        };
+        let snapshots = SharedSnapshots::open(directory.join(SNAPSHOTS), max_snapshot_bytes)?;
+        let mut context = StoreContext { directory: None, threads: Threads::default() };
+        let opened =
+            SharedLog::open(directory.join(LOG), &synod_wal::Options::default(), |work| context.spawn(work));
+        threads.0.append(&mut context.threads.0);
+        let (log, recovery) = opened?;
+        tracing::info!(?recovery, "opened the shared log of the groups");
+        log.wait_for_space();
+        Ok(GroupStores::Files(log, snapshots))
+    }
+
+    /// Moves the files of all groups to the quarantine, and says where. If that is interrupted, the rest is a log without its beginning, or
+    /// snapshots without a log.
+    pub(crate) fn set_groups_aside(&self) -> io::Result<PathBuf> {
+        let directory = match &self.location {
+            Location::Directory(directory) => directory,
+            Location::Memory(memory) => {
+                return memory
+                    .groups(self.owner.clone())
+                    .clear()
+                    .map(|()| "memory".into())
+                    .map_err(io::Error::other);
+            }
+        };
+        let files = |folder: &Path| quarantine::files(folder, |name| name != "LOCK");
+        let files = [files(&directory.join(LOG))?, files(&directory.join(SNAPSHOTS))?].concat();
+        let kept = quarantine::link(directory, &files)?;
+        quarantine::remove(&files).map(|()| kept)
+    }
+}
+
+impl GroupStores {
+    /// The keys that have a log or a snapshot, in order.
+    pub(crate) fn keys(&self) -> Vec<u64> {
+        let mut keys = match self {
+            Self::Files(log, snapshots) => [log.ids(), snapshots.ids()].concat(),
+            Self::Memory(disks) => disks.sizes().into_iter().map(|(key, _)| key).collect(),
+        };
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    /// Both are empty for a new key.
+    pub(crate) fn open(&self, key: u64) -> Result<(Log, Snapshots), StartError> {
+        match self {
+            Self::Files(log, snapshots) => Ok((
+                Log::new(Box::new(log.log(key)?), 0, Threads::default()),
+                Snapshots::new(Box::new(snapshots.store(key)?), Threads::default()),
+            )),
+            Self::Memory(disks) => {
+                let (_, mut stores) = Storage::from(disks.get(key)?).open()?;
+                Ok((stores.take_log()?, stores.take_snapshots()?))
+            }
+        }
+    }
+
+    /// Returns false while the stores are open.
+    pub(crate) fn remove(&self, key: u64) -> Result<bool, StartError> {
+        match self {
+            Self::Files(log, snapshots) => match log.remove(key) {
+                Ok(()) => Ok(snapshots.remove(key).map(|()| true)?),
+                Err(StoreError::Misuse(_)) => Ok(false),
+                Err(error) => Err(error.into()),
+            },
+            Self::Memory(disks) => Ok(disks.remove(key)?),
+        }
+    }
+
+    /// The bytes in each log.
+    pub(crate) fn sizes(&self) -> Vec<(u64, u64)> {
+        match self {
+            Self::Files(log, _) => log.sizes(),
+            Self::Memory(disks) => disks.sizes(),
+        }
+    }
+
+    /// Why no log can be written any more.
+    pub(crate) fn failure(&self) -> Option<StoreError> {
+        match self {
+            Self::Files(log, _) => log.failure(),
+            Self::Memory(disks) => disks.failure(),
+        }
+    }
+}

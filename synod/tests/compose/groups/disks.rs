@@ -1,0 +1,135 @@
+//! Groups in real data directories.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use synod::groups::GroupSpec;
+use synod::{Client, NodeBuilder, Start};
+
+use super::{all_grow_to, builder, create, eventually, name, settled_on};
+use crate::compose::{List, ListNode, quick, soon};
+
+fn in_directory(data: &Path, address: impl std::fmt::Display) -> NodeBuilder<List> {
+    builder(data).options(quick).listen(address)
+}
+
+async fn alone(data: &Path) -> ListNode {
+    in_directory(data, "127.0.0.1:0").start(Start::Found).await.unwrap()
+}
+
+async fn three(data: &Path, max_log_bytes: u64) -> Vec<ListNode> {
+    let mut nodes = Vec::<ListNode>::new();
+    for at in 0..3 {
+        let start = nodes.first().map_or(Start::Found, |first| Start::join([first.address().to_string()]));
+        let node = in_directory(&data.join(at.to_string()), "127.0.0.1:0");
+        nodes.push(
+            soon(node.options(|it| it.groups.max_log_bytes = max_log_bytes).start(start)).await.unwrap(),
+        );
+    }
+    nodes
+}
+
+async fn open(node: &ListNode, count: usize) -> Vec<Client<List>> {
+    futures_util::future::join_all((0..count).map(async |at| node.groups().open(&name(at)).await.unwrap()))
+        .await
+}
+
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let all = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
+    let mut all: Vec<_> = all.filter(|it| !it.ends_with("LOCK")).collect();
+    all.sort();
+    all
+}
+
+fn flip_byte(file: &Path, offset: usize) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[offset] ^= 0xff;
+    fs::write(file, bytes).unwrap();
+}
+
+#[tokio::test]
+async fn the_catalog_survives_a_snapshot_and_deletion_frees_the_disk() {
+    let data = tempfile::tempdir().unwrap();
+    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.groups.max_log_bytes = 1);
+    let node = node.start(Start::Found).await.unwrap();
+    create(&node.groups(), 3).await;
+    let snapshots = data.path().join("groups-snapshots");
+    eventually(async || files(&snapshots).len() >= 3).await;
+    node.handle().snapshot().await.unwrap();
+    node.stop().await;
+
+    let node = alone(data.path()).await;
+    all_grow_to(&open(&node, 3).await, 2).await;
+    node.groups().delete(&name(2)).await.unwrap();
+    eventually(async || files(&snapshots).len() == 2).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_node_on_its_own_refuses_to_start_without_its_groups() {
+    let data = tempfile::tempdir().unwrap();
+    let node = alone(data.path()).await;
+    create(&node.groups(), 1).await;
+    node.stop().await;
+    let (log, elsewhere) = (data.path().join("groups-log"), data.path().join("elsewhere"));
+    fs::rename(&log, &elsewhere).unwrap();
+    let refused = in_directory(data.path(), "127.0.0.1:0").start(Start::Existing).await.unwrap_err();
+    assert!(refused.to_string().contains("`groups-log` has lost its log"), "{refused}");
+
+    fs::remove_dir_all(&log).unwrap();
+    fs::rename(&elsewhere, &log).unwrap();
+    let node = alone(data.path()).await;
+    all_grow_to(&open(&node, 1).await, 2).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
+    let data = tempfile::tempdir().unwrap();
+    let (mut nodes, directory) = (three(data.path(), 1).await, data.path().join("2"));
+    let groups = nodes[0].groups();
+    let clients = create(&groups, 2).await;
+    for (length, folder) in (2..).zip(["groups-snapshots", "groups-log", "log"]) {
+        eventually(async || files(&directory.join("groups-snapshots")).len() == 2).await;
+        let old = nodes.pop().unwrap();
+        old.stop().await;
+        let before = files(&directory.join("groups-snapshots"));
+        flip_byte(&files(&directory.join(folder))[0], 20);
+        let node = in_directory(&directory, old.address()).options(|it| it.groups.max_log_bytes = 1);
+        nodes.push(soon(node.start(Start::Existing)).await.unwrap());
+        let own = nodes[2].place().id.get();
+        if folder != "log" {
+            eventually(async || !before[0].exists()).await;
+        }
+        settled_on(&groups, |node| node <= 2 || node == own).await;
+        all_grow_to(&clients, length).await;
+    }
+    assert_eq!(files(&directory.join("damaged/1/groups-snapshots")).len(), 2);
+    nodes[1].stop().await;
+    all_grow_to(&clients, 5).await;
+}
+
+#[tokio::test]
+async fn a_survivor_recovers_the_groups_that_it_has() {
+    let data = tempfile::tempdir().unwrap();
+    let nodes = three(data.path(), u64::MAX).await;
+    let groups = nodes[0].groups();
+    create(&groups, 2).await;
+    let elsewhere = groups.create("elsewhere", GroupSpec::new("list").replicas(1)).await.unwrap();
+    let survivor =
+        nodes.iter().position(|it| Some(it.place().id.get()) != elsewhere.replicas[0].node).unwrap();
+    // A linearizable read on the survivor needs all entries there.
+    all_grow_to(&open(&nodes[survivor], 2).await, 2).await;
+    nodes[survivor].read(synod::Consistency::Linearizable, |_| ()).await.unwrap();
+    futures_util::future::join_all(nodes.iter().map(ListNode::stop)).await;
+
+    let directory = data.path().join(survivor.to_string());
+    in_directory(&directory, "127.0.0.1:0").recover().await.unwrap();
+    for length in [3, 4] {
+        let node = alone(&directory).await;
+        all_grow_to(&open(&node, 2).await, length).await;
+        let lost = node.groups().open::<List>("elsewhere").await.unwrap().call(&0).await.unwrap_err();
+        assert!(lost.to_string().contains("no data of the group"), "{lost}");
+        node.stop().await;
+    }
+}

@@ -1,0 +1,169 @@
+//! Creating, using and deleting groups.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, pending};
+use synod::groups::{GroupError, GroupSpec};
+use synod::testing::Cluster;
+use synod::{CallError, MemoryStorage, Start};
+use tokio::time::{Instant, timeout};
+
+use super::{all_grow_to, builder, cluster, cluster_with, create, name};
+use crate::compose::{Length, List, Slow, quick, soon, stays_pending};
+
+#[tokio::test(start_paused = true)]
+async fn each_group_has_its_own_state_and_any_node_reaches_it() {
+    let cluster = cluster(5).await;
+    let remote = cluster.remote().groups();
+    let clients = create(&remote, 4).await;
+    for at in 0..5 {
+        let client = cluster.node(at).groups().open::<List>(&name(1)).await.unwrap();
+        assert_eq!(client.call(&7).await, Ok(2 + at));
+        assert_eq!(client.ask(&Length).await, Ok(2 + at));
+        assert!(client.ask_stale(&Length).await.unwrap() >= 1);
+    }
+    assert_eq!(clients[0].ask(&Length).await, Ok(1));
+    assert_eq!(cluster.node(0).ask(&Length).await, Ok(0));
+    let listed: Vec<_> = remote.list().await.unwrap().into_iter().map(|it| (it.name, it.protocol)).collect();
+    assert_eq!(listed[..2], [(name(0), "raft".to_owned()), (name(1), "paxos".to_owned())]);
+    assert_eq!(listed.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_needs_no_election_timeout() {
+    let cluster = cluster(3).await;
+    let begun = Instant::now();
+    create(&cluster.remote().groups(), 2).await;
+    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn mistakes_get_typed_errors() {
+    let cluster = cluster_with(3, |it| it.max_replicas = 2).await;
+    let groups = cluster.remote().groups();
+    let first = groups.create("a", "list").await.unwrap();
+    assert_eq!(groups.create("a", "list").await, Ok(first));
+    let with = |replicas| GroupSpec::new("list").replicas(replicas);
+    assert_eq!(groups.create("a", with(1)).await, Err(GroupError::Exists("a".into())));
+    assert_eq!(groups.create("b", "lost").await, Err(GroupError::UnknownKind("lost".into())));
+    assert_eq!(groups.create("b", with(5)).await, Err(GroupError::TooFewNodes { wanted: 5, available: 3 }));
+    for (name, replicas) in [("", 3), (&*"x".repeat(256), 3), ("a\nb", 3), ("b", 0), ("b", 10)] {
+        assert!(matches!(groups.create(name, with(replicas)).await, Err(GroupError::Invalid(_))), "{name:?}");
+    }
+    assert_eq!(groups.open::<List>("b").await.unwrap_err(), GroupError::NotFound("b".into()));
+    assert_eq!(groups.drain(9).await, Err(GroupError::UnknownNode(9)));
+
+    let all = join_all(["../b", "bücher/c", "d"].map(|name| groups.create(name, "list"))).await;
+    assert_eq!(all.iter().filter(|it| **it == Err(GroupError::Full)).count(), 2, "{all:?}");
+    assert_eq!((groups.delete("a").await, groups.delete("a").await), (Ok(true), Ok(false)));
+    groups.create("e", "list").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_kinds_says_so() {
+    let cluster = Cluster::start(1, List::default).await.unwrap();
+    let refused = cluster.node(0).groups().create("a", "list").await.unwrap_err();
+    assert!(matches!(&refused, GroupError::Refused(why) if why.contains("group_kind")), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fenced_command_is_refused_and_stops_nothing() {
+    let cluster = cluster(1).await;
+    let clients = create(&cluster.node(0).groups(), 1).await;
+    let held = cluster.node(0).locks().lock("lock").await.unwrap();
+    assert_eq!(clients[0].call_fenced(&held, &1).await, Err(CallError::Fenced));
+    all_grow_to(&clients, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_group_stays_away_and_its_name_begins_afresh() {
+    let mut cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    let old = create(&groups, 2).await;
+    cluster.crash(2);
+    for at in 0..2 {
+        assert_eq!(groups.delete(&name(at)).await, Ok(true));
+    }
+    let new = create(&groups, 2).await;
+    // Each replays the catalog, and so passes the time at which the old groups existed.
+    for at in [2, 0, 1] {
+        cluster.restart(at).await.unwrap();
+    }
+    all_grow_to(&new, 2).await;
+    for client in old {
+        assert_eq!(client.call(&1).await, Err(CallError::Refused("the group was deleted".into())));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_groups_send_nothing_and_serve_soon_after_a_node_fails() {
+    let mut cluster = cluster(3).await;
+    let traffic = async |cluster: &Cluster<List>| {
+        stays_pending(Duration::from_secs(5), pending::<()>()).await;
+        let before = cluster.network(0).sent_bytes();
+        stays_pending(Duration::from_secs(20), pending::<()>()).await;
+        cluster.network(0).sent_bytes() - before
+    };
+    let without = traffic(&cluster).await;
+    let clients = create(&cluster.remote().groups(), 60).await;
+    let with = traffic(&cluster).await;
+    assert!(with < without + without / 10, "{with} bytes with groups, and {without} without");
+
+    // No connection is closed, so only the missing heartbeats of the node show it.
+    cluster.network(1).isolate();
+    let all = async |length| {
+        join_all(clients.iter().map(async |it| assert_eq!(it.call(&0).await, Ok(length)))).await
+    };
+    timeout(Duration::from_secs(5), all(2)).await.unwrap();
+    cluster.network(1).heal();
+    traffic(&cluster).await;
+    cluster.crash(0);
+    timeout(Duration::from_secs(5), all(3)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_run_on_without_a_majority_of_the_default_group() {
+    let mut cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    let own =
+        groups.create("alone", GroupSpec::new("list").replicas(1)).await.unwrap().replicas[0].node.unwrap();
+    let client = groups.open::<List>("alone").await.unwrap();
+    assert_eq!(client.call(&0).await, Ok(1));
+    (0..3).filter(|at| *at as u64 + 1 != own).for_each(|at| cluster.crash(at));
+    assert!(matches!(groups.list().await, Err(GroupError::Unavailable(_))));
+    assert_eq!(client.call(&0).await, Ok(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_follows_its_group_to_another_node() {
+    let mut cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 1).await;
+    let (_, mut watch) = clients[0].ask_and_watch(&Length).await.unwrap();
+    for (number, at) in (1..).zip(0..3) {
+        let (called, change) = tokio::join!(clients[0].call(&number), soon(watch.next()));
+        assert_eq!((called.is_ok(), change.unwrap().command), (true, number));
+        cluster.restart(at).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_group_delays_no_other_and_gets_only_its_share() {
+    let small = |it: &mut synod::NodeOptions| it.groups.max_bytes_in_flight = 1 << 20;
+    let node = builder(MemoryStorage::new()).options(quick).options(small).listen("127.0.0.1:0");
+    let node = node.start(Start::Found).await.unwrap();
+    let clients = create(&synod::Remote::connect([node.address().to_string()]).groups(), 2).await;
+    let (slow, impatient) = (&clients[0], clients[0].clone().with_timeout(Duration::from_secs(2)));
+    let long = Slow(Duration::from_secs(6));
+    let others = async {
+        let flood = join_all((0..600).map(|_| impatient.ask(&Length))).await;
+        let is_limited = |error: &CallError| error.to_string().contains("too many requests");
+        assert!(flood.iter().any(|it| it.as_ref().is_err_and(is_limited)));
+        all_grow_to(&clients[1..], 2).await;
+    };
+    tokio::select! {
+        biased;
+        _ = slow.ask(&long) => panic!("the other group has waited for the slow one"),
+        () = others => {}
+    }
+}

@@ -1,0 +1,128 @@
+//! Replicas and leaders find their places.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use synod::groups::{GroupError, Groups};
+use synod::testing::Cluster;
+use synod::{MemoryStorage, Start};
+
+use super::{all_grow_to, builder, cluster, cluster_with, create, eventually, name, settled_on};
+use crate::compose::{List, soon};
+
+/// Waits until each of these nodes really leads as many groups.
+async fn evenly_led(groups: &Groups, count: usize, nodes: &[u64]) {
+    eventually(async || {
+        let mut leaders = Vec::new();
+        for at in 0..count {
+            leaders.push(groups.leader(&name(at)).await.unwrap());
+        }
+        nodes.iter().all(|node| leaders.iter().filter(|it| *it == node).count() == count / nodes.len())
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_is_filled_and_an_old_one_is_drained_under_load() {
+    let cluster = cluster(3).await;
+    let groups = cluster.remote().groups().with_timeout(Duration::from_secs(60));
+    let clients = create(&groups, 12).await;
+    let moves = async {
+        let new = builder(MemoryStorage::new()).network(cluster.network(0).host()).listen("127.0.0.1:7004");
+        let new = new.start(Start::join(["127.0.0.1:7001"])).await.unwrap();
+        eventually(async || groups.nodes().await.unwrap().iter().all(|it| it.replicas == 9)).await;
+        evenly_led(&groups, 12, &[1, 2, 3, 4]).await;
+        groups.drain(1).await.unwrap();
+        settled_on(&groups, |node| node != 1).await;
+        evenly_led(&groups, 12, &[2, 3, 4]).await;
+        // It returns to its groups under new member ids.
+        groups.undrain(1).await.unwrap();
+        evenly_led(&groups, 12, &[1, 2, 3, 4]).await;
+        new.admin().remove(2).await.unwrap();
+        settled_on(&groups, |node| node != 2).await;
+        new
+    };
+    let (mut length, is_done) = (1, std::cell::Cell::new(false));
+    let load = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(200));
+        while !is_done.get() {
+            length += 1;
+            all_grow_to(&clients, length).await;
+            ticks.tick().await;
+        }
+    };
+    let (_new, ()) = tokio::join!(async { (moves.await, is_done.set(true)) }, load);
+    all_grow_to(&clients, length + 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_has_no_target_says_so_and_loses_nothing() {
+    let cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 2).await;
+    let failed = groups.drain(1).await.unwrap_err();
+    assert!(
+        matches!(&failed, GroupError::Unavailable(why) if why.contains("still has 2 replicas")),
+        "{failed}"
+    );
+    all_grow_to(&clients, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_replicas_of_a_dead_node_are_replaced_from_snapshots() {
+    let mut cluster =
+        cluster_with(4, |it| (it.replace_after, it.max_log_bytes) = (Duration::from_secs(10), 1)).await;
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 8).await;
+    cluster.crash(1);
+    all_grow_to(&clients, 2).await;
+    settled_on(&groups, |node| node != 2).await;
+    cluster.restart(1).await.unwrap();
+    eventually(async || groups.nodes().await.unwrap().iter().all(|it| it.replicas == 6)).await;
+    cluster.crash(0);
+    all_grow_to(&clients, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_node_in_turn_can_lose_its_disk() {
+    let mut cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 4).await;
+    for at in 0..3 {
+        cluster.wipe(at);
+        cluster.restart(at).await.unwrap();
+        settled_on(&groups, |node| node > at as u64 + 1).await;
+        all_grow_to(&clients, 2 + at).await;
+    }
+    eventually(async || groups.nodes().await.unwrap().len() == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
+    static STARTS: AtomicUsize = AtomicUsize::new(0);
+    let zone = |it: &mut synod::NodeOptions| {
+        it.groups.zone = (STARTS.fetch_add(1, Ordering::Relaxed) / 2).to_string()
+    };
+    let cluster = Cluster::<List>::start_with(1, move |it| builder(it).options(zone)).await.unwrap();
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 4).await;
+    let (mut nodes, hosts) = (Vec::new(), [(); 5].map(|()| cluster.network(0).host()));
+    for (port, host) in (7002..).zip(&hosts) {
+        let node = builder(MemoryStorage::new())
+            .options(zone)
+            .network(host.clone())
+            .listen(format!("127.0.0.1:{port}"));
+        nodes.push(soon(node.start(Start::join(["127.0.0.1:7001"]))).await.unwrap());
+    }
+    eventually(async || {
+        let zones = |it: &synod::groups::GroupInfo| {
+            BTreeSet::from_iter(it.replicas.iter().map(|it| (it.node.unwrap() - 1) / 2))
+        };
+        settled_on(&groups, |_| true).await.iter().all(|it| zones(it).len() == 3)
+    })
+    .await;
+    cluster.network(0).isolate();
+    hosts[0].isolate();
+    all_grow_to(&clients, 2).await;
+}
