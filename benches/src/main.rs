@@ -17,7 +17,7 @@ use xtask::cargo;
 #[derive(Parser, Debug)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Args {
-    /// The primitive. Without it, all are measured, except for `cluster`, `large` and `locks`.
+    /// The primitive. Without it, all are measured, except for `cluster`, `groups`, `large` and `locks`.
     name: Option<Name>,
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
@@ -49,6 +49,8 @@ enum Name {
     Clock,
     /// Needs Linux, and Debian's packages unless `etcd` and `protoc` are on PATH.
     Cluster,
+    /// Needs Linux.
+    Groups,
     Idgen,
     /// Needs Linux and about 20 GiB of memory.
     Large,
@@ -70,6 +72,7 @@ impl Name {
         match self {
             Self::Clock => "clock",
             Self::Cluster => "cluster",
+            Self::Groups => "groups",
             Self::Idgen => "idgen",
             Self::Large => "large",
             Self::Lease => "lease",
@@ -93,7 +96,13 @@ impl Name {
             Self::Paxos => Some("synod-paxos"),
             Self::Raft => Some("synod-raft"),
             Self::Wal => Some("synod-wal"),
-            Self::Cluster | Self::Large | Self::Locks | Self::Node | Self::Runtime | Self::Transport => None,
+            Self::Cluster
+            | Self::Groups
+            | Self::Large
+            | Self::Locks
+            | Self::Node
+            | Self::Runtime
+            | Self::Transport => None,
         }
     }
 
@@ -111,6 +120,10 @@ impl Name {
             Self::Idgen => {
                 "Ids: CPU time per id of one thread, and ids per second of two threads that share one generator. A \
                  burst\nfits into a single millisecond, and `steady` runs for a whole second."
+            }
+            Self::Groups => {
+                "Many groups on three nodes. Idle ones: each figure is that of the process that uses most. Busy ones: one \
+                 process,\nand the CPU time of all nodes and callers."
             }
             Self::Large => {
                 "Large states: three processes, and a client that writes all the time. CPU time of all nodes, and memory of \
@@ -179,6 +192,7 @@ impl Name {
                 let fast = Run { features: "idgen-fast-rng", ..run("bench-idgen", &["--random"]) };
                 vec![run("bench-idgen", &[]), fast]
             }
+            Self::Groups => vec![run("bench-groups", &[])],
             Self::Large => vec![run("bench-large", &[])],
             Self::Lease => vec![run("bench-lease", &[])],
             Self::Locks => vec![with_etcd(run("bench-locks", &[]))],
@@ -226,7 +240,7 @@ fn main() -> Result<()> {
 
 /// The chosen primitive, or all that need no more than a Rust and a C compiler.
 fn names(args: &Args) -> Vec<Name> {
-    let is_default = |name: &Name| !matches!(name, Name::Cluster | Name::Large | Name::Locks);
+    let is_default = |name: &Name| !matches!(name, Name::Cluster | Name::Groups | Name::Large | Name::Locks);
     let all = || Name::value_variants().iter().copied().filter(is_default).collect();
     args.name.map_or_else(all, |name| vec![name])
 }

@@ -1,4 +1,7 @@
-#![doc = include_str!("groups/README.md")]
+//! Thousands of named consensus groups on the same nodes, each with its own application, replicas and leader.
+//!
+//! Give all nodes the same [kinds](crate::NodeBuilder::group_kind) of applications. [`Groups`] then creates, opens, lists and deletes groups, and the
+//! cluster places them. [`GroupOptions`] has a node's zone and limits. `docs/groups.md` has an example, and explains failures and limits.
 
 pub(crate) mod catalog;
 mod client;

@@ -102,9 +102,9 @@ pub use {
     synod_tcp::{Listener, Network, Plaintext, Role, Stream, Tcp, parse_address},
 };
 
-/// Tests the examples on this page.
+/// Tests the examples on these pages.
 #[cfg(all(doctest, unix, feature = "paxos"))]
-#[doc = include_str!("../../docs/compose.md")]
+#[doc = concat!(include_str!("../../docs/compose.md"), include_str!("../../docs/groups.md"))]
 struct Compose;
 
 #[cfg(feature = "raft")]

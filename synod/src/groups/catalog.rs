@@ -157,8 +157,8 @@ impl Record {
         self.replicas.iter().any(|it| matches!(it.state, ReplicaState::Joining | ReplicaState::Leaving))
     }
 
-    fn set_state(&mut self, member: MemberId, from: ReplicaState, to: ReplicaState) {
-        let found = self.replicas.iter_mut().find(|it| it.member == member && it.state == from);
+    fn set_state(&mut self, member: MemberId, from: &[ReplicaState], to: ReplicaState) {
+        let found = self.replicas.iter_mut().find(|it| it.member == member && from.contains(&it.state));
         found.into_iter().for_each(|it| it.state = to);
     }
 
@@ -224,10 +224,10 @@ impl Catalog {
                 });
             }
             Change::Promoted(key) => {
-                return self.edit(key.group(), |it| it.set_state(key.member(), Joining, Active));
+                return self.edit(key.group(), |it| it.set_state(key.member(), &[Joining], Active));
             }
             Change::Damaged(key) => {
-                return self.edit(key.group(), |it| it.set_state(key.member(), Active, Damaged));
+                return self.edit(key.group(), |it| it.set_state(key.member(), &[Joining, Active], Damaged));
             }
             Change::Removed(key) => {
                 return self.edit(key.group(), |it| {
@@ -239,7 +239,8 @@ impl Catalog {
     }
 
     fn register(&mut self, cluster: u128, host: u64, offer: Offer) {
-        let is_draining = self.host_of(offer.node).is_some_and(|(_, it)| it.is_draining);
+        let is_draining =
+            self.hosts.iter().any(|(id, it)| it.is_draining && (*id == host || it.offer.node == offer.node));
         self.hosts.retain(|_, it| it.offer.node != offer.node);
         self.hosts.insert(host, Host { offer, is_draining, all: 0, staying: 0, leaders: 0 });
         if self.groups.is_empty() {

@@ -37,6 +37,8 @@ impl Groups {
 
     /// Creates a group, unless it exists. A name has 1 to 255 bytes, and no control characters.
     ///
+    /// An attempt that the network has held back can still arrive after a [`delete`](Self::delete), and create an empty group.
+    ///
     /// # Errors
     /// [`GroupError::Exists`] if the existing group differs from `spec`, and others.
     pub async fn create(&self, name: &str, spec: impl Into<GroupSpec>) -> Result<GroupInfo, GroupError> {

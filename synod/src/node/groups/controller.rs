@@ -35,7 +35,7 @@ pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>
         tokio::select! {
             biased;
             _ = ticks.tick() => {
-                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), states(&host)));
+                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), host.default.members(), states(&host)));
                 // Planning takes time for each group, so an idle cluster must not repeat it.
                 if inputs.is_some() && inputs != settled && !rebalance(&host).await {
                     settled = inputs;

@@ -89,6 +89,9 @@ impl Host {
             // A repaired node has a new id, and its groups continue once the old one can't run any more.
             let before = self.catalog.read(|it| it.hosts.get(host).map(|it| it.offer.node));
             let members = self.default.members();
+            if members.is_retired(NodeId::new(offer.node)) {
+                return Err(Response::Removed(format!("node {} is no member any more", offer.node)));
+            }
             if let Some(old) =
                 before.filter(|old| *old != offer.node && !members.is_retired(NodeId::new(*old)))
             {

@@ -59,7 +59,7 @@ impl Keeper {
                     }
                     self.erase().await;
                     self.upkeep.tick(&self.factory.stores, self.failed.len());
-                    self.report_damage().await;
+                    self.report().await;
                 }
                 Some(ended) = self.tasks.join_next() => match ended {
                     Ok((key, Err(error))) => self.fail(key, error.into()),
@@ -82,23 +82,26 @@ impl Keeper {
     /// After a restart, the catalog goes through its past again. A replica from there may have been erased since, and would vote without
     /// knowing what it has promised. So nothing starts before a linearizable read.
     async fn register(&self) {
-        let (host, mut retry) = (&self.host, Retry::forever());
-        let capacity = host.options.max_replicas as u64;
-        let offer = Offer { node: host.place.id.get(), zone: host.options.zone.clone(), capacity };
-        let is_known = || host.catalog.read(|it| it.hosts.get(&host.id).is_some_and(|it| it.offer == offer));
+        let mut retry = Retry::forever();
         for attempt in 0u32.. {
-            if host.default.catch_up().await.is_ok() {
-                if is_known() {
-                    return;
-                }
-                let cluster = host.place.cluster.0;
-                host.report(vec![Change::Register { cluster, host: host.id, offer: offer.clone() }]).await;
+            if self.host.default.catch_up().await.is_ok() {
+                let Some(change) = self.registration() else { return };
+                self.host.report(vec![change]).await;
             }
             match attempt < 100 {
                 true => drop(retry.pause().await),
-                false => tokio::time::sleep(host.election_timeout).await,
+                false => tokio::time::sleep(self.host.election_timeout).await,
             }
         }
+    }
+
+    /// `None` if the catalog knows this node as it is.
+    fn registration(&self) -> Option<Change> {
+        let Host { id, place, options, catalog, .. } = &*self.host;
+        let offer =
+            Offer { node: place.id.get(), zone: options.zone.clone(), capacity: options.max_replicas as u64 };
+        let is_known = catalog.read(|it| it.hosts.get(id).is_some_and(|it| it.offer == offer));
+        (!is_known).then_some(Change::Register { cluster: place.cluster.0, host: *id, offer })
     }
 
     async fn follow_catalog(&mut self) {
@@ -181,15 +184,16 @@ impl Keeper {
         }
     }
 
-    async fn report_damage(&self) {
-        let changes: Vec<_> = self.host.catalog.read(|catalog| {
+    async fn report(&self) {
+        let mut changes: Vec<_> = self.host.catalog.read(|catalog| {
             let state = |key: &Key| Some(catalog.groups.get(&key.group())?.replica(key.member())?.state);
-            let new = self
-                .failed
-                .iter()
-                .filter(|(key, it)| it.is_damage && state(key) == Some(ReplicaState::Active));
+            let new = self.failed.iter().filter(|(key, it)| {
+                it.is_damage && matches!(state(key), Some(ReplicaState::Joining | ReplicaState::Active))
+            });
             new.take(BATCH).map(|(key, _)| Change::Damaged(*key)).collect()
         });
+        // A late message from before a restart may have replaced it.
+        changes.extend(self.registration());
         // If the whole log has failed, the node stops instead.
         if !changes.is_empty() && self.factory.stores.failure().is_none() {
             drop(tokio::time::timeout(self.host.election_timeout, self.host.report(changes)).await);

@@ -25,13 +25,15 @@ pub(super) struct Shown {
     pub(super) is_asleep: AtomicBool,
     /// Set by every step, and cleared by the node.
     pub(super) has_worked: AtomicBool,
-    /// Set by the node: how many entries stay behind the next snapshot.
-    pub(super) keep_entries: AtomicU64,
+    /// Set by the node: no entries stay behind the next snapshot.
+    pub(super) purges_all: AtomicBool,
 }
 
 pub(super) struct Steered<L: Machine> {
     pub(super) inner: Quiescent<L, History>,
     pub(super) shown: Arc<Shown>,
+    /// How many usually stay.
+    pub(super) keep_entries: u64,
 }
 
 impl<L: ReplicatedLog<History>> Steered<L> {
@@ -96,7 +98,8 @@ impl<L: ReplicatedLog<History>> Machine for Steered<L> {
             Input::Propose { tag, count, bytes } => Input::Propose { tag, count, bytes },
             Input::Read { tag } => Input::Read { tag },
             Input::Snapshot { snapshot, stored } => {
-                self.inner.protocol_mut().set_keep_entries(self.shown.keep_entries.load(Relaxed));
+                let purges_all = self.shown.purges_all.swap(false, Relaxed);
+                self.inner.protocol_mut().set_keep_entries(if purges_all { 0 } else { self.keep_entries });
                 Input::Snapshot { snapshot, stored }
             }
             Input::Command { tag, command: goal } => match self.steer(tag, &goal) {

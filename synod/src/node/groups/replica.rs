@@ -165,9 +165,8 @@ impl Factory {
         let config =
             Config { id: steps::id(key.member()), auto_campaign: true, seed, ..self.consensus.clone() };
         let inner = Quiescent::new(L::restore(config.clone(), history, &stored)?, &config);
-        let shown = Arc::new(Shown { keep_entries: config.keep_entries.into(), ..Shown::default() });
-        let machine =
-            Steered { inner: if is_eager { inner.eager() } else { inner }, shown: Arc::clone(&shown) };
+        let (inner, shown) = (if is_eager { inner.eager() } else { inner }, Arc::<Shown>::default());
+        let machine = Steered { inner, shown: Arc::clone(&shown), keep_entries: config.keep_entries };
         let application = kind.create()?;
         let (feed, routes) = (application.feed(), port.routes());
         let (handle, driver) =

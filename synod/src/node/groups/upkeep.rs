@@ -17,8 +17,8 @@ const MAX_SNAPSHOTS: usize = 4;
 
 pub(super) struct Upkeep {
     host: Arc<Host>,
-    /// How many entries and bytes usually stay behind a snapshot.
-    keep: (u64, u64),
+    /// How many bytes of entries usually stay behind a snapshot.
+    keep_bytes: u64,
     compaction: JoinSet<()>,
     /// Whether the logs may have changed since they were measured.
     is_stale: bool,
@@ -26,8 +26,7 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>, factory: &Factory) -> Self {
-        let keep = (factory.consensus.keep_entries, factory.consensus.keep_bytes);
-        Self { host, keep, compaction: JoinSet::new(), is_stale: true }
+        Self { host, keep_bytes: factory.consensus.keep_bytes, compaction: JoinSet::new(), is_stale: true }
     }
 
     pub(super) fn tick(&mut self, stores: &GroupStores, failed: usize) {
@@ -80,23 +79,24 @@ impl Upkeep {
         while let Some((key, bytes)) = sizes.pop().filter(|_| total > limit / 2) {
             total -= bytes;
             // Followers that are a little behind shouldn't need the snapshot, unless it would free too little then.
-            let keep = if bytes > self.keep.1.saturating_mul(2) { self.keep.0 } else { 0 };
-            longest.extend(self.host.replicas().get(&Key(key)).map(|replica| (Arc::clone(replica), keep)));
+            let purges_all = bytes <= self.keep_bytes.saturating_mul(2);
+            longest
+                .extend(self.host.replicas().get(&Key(key)).map(|replica| (Arc::clone(replica), purges_all)));
         }
         let timeout = self.host.election_timeout;
         self.compaction.spawn(async move {
             use futures_util::StreamExt as _;
             // A group whose application hangs must not keep the others from their turn.
-            let each = async |(replica, keep)| {
-                drop(tokio::time::timeout(timeout * 30, snapshot(replica, keep)).await)
+            let each = async |(replica, purges_all)| {
+                drop(tokio::time::timeout(timeout * 30, snapshot(replica, purges_all)).await)
             };
             futures_util::stream::iter(longest).for_each_concurrent(MAX_SNAPSHOTS, each).await;
         });
     }
 }
 
-async fn snapshot(replica: Arc<Replica>, keep_entries: u64) {
-    replica.shown.keep_entries.store(keep_entries, Relaxed);
+async fn snapshot(replica: Arc<Replica>, purges_all: bool) {
+    replica.shown.purges_all.store(purges_all, Relaxed);
     if let Err(error) = replica.handle.snapshot().await {
         tracing::warn!(group = replica.key.group(), %error, "cannot shorten the log of a group");
     }

@@ -106,7 +106,7 @@ async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
     };
     let cluster = Cluster::<List>::start_with(1, move |it| builder(it).options(zone)).await.unwrap();
     let groups = cluster.remote().groups();
-    let clients = create(&groups, 4).await;
+    create(&groups, 4).await;
     let (mut nodes, hosts) = (Vec::new(), [(); 5].map(|()| cluster.network(0).host()));
     for (port, host) in (7002..).zip(&hosts) {
         let node = builder(MemoryStorage::new())
@@ -124,5 +124,9 @@ async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
     .await;
     cluster.network(0).isolate();
     hosts[0].isolate();
+    let mut clients = Vec::new();
+    for at in 0..4 {
+        clients.push(nodes[4].groups().open(&name(at)).await.unwrap());
+    }
     all_grow_to(&clients, 2).await;
 }

@@ -1,0 +1,120 @@
+//! Durable writes of many callers. Three nodes share a process and a disk, and talk over TCP. Each caller is on the node that leads its group.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail};
+use futures_util::future::try_join_all;
+use synod::{Client, Node, Replica};
+use synod_benches::figure::{Figure, Row};
+use synod_benches::measure::{median, number, process_cpu_ns};
+use tokio::task::JoinSet;
+
+use crate::app::{self, COMMAND_BYTES, Counter, KIND};
+use crate::parts::{Logs, Parts};
+
+const CALLERS: usize = 4096;
+
+#[derive(Clone, Copy)]
+enum Case {
+    /// Through `Client::call`, with sessions. Zero stands for the default group.
+    Facade(u64),
+    /// Through `Handle::propose`, so that the log can be replaced.
+    Parts(u64, Logs),
+}
+
+const CASES: [(&str, &str, Case); 6] = [
+    ("busy groups of a Node", "synod-node, the default group", Case::Facade(0)),
+    ("busy groups of a Node", "1 group", Case::Facade(1)),
+    ("busy groups of a Node", "100 groups", Case::Facade(100)),
+    ("busy groups from parts", "synod-wal, 100 groups, shared", Case::Parts(100, Logs::Shared)),
+    ("busy groups from parts", "100 groups, a log each", Case::Parts(100, Logs::Each)),
+    ("busy groups from parts", "1 group, its own log", Case::Parts(1, Logs::Each)),
+];
+
+/// Commands per second, and CPU time per command in microseconds.
+type Round = (f64, f64);
+
+pub(crate) fn run(rounds: usize, time: Duration) -> Result<Vec<Figure>> {
+    let mut results = CASES.map(|_| Vec::new());
+    for _ in 0..rounds {
+        for ((.., case), results) in CASES.iter().zip(&mut results) {
+            let data = app::directory()?;
+            results.push(app::runtime()?.block_on(round(*case, data.path(), time))?);
+        }
+    }
+    let figures = CASES.iter().zip(results).flat_map(|((bench, name, _), results)| {
+        let (rates, cpu): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+        let row = Row::new(bench, *name).with("callers", CALLERS as u64);
+        [row.figure("commands", median(&rates), "1/s"), row.figure("CPU per command", median(&cpu), "µs")]
+    });
+    Ok(figures.collect())
+}
+
+async fn round(case: Case, data: &Path, time: Duration) -> Result<Round> {
+    match case {
+        Case::Facade(groups) => {
+            let addresses = app::addresses()?;
+            let peers = addresses.join(",");
+            let start = async |(at, address): (usize, &String)| {
+                app::start(&data.join(at.to_string()), address, &peers).await
+            };
+            let nodes = try_join_all(addresses.iter().enumerate().map(start)).await?;
+            let call =
+                |client: Client<Counter>| async move { Ok(client.call(&app::command()).await.map(drop)?) };
+            let measured = measure(&clients(&nodes, groups).await?, call, time).await;
+            futures_util::future::join_all(nodes.iter().map(Node::stop)).await;
+            measured
+        }
+        Case::Parts(groups, logs) => {
+            let parts = Parts::start(data, groups, logs).await?;
+            let call = |leader: Arc<synod::Handle<()>>| async move {
+                Ok(leader.propose(vec![0; COMMAND_BYTES].into()).await.map(drop)?)
+            };
+            let measured = measure(&parts.leaders().await?, call, time).await;
+            parts.stop().await.and(measured)
+        }
+    }
+}
+
+async fn clients(nodes: &[Node<Replica<Counter>>], count: u64) -> Result<Vec<Client<Counter>>> {
+    let node = |id: u64| nodes.iter().find(|it| it.place().id.get() == id).context("an unknown leader");
+    if count == 0 {
+        return Ok(vec![node(node(1)?.admin().overview().await?.leader)?.client()]);
+    }
+    let open = async |at: u64| {
+        let (groups, name) = (node(1)?.groups(), format!("group-{at}"));
+        groups.create(&name, KIND).await?;
+        Ok::<_, anyhow::Error>(node(groups.leader(&name).await?)?.groups().open(&name).await?)
+    };
+    try_join_all((0..count).map(open)).await
+}
+
+/// The callers take the targets in turn. The first third of the time is a warm-up.
+async fn measure<T, F>(targets: &[T], call: fn(T) -> F, time: Duration) -> Result<Round>
+where
+    T: Clone + Send + 'static,
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let (done, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::<Result<()>>::new());
+    for target in targets.iter().cycle().take(CALLERS).cloned() {
+        let done = Arc::clone(&done);
+        callers.spawn(async move {
+            loop {
+                call(target.clone()).await?;
+                done.fetch_add(1, Relaxed);
+            }
+        });
+    }
+    tokio::time::sleep(time / 2).await;
+    let (begun, before, cpu) = (Instant::now(), done.load(Relaxed), process_cpu_ns());
+    if let Ok(ended) = tokio::time::timeout(time, callers.join_next()).await {
+        bail!("a caller has failed: {ended:?}");
+    }
+    let count = number(done.load(Relaxed) - before);
+    let round = (count / begun.elapsed().as_secs_f64(), (process_cpu_ns() - cpu) / count / 1e3);
+    callers.shutdown().await;
+    Ok(round)
+}
