@@ -20,6 +20,9 @@
 //!
 //! ## JSON
 //!
+//! In JSON, 64-bit integers are strings, because many parsers round above 2⁵³; numbers are accepted only below that. Binary formats
+//! use a tuple of one number. Node ids serialize as their own type decides, so use strings for large ones.
+//!
 //! | type | in JSON |
 //! |---|---|
 //! | `UnixTime`, `smear::TaiTime`, `lamport::LamportClock`, `vector::Epoch` | `"1483228836500000000"` |

@@ -60,6 +60,8 @@ impl Default for TimeOptions {
 /// [`TimeGenerator::new`] uses a random node and a random clock sequence, as section 6.3 recommends if nothing is
 /// stored. `TimeGenerator::restore` stores both, so that only the clock sequence changes after a restart.
 ///
+/// A step back beyond [`TimeOptions::max_lead`] takes the next of the run's 16 clock sequences, and `restore` the next 16.
+///
 /// In a forked child, all calls fail with [`UuidError::Forked`], since node and clock sequences belong to the parent.
 #[derive(Debug)]
 pub struct TimeGenerator<W> {

@@ -30,6 +30,9 @@ impl RedbStore {
     /// Opens a database file, or creates it if it doesn't exist. `spawn` receives the work for the sync thread and must run it
     /// on a thread of its own. O(bytes in the file), or O(bytes in the log) without [`Options::verify`].
     ///
+    /// A new database is written as `FILE.synod.tmp` and then renamed. It never replaces an existing file or link. On Unix, it
+    /// gets the mode 0600.
+    ///
     /// If `spawn` drops the work or the thread panics, the store fails with [`StoreError::Fatal`].
     ///
     /// # Errors

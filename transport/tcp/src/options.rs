@@ -25,8 +25,7 @@ pub enum Plaintext {
     AcceptTheRisk,
 }
 
-/// Options of a [`TcpTransport`](crate::TcpTransport). Start with [`TcpOptions::new`] and change fields. The README explains
-/// the defaults.
+/// Options of a [`TcpTransport`](crate::TcpTransport). Start with [`TcpOptions::new`] and change fields.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct TcpOptions {
@@ -46,34 +45,57 @@ pub struct TcpOptions {
     pub listen: SocketAddr,
     /// The address where others can reach this node, if it isn't `listen`, for example behind NAT. If the IP address is
     /// unspecified, like 0.0.0.0, peers use the one that connections come from.
+    ///
+    /// Default `None`: the address that this node listens on.
     pub advertise: Option<SocketAddr>,
     /// The other nodes. [`Peers`](crate::Peers) can change them later.
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// How many nodes that aren't in `peers` may connect and become peers. With 0, all of them are refused, and addresses are
     /// never learned.
+    ///
+    /// Default 16, which is enough to replace a large cluster and bounds what invented ids cost.
     pub max_learned_peers: usize,
     /// The largest frame in bytes, in both directions. Should be the same on all nodes.
+    ///
+    /// Default 8 MiB: batches of entries are about 1 MiB, and one large entry still fits.
     pub max_frame_bytes: usize,
     /// How many frames may wait for each peer and class.
+    ///
+    /// Default 4096, which is enough for a burst.
     pub queue_frames: usize,
     /// A queue with this many bytes accepts no more frames. The last frame may exceed it.
+    ///
+    /// Default 16 MiB per peer and class, which is enough for a burst and limits the memory that a slow peer uses.
     pub queue_bytes: usize,
     /// The size of a receive buffer, and of a read.
+    ///
+    /// Default 64 KiB, so that one read takes hundreds of small frames. Keeping one frame keeps its whole buffer.
     pub read_bytes: usize,
     /// The size of the kernel's send buffer, or `None` for the system's default.
     pub send_buffer_bytes: Option<usize>,
     /// How long connecting and the handshake may take.
+    ///
+    /// Default 2 s: much longer than any round trip, but idle callers don't stay for long.
     pub handshake_timeout: Duration,
     /// A connection is closed if writing makes no progress for this long.
+    ///
+    /// Default 10 s. It only frees the socket, because protocols notice failures earlier. On Linux, it also applies to
+    /// unacknowledged data. TCP keep-alive finds dead idle connections within minutes.
     pub write_timeout: Duration,
     /// Shortest and longest wait before connecting again. The wait doubles with each failure and has jitter.
+    ///
+    /// Default 10 ms to 1 s, which finds a restarted peer within a second.
     pub reconnect: (Duration, Duration),
     /// How many incoming handshakes may run at the same time. As many further connections may wait briefly for their first
     /// byte. Each then replaces the oldest handshake, so idle connections can't lock peers out.
+    ///
+    /// Default 64: three per peer of a large cluster.
     pub max_handshakes: usize,
     /// Seed for the jitter.
     pub seed: u64,
     /// Whether unencrypted messages may leave this computer.
+    ///
+    /// By default, only loopback is allowed, because anyone who reaches the network could read and forge messages.
     pub plaintext: Plaintext,
     /// Receives connections that speak another protocol, so that it can share the port: those whose first byte isn't `S`. Nothing was
     /// read from them. If the channel is full, they are closed. With `None`, they are refused.

@@ -14,6 +14,12 @@ use crate::inbound::Incoming;
 use crate::options::TcpOptions;
 
 /// Changes the peers of a [`TcpTransport`](crate::TcpTransport), from any thread and while a node's driver owns it.
+///
+/// The transport also learns unknown senders and their addresses from the handshake. Beyond
+/// [`TcpOptions::max_learned_peers`], a new peer replaces a disconnected one, or is refused. Only a newer incarnation
+/// can change a learned address, and a configured one is tried first.
+///
+/// Peers can also be [set by host name](Self::set_name) and [removed](Self::remove).
 #[derive(Clone)]
 pub struct Peers {
     pub(crate) options: Arc<TcpOptions>,
@@ -74,6 +80,8 @@ impl Peers {
 
     /// Removes a peer. Its connections are closed, and its frames are dropped. It can't connect again until it is set again or
     /// this node restarts.
+    ///
+    /// After 1024 removals, all unknown senders are refused.
     pub fn remove(&self, peer: NodeId) {
         self.admission.remove_peer(peer);
     }

@@ -20,6 +20,8 @@ pub(crate) const TAG_BYTES: usize = 16;
 /// 2. [`sign_with`](Self::sign_with) the new key. The old one is still accepted.
 /// 3. [`forget_others`](Self::forget_others), which drops the old key.
 ///
+/// A node that restarts meanwhile needs both keys again.
+///
 /// ```
 /// # fn main() -> Result<(), synod_udp::UdpError> {
 /// let keys = synod_udp::Keys::new("the old key, 32 random bytes ...")?;

@@ -21,8 +21,7 @@ pub enum Unauthenticated {
     AcceptTheRisk,
 }
 
-/// Options of a [`UdpTransport`](crate::UdpTransport). Start with [`UdpOptions::new`] and change fields. The README explains the
-/// defaults.
+/// Options of a [`UdpTransport`](crate::UdpTransport). Start with [`UdpOptions::new`] and change fields.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct UdpOptions {
@@ -37,23 +36,42 @@ pub struct UdpOptions {
     /// The other nodes. [`Peers`](crate::Peers) can change them later.
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// How many addresses of nodes that aren't in `peers` are remembered. With 0, they are never answered.
+    ///
+    /// Default 256. A learned address only matters until the protocol sets one.
     pub max_learned_peers: usize,
     /// The largest datagram in bytes. Frames that are longer than this minus [`OVERHEAD_BYTES`] use TCP.
+    ///
+    /// Default 1400, which avoids fragmentation on Ethernet, even through most tunnels.
     pub max_datagram_bytes: usize,
     /// The size of the kernel's buffer for datagrams that nobody has read yet. The system may allow less.
+    ///
+    /// Default 1 MiB, which holds hundreds of datagrams. Above 208 KiB, Linux needs a higher `net.core.rmem_max`.
     pub receive_buffer_bytes: usize,
     /// The largest frame in bytes, in both directions. Should be the same on all nodes.
+    ///
+    /// Default 8 MiB, as for `synod-tcp`.
     pub max_frame_bytes: usize,
     /// For each peer and class, a queue of large frames. With this many bytes, it accepts no more frames. The last frame may
     /// exceed it.
+    ///
+    /// Default 8 MiB.
     pub queue_bytes: usize,
     /// For each class, how many large frames may be on their way at the same time, in each direction.
+    ///
+    /// Default 8, so at most 192 MiB are being received.
     pub max_transfers: usize,
-    /// How many incoming connections may wait to send a frame. Further ones are accepted later.
+    /// How many incoming connections may wait to send a frame. Beyond that, the oldest is closed, so idle clients
+    /// can't block others.
+    ///
+    /// Default 64.
     pub max_handshakes: usize,
     /// How long connecting may take, and how long until the other side has introduced itself.
+    ///
+    /// Default 2 s, which is far above any round trip.
     pub handshake_timeout: Duration,
     /// How long a large frame may take.
+    ///
+    /// Default 30 s, which is about what 8 MiB take at 2 Mbit/s.
     pub transfer_timeout: Duration,
     /// Whether messages may leave this computer without keys.
     pub unauthenticated: Unauthenticated,

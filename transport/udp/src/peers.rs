@@ -9,6 +9,13 @@ use crate::options::UdpOptions;
 
 /// The addresses of other nodes. Changes them from any thread, while a node's driver owns the
 /// [`UdpTransport`](crate::UdpTransport).
+///
+/// - **Joining.** Frames carry no receiver id. To contact an unknown node, [set](Self::set) its address for an unused
+///   id, such as `u64::MAX`. The response has the real id.
+/// - **Learned addresses.** A node remembers where authentic frames came from, so it can answer unknown nodes and
+///   follow one to a new port. Beyond [`UdpOptions::max_learned_peers`], it forgets the one that was silent for
+///   longest. A datagram replayed from another address redirects responses until its sender's next one. Addresses that
+///   you have set never change by themselves.
 #[derive(Clone, Debug)]
 pub struct Peers {
     options: Arc<UdpOptions>,

@@ -34,6 +34,14 @@ pub(super) struct Fair<'m, A> {
 ///
 /// A visited state takes about 26 bytes. Liveness properties add 12 bytes per state and 8 per step. The complete states of two
 /// levels are also in memory.
+///
+/// The report has a shortest counterexample for [`always`](Self::always) and [`step`](Self::step), and a shortest
+/// example for [`reachable`](Self::reachable). For [`leads_to`](Self::leads_to) and
+/// [`always_eventually`](Self::always_eventually), it has a counterexample that ends in a cycle.
+///
+/// Fairness is as in TLA+, including stuttering. Mark as [`weakly_fair`](Self::weakly_fair) or
+/// [`strongly_fair`](Self::strongly_fair) what the system guarantees to continue, such as deliveries, restarts and
+/// retries, but not what users or faults may do.
 pub struct Explorer<'m, M: Model> {
     pub(super) model: &'m M,
     pub(super) threads: usize,

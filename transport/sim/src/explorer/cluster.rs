@@ -17,7 +17,7 @@
 //!
 //! - **Network:** contains up to [`Bounds::in_flight`] messages in any order. When a step sends messages, any of them can get
 //!   lost. Without [`Bounds::loss`], a step is possible only if there is room for all its messages. Delivering a message removes
-//!   it, unless it is duplicated.
+//!   it, unless it is duplicated. A message is lost only when it is sent, which misses no execution and saves many states.
 //! - **Disk:** contains the durable log and up to [`Bounds::unsynced`] later versions, one for each write that is not synced. Up
 //!   to [`Bounds::sealed`] messages wait for these writes. Steps that would need more are not possible.
 //! - **Persist:** some writes become durable. The messages that waited for them are sent, and the machine receives the receipt.
