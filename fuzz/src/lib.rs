@@ -26,6 +26,7 @@ mod tape;
 pub mod tcp;
 pub mod udp;
 pub mod wal;
+pub mod wal_shared;
 
 /// A function to fuzz.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +77,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "wal_recovery", run: wal::wal_recovery, seeds: wal::wal_recovery_seeds },
     Target { name: "wal_state", run: wal::wal_state, seeds: wal::wal_state_seeds },
     Target { name: "wal_snapshot", run: wal::wal_snapshot, seeds: wal::wal_snapshot_seeds },
+    Target { name: "wal_shared", run: wal_shared::wal_shared, seeds: wal_shared::wal_shared_seeds },
     Target { name: "tcp_hello", run: tcp::tcp_hello, seeds: tcp::tcp_hello_seeds },
     Target { name: "tcp_frames", run: tcp::tcp_frames, seeds: tcp::tcp_frames_seeds },
     Target { name: "rpc_frame", run: rpc::rpc_frame, seeds: rpc::rpc_frame_seeds },

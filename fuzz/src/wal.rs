@@ -19,12 +19,12 @@ use crate::tape::Tape;
 const SEGMENT: usize = 4096;
 
 /// A temporary folder, in memory if possible, where a sync costs nothing.
-fn folder() -> TempDir {
+pub(crate) fn folder() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.expect("a folder")
 }
 
-fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options { segment_bytes: SEGMENT, ..Options::default() }
 }
 
