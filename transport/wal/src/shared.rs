@@ -31,9 +31,9 @@
 //! the live entries and headers of the oldest part: it appends them again, as ordinary records. The purge follows them in the same log, so
 //! no segment is removed before the copies are durable. `spec/SharedLog.tla` specifies this.
 //!
-//! Only a part that is more than half garbage is rewritten. So rewriting at most doubles the bytes written, and at rest the log takes about
-//! twice its live bytes plus three segments. For each sync, the thread copies 256 KiB or as much as the groups have written, whichever is
-//! more.
+//! Only a part that is more than half garbage is rewritten. So rewriting about doubles the bytes written at worst, and at rest the log takes
+//! up to about twice its live bytes plus three segments. For each sync, the thread copies 256 KiB or as much as the groups have written,
+//! whichever is more.
 //!
 //! # Damage
 //!
@@ -66,7 +66,7 @@ use crate::options::Options;
 use crate::recover::Recovery;
 use crate::scrub::Scrubber;
 use crate::space::SpaceWait;
-use crate::store::{SyncWork, sync_work};
+use crate::store::SyncWork;
 use hub::Hub;
 
 /// No batch is accepted while this many bytes wait for the disk. With one more batch, they still fit into a record of a segment.
@@ -75,7 +75,7 @@ const MAX_WAITING: usize = 448 << 20;
 /// The logs of many groups in one directory. Batches that wait at the same time share one write and one sync, whichever groups they belong
 /// to. A clone is another handle to the same log. The [module](self) describes the design and the format.
 ///
-/// The [`Options`] apply to all groups together. Besides the window and the cache, the log keeps about 300 bytes in memory for each group,
+/// The [`Options`] apply to all groups together. Besides the window and the cache, the log keeps a few hundred bytes in memory for each group,
 /// 24 for each live entry, and 24 for each entry and batch on disk.
 #[derive(Clone)]
 pub struct SharedLog(Arc<Owner>);
@@ -121,7 +121,7 @@ impl SharedLog {
         files: Arc<dyn Files>,
         dir: &Path,
         options: &Options,
-        mut spawn: impl FnMut(SyncWork),
+        spawn: impl FnMut(SyncWork),
     ) -> Result<(Self, Recovery), WalError> {
         options.check()?;
         // The engine's cache includes what waits for the disk. A busy group must not push out what the others have just committed.
@@ -130,8 +130,7 @@ impl SharedLog {
         let (engine, recovery) = Engine::open_any_kind(files, dir, &underlying)?;
         let state = replay::recover(&engine, options)?;
         let log = Self(Arc::new(Owner { hub: Hub::start(engine, state, options) }));
-        spawn(sync_work(&log.hub().engine));
-        spawn(hub::reclaim_work(&log.0.hub));
+        hub::works(&log.0.hub).into_iter().for_each(spawn);
         Ok((log, recovery))
     }
 

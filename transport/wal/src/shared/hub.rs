@@ -14,7 +14,7 @@ use super::rewrite::{Chunk, Rewriter};
 use super::state::State;
 use crate::engine::Engine;
 use crate::options::Options;
-use crate::store::SyncWork;
+use crate::store::{SyncWork, sync_work};
 
 pub(crate) struct Hub {
     pub(crate) engine: Arc<Engine>,
@@ -173,23 +173,30 @@ impl Wake for Receipts {
     }
 }
 
-/// The work of the thread that reclaims space.
-pub(super) fn reclaim_work(hub: &Arc<Hub>) -> SyncWork {
-    let thread = ReclaimThread(Arc::clone(hub));
-    Box::new(move || {
-        while thread.0.wait_for_work() {
-            if let Some(chunk) = thread.0.read_chunk() {
-                thread.0.write_chunk(chunk);
+/// The work of the sync thread and of the one that reclaims space.
+pub(super) fn works(hub: &Arc<Hub>) -> [SyncWork; 2] {
+    let (sync, syncing) = (sync_work(&hub.engine), FailOnDrop(Arc::clone(hub), "the sync thread has ended"));
+    let reclaiming = FailOnDrop(Arc::clone(hub), "the thread that reclaims space has ended");
+    let sync = move || {
+        sync();
+        drop(syncing);
+    };
+    let reclaim = move || {
+        let hub = &reclaiming.0;
+        while hub.wait_for_work() {
+            if let Some(chunk) = hub.read_chunk() {
+                hub.write_chunk(chunk);
             }
         }
-    })
+    };
+    [Box::new(sync), Box::new(reclaim)]
 }
 
-/// Notices the end of that thread, even if it never ran.
-struct ReclaimThread(Arc<Hub>);
+/// Notices the end of a thread, even if it never ran, or if a group's waker has panicked on it.
+struct FailOnDrop(Arc<Hub>, &'static str);
 
-impl Drop for ReclaimThread {
+impl Drop for FailOnDrop {
     fn drop(&mut self) {
-        self.0.fail(StoreError::Fatal("the thread that reclaims space has ended".to_owned()));
+        self.0.fail(StoreError::Fatal(self.1.to_owned()));
     }
 }

@@ -341,6 +341,23 @@ fn a_failed_disk_or_a_missing_thread_reaches_every_group() {
 }
 
 #[test]
+fn a_waker_that_panics_on_the_sync_thread_fails_the_log() {
+    struct Panics;
+    impl Wake for Panics {
+        fn wake(self: Arc<Self>) {
+            panic!("on purpose");
+        }
+    }
+    let (_, mut manual) = start(&SMALL);
+    let [mut writer, mut idle] = [1, 2].map(|id| Writer::new(&manual.log, id));
+    writer.append(10).unwrap();
+    assert!(writer.log.poll_durable(&mut Context::from_waker(&Arc::new(Panics).into())).is_pending());
+    assert_eq!(idle.poll(), Ok(None));
+    std::thread::spawn(manual.works.remove(0)).join().unwrap_err();
+    assert!(idle.was_woken() && matches!(idle.poll(), Err(StoreError::Fatal(_))));
+}
+
+#[test]
 fn the_other_kind_of_log_and_a_later_version_are_refused() {
     let (disk, _manual) = start(&SMALL);
     let error = open(&disk.copy()).unwrap_err();
