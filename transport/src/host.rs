@@ -72,6 +72,8 @@ pub struct Host<M: Machine, S> {
     attached: Vec<Entry>,
     decoded: Vec<Entry>,
     writer: Writer,
+    /// Whether the writer has got its buffer.
+    has_buffer: bool,
     applied: LogIndex,
     failed: Option<HostError>,
     recording: Option<Recording>,
@@ -130,7 +132,8 @@ impl<M: Machine, S: LogStore> Host<M, S> {
             batch: Vec::new(),
             attached: Vec::new(),
             decoded: Vec::new(),
-            writer: Writer::with_capacity(frames::SHARED_BYTES),
+            writer: Writer::default(),
+            has_buffer: false,
             applied,
             failed: None,
             recording: None,
@@ -336,6 +339,19 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// The number of messages that wait for the disk.
     pub fn sealed_count(&self) -> usize {
         self.sealed.len()
+    }
+
+    /// Frees the memory that is only kept for reuse. It is allocated again when needed, so call this after a pause.
+    pub fn shrink_to_fit(&mut self) {
+        let Effects { send, sealed, cells, events, .. } = &mut self.effects;
+        [send, &mut self.outbox, &mut self.chunks].into_iter().for_each(Vec::shrink_to_fit);
+        [sealed, &mut self.sealed].into_iter().for_each(Vec::shrink_to_fit);
+        cells.shrink_to_fit();
+        events.shrink_to_fit();
+        self.own.shrink_to_fit();
+        self.received_chunks.shrink_to_fit();
+        (self.batch, self.attached, self.decoded) = Default::default();
+        (self.writer, self.has_buffer) = Default::default();
     }
 
     /// The machine.

@@ -16,11 +16,11 @@ use crate::sync::{mpsc, oneshot};
 /// Gives the protocol commands that only this protocol knows, and follows its news. Get it from
 /// [`Driver::control`](crate::Driver::control). It's cheap to clone, and doesn't keep the node running.
 pub struct Control<M: Machine> {
-    requests: mpsc::Sender<Request<M>>,
+    requests: mpsc::Sender<Box<Request<M>>>,
     news: broadcast::Receiver<M::News>,
 }
 
-/// A command on its way to the driver.
+/// A command on its way to the driver. It is boxed, because even an empty channel has room for 32.
 struct Request<M: Machine> {
     command: M::Command,
     reply: Reply<M>,
@@ -48,7 +48,7 @@ impl<M: Machine> Control<M> {
     /// See [`CommandError`].
     pub async fn command(&self, command: M::Command) -> Result<M::News, CommandError> {
         let (reply, answer) = oneshot::channel();
-        let sent = self.requests.send(Request { command, reply }).await;
+        let sent = self.requests.send(Box::new(Request { command, reply })).await;
         if sent.is_err() {
             return Err(CommandError::Stopped);
         }
@@ -65,7 +65,7 @@ impl<M: Machine> Control<M> {
 /// The driver's side of [`Control`].
 pub(crate) struct Commands<M: Machine> {
     pub(crate) control: Control<M>,
-    requests: Gated<Request<M>>,
+    requests: Gated<Box<Request<M>>>,
     news: broadcast::Sender<M::News>,
     waiting: BTreeMap<Tag, Reply<M>>,
     limit: usize,
@@ -82,9 +82,8 @@ impl<M: Machine> Commands<M> {
     /// Takes the next command, whose answer will have this tag.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>, tag: Tag) -> Poll<M::Command> {
         loop {
-            let Some(Request { command, reply }) = ready!(self.requests.poll_recv(cx)) else {
-                return Poll::Pending;
-            };
+            let Some(request) = ready!(self.requests.poll_recv(cx)) else { return Poll::Pending };
+            let Request { command, reply } = *request;
             if self.waiting.len() >= self.limit {
                 self.waiting.retain(|_, reply| !reply.is_closed());
             }
@@ -108,6 +107,12 @@ impl<M: Machine> Commands<M> {
             // An error means that nobody listens.
             None => drop(self.news.send(news)),
         }
+    }
+
+    /// Forgets the callers that have gone. An emptied map keeps its last node.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.waiting =
+            core::mem::take(&mut self.waiting).into_iter().filter(|(_, it)| !it.is_closed()).collect();
     }
 
     /// The node has stopped.

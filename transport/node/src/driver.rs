@@ -50,6 +50,9 @@ use crate::workers::Workers;
 /// must not keep the driver busy.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(1);
 
+/// A driver that has had nothing to do for this long frees its buffers. A node may have thousands of idle ones.
+const SHRINK_AFTER: Duration = Duration::from_millis(250);
+
 /// Runs a node: spawn [`Driver::run`] as a task.
 pub struct Driver<M: Machine, S, N, V> {
     host: Host<M, S>,
@@ -58,6 +61,8 @@ pub struct Driver<M: Machine, S, N, V> {
     options: Options,
     requests: Requests<V>,
     last_wake: Instant,
+    /// When to free the buffers, or [`Instant::MAX`] if that is done.
+    shrink_at: Instant,
     last_tag: Tag,
     /// Frames and reads that were received but not yet handled.
     frames: Vec<Received>,
@@ -119,6 +124,7 @@ where
             options,
             requests,
             last_wake: Instant::ZERO,
+            shrink_at: Instant::ZERO.plus(SHRINK_AFTER),
             last_tag: Tag::ZERO,
             frames: Vec::new(),
             new_reads: Vec::new(),
@@ -177,7 +183,15 @@ where
     /// # Errors
     /// [`NodeError`] if the machine, the store or the network has failed. Frames that can't be decoded are only logged and
     /// counted. A node that has lost entries first records that in its store: see [`Host::poll_store_verdict`].
-    pub async fn run(mut self) -> Result<(), NodeError> {
+    #[allow(
+        clippy::manual_async_fn,
+        reason = "the future of an async function has room for its argument twice"
+    )]
+    pub fn run(mut self) -> impl Future<Output = Result<(), NodeError>> {
+        async move { self.run_to_end().await }
+    }
+
+    async fn run_to_end(&mut self) -> Result<(), NodeError> {
         let outcome = self.run_rounds().await;
         // Before anybody hears of the end, because they may end the process.
         let stored = poll_fn(|cx| self.host.poll_store_verdict(cx)).await;
@@ -258,6 +272,7 @@ where
             self.end_turn(now, cx)?;
         }
         self.counters.rounds += 1;
+        self.shrink_at = now.plus(SHRINK_AFTER);
         self.publish_status(None);
         self.intake.answered(self.proposals.answers.len());
         self.requests.proposals.answer(&mut self.proposals.answers);
@@ -406,8 +421,30 @@ where
             self.host.wake(now)?;
             return Ok(true);
         }
-        // If the timer has fired since we read the clock, the next round handles it.
-        Ok(timer.poll(cx, now, due).is_ready())
+        if self.shrink_at <= now {
+            self.shrink_to_fit();
+        }
+        // If the timer has fired since we read the clock, the task runs again and handles it.
+        if timer.poll(cx, now, due.min(self.shrink_at)).is_ready() {
+            cx.waker().wake_by_ref();
+        }
+        Ok(false)
+    }
+
+    #[cold]
+    fn shrink_to_fit(&mut self) {
+        self.shrink_at = Instant::MAX;
+        self.host.shrink_to_fit();
+        self.frames.shrink_to_fit();
+        self.new_reads.shrink_to_fit();
+        self.payloads.shrink_to_fit();
+        self.events.shrink_to_fit();
+        self.committed.shrink_to_fit();
+        self.proposals.shrink_to_fit();
+        self.reads.shrink_to_fit();
+        self.requests.proposals.shrink_to_fit();
+        self.commands.shrink_to_fit();
+        self.service.here().into_iter().for_each(Turn::shrink_to_fit);
     }
 
     fn pass_snapshots(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, NodeError> {

@@ -27,7 +27,7 @@ const KEPT_SLOTS: usize = 1 << 14;
 
 /// Shorter commands are copied into shared buffers. The log then frees one buffer instead of two blocks for each command, and the
 /// caller's block returns to the allocator's cache at once. A buffer lives as long as any of its commands, so if callers withdraw the
-/// others, one entry in memory can hold `BUFFER_BYTES`.
+/// others, one entry in memory can hold `BUFFER_BYTES`. Buffers double up to that size, so that a few commands hold little.
 const COPY_BELOW: usize = 512;
 const BUFFER_BYTES: usize = 16 * COPY_BELOW;
 
@@ -71,6 +71,8 @@ struct Table {
     withdrawn: usize,
     /// The room for the next short commands.
     buffer: BytesMut,
+    /// The size of the last buffer.
+    buffer_bytes: usize,
     driver: Option<Waker>,
     is_closed: bool,
 }
@@ -143,6 +145,16 @@ impl Receiver {
         }
         drop(table);
         self.wake_replaced();
+    }
+
+    /// Frees the memory that is only kept for reuse.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.replaced.shrink_to_fit();
+        let mut table = lock(&self.table);
+        (table.buffer, table.buffer_bytes) = Default::default();
+        if table.free.len() == table.slots.len() {
+            (table.slots, table.free, table.queued) = Default::default();
+        }
     }
 
     /// Rejects the queued proposals, and all later ones.
@@ -241,7 +253,8 @@ impl Table {
             return take(command);
         }
         if self.buffer.capacity() < command.len() {
-            self.buffer = BytesMut::with_capacity(BUFFER_BYTES);
+            self.buffer_bytes = BUFFER_BYTES.min(2 * self.buffer_bytes.max(command.len()));
+            self.buffer = BytesMut::with_capacity(self.buffer_bytes);
         }
         self.buffer.extend_from_slice(command);
         self.buffer.split().freeze()

@@ -33,7 +33,11 @@ impl Timer {
     }
 
     /// Wakes the task at `due` or earlier, and is ready then. Almost every message postpones a timeout, so a later time sets the timer only once it has fired.
+    /// [`Instant::MAX`] never sets it.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, now: Instant, due: Instant) -> Poll<()> {
+        if due == Instant::MAX {
+            return Poll::Pending;
+        }
         if self.ends.is_none_or(|ends| due < ends || ends <= now) {
             let ends = due.min(now.plus(LONGEST_SLEEP));
             self.sleep.as_mut().reset(self.origin + ends.since(Instant::ZERO));

@@ -47,6 +47,12 @@ impl<V> Turn<V> {
         }
     }
 
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.reads.shrink_to_fit();
+        self.commands.shrink_to_fit();
+        self.replies.shrink_to_fit();
+    }
+
     /// Takes the first `count` committed entries, and keeps the commands among them. The last turn's commands must be gone.
     pub(crate) fn take_entries(&mut self, committed: &mut Vec<Entry>, count: usize) {
         if count == committed.len() {

@@ -96,6 +96,12 @@ impl Proposals {
         self.answer_unknown(|accepted| Some(accepted.position.term) != term);
     }
 
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.offered.shrink_to_fit();
+        self.accepted.shrink_to_fit();
+        self.answers.shrink_to_fit();
+    }
+
     fn answer_unknown(&mut self, lost: impl Fn(&Accepted) -> bool) {
         for at in (0..self.accepted.len()).rev() {
             if self.accepted.get(at).is_some_and(&lost) {
@@ -217,6 +223,12 @@ impl<V> Reads<V> {
         self.new.append(&mut self.stale);
         self.group(Tag::ZERO, Instant::ZERO);
         self.fail(|_| true, &ReadError::Stopped);
+    }
+
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.new.shrink_to_fit();
+        self.groups.shrink_to_fit();
+        self.stale.shrink_to_fit();
     }
 
     fn fail(&mut self, lost: impl Fn(&Group<V>) -> bool, error: &ReadError) {

@@ -102,3 +102,23 @@ pub(crate) fn spawn<T: Send + 'static>(
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(all(test, not(synod_loom)))]
+mod tests {
+    use std::sync::mpsc::{TryRecvError, channel};
+
+    use super::*;
+
+    #[test]
+    fn jobs_are_dropped_if_the_runtime_has_shut_down() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let handle = runtime.handle().clone();
+        drop(runtime);
+        let (_entered, workers) = (handle.enter(), Workers::new(1));
+        for _ in 0..2 {
+            let (sender, receiver) = channel();
+            workers.submit(Box::new(move || sender.send(()).unwrap())).unwrap();
+            assert_eq!(receiver.try_recv(), Err(TryRecvError::Disconnected));
+        }
+    }
+}

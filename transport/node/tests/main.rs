@@ -10,3 +10,4 @@ mod lost_entries;
 mod service;
 mod serving;
 mod snapshots;
+mod workers;

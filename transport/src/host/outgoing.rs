@@ -1,12 +1,13 @@
 //! How messages leave a [`Host`].
 
-use super::frames::{attach, begins, encode, fitting, frame};
+use super::frames::{SHARED_BYTES, attach, begins, encode, fitting, frame};
 use super::{Host, HostError, move_all};
 use crate::ids::NodeId;
 use crate::log::Entry;
 use crate::machine::{Machine, Message as _, Outgoing};
 use crate::net::{Class, Frame};
 use crate::store::{LogStore, StoreError};
+use crate::wire::Writer;
 
 impl<M: Machine, S: LogStore> Host<M, S> {
     /// Takes the messages that can be sent now, oldest first. Add their entries with [`Host::attach`]. To get complete
@@ -49,6 +50,9 @@ impl<M: Machine, S: LogStore> Host<M, S> {
         self.send_proposed();
         if self.outbox.is_empty() {
             return;
+        }
+        if !self.has_buffer {
+            (self.writer, self.has_buffer) = (Writer::with_capacity(SHARED_BYTES), true);
         }
         let mut outbox = core::mem::take(&mut self.outbox);
         let sent = self.send_all(&mut outbox, max_bytes, &mut send);
