@@ -17,6 +17,7 @@ pub mod ids;
 pub mod itc;
 pub mod machine;
 pub mod messages;
+pub mod mux;
 pub mod paxos_machine;
 pub mod paxos_messages;
 pub mod registers;
@@ -82,6 +83,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "rpc_greeting", run: rpc::rpc_greeting, seeds: rpc::rpc_greeting_seeds },
     Target { name: "backup_file", run: backup::backup_file, seeds: backup::backup_file_seeds },
     Target { name: "udp_packet", run: udp::udp_packet, seeds: udp::udp_packet_seeds },
+    Target { name: "mux_packet", run: mux::mux_packet, seeds: mux::mux_packet_seeds },
+    Target { name: "mux_envelope", run: mux::mux_envelope, seeds: mux::mux_envelope_seeds },
     Target { name: "service_request", run: service::service_request, seeds: service::service_request_seeds },
     Target {
         name: "service_snapshot",

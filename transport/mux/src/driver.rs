@@ -185,7 +185,7 @@ impl<N: Transport + Inbound> Driver<N> {
             if late > heartbeat_interval {
                 state.peers.excuse(late, now);
             }
-            // What the network doesn't take for a silent node would be outdated by its return.
+            // Entries and snapshots that the network doesn't take for a silent node would be outdated by its return.
             for node in state.peers.check(timeout, now) {
                 let all = ((node, Class::Data), FIRST)..=((node, Class::Bulk), LAST);
                 while let Some(queue) = state.outbound.first(all.clone()) {

@@ -17,6 +17,9 @@ mod quiescent;
 mod routing;
 mod state;
 mod stats;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub mod testing;
 mod window;
 
 use std::sync::Arc;

@@ -40,7 +40,8 @@ type InputOf<'a, L> = Input<'a, <L as Machine>::Message, <L as Machine>::Command
 /// - **A follower wakes its leader** if something else has woken it, or if the leader is silent for half an election timeout. So a lost message causes no
 ///   election, and a request finds out that the leader's replica has stopped.
 /// - **A replica wakes all members** when it starts, and when it times out without a leader.
-/// - **A failed node** wakes the followers of its leaders, which start an election at once. It wakes a leader only if that has no quorum left.
+/// - **A failed node** wakes the followers of its leaders, which start an election at once, or within an election timeout if there are
+///   leases. It wakes a leader only if that has no quorum left.
 #[derive(Clone, Debug)]
 pub struct Quiescent<L: Machine, H> {
     protocol: L,

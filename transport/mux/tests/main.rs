@@ -4,5 +4,7 @@
 mod common;
 mod conformance;
 mod failures;
+mod nodes;
 mod ports;
 mod simulation;
+mod sleep;

@@ -1,0 +1,76 @@
+//! Sleeping groups on ports, driven by `synod-node`.
+
+use bytes::Bytes;
+use synod_mux::{Multiplexer, Options, Quiescent};
+use synod_node::{Consistency, Handle, Service, Workers};
+use synod_raft::{Config, Raft};
+use synod_transport::host::Host;
+use synod_transport::ids::{LogIndex, NodeId};
+use synod_transport::log::Entry;
+use synod_transport::machine::Role;
+use synod_transport::quorum::{Members, Static};
+use synod_transport::store::{LogStore, MemLogStore, StoreError};
+
+use crate::common::{A, B, C, cluster, pass};
+
+struct Counter(usize);
+
+impl Service for Counter {
+    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        self.0 += commands.len();
+        replies.extend(commands.iter().map(|_| Bytes::new()));
+        Ok(())
+    }
+}
+
+/// The member on node `n` has the id `10 + n`.
+fn replica(mux: &Multiplexer, workers: &Workers, group: u64, node: NodeId) -> Handle<Counter> {
+    let member = |node: NodeId| NodeId::new(10 + node.get());
+    let (config, store) =
+        (Config { seed: 3 * group + node.get(), ..Config::new(member(node)) }, MemLogStore::new());
+    let raft = Raft::new(
+        config.clone(),
+        Static::new(Members::new([A, B, C].map(member)).unwrap()),
+        &store.summary(),
+    );
+    let machine = Quiescent::new(raft.unwrap(), &config);
+    let machine = if group % 3 + 1 == node.get() { machine.eager() } else { machine };
+    let port = mux.open(group, member(node)).unwrap();
+    port.routes().set([A, B, C].map(|node| (member(node), node)));
+    let host = Host::new(machine, store, LogIndex::ZERO);
+    let (handle, driver) = synod_node::start(host, port, Counter(0), Default::default());
+    tokio::spawn(driver.with_workers(workers, workers).run());
+    handle
+}
+
+fn leader(replicas: &[Handle<Counter>]) -> &Handle<Counter> {
+    replicas.iter().find(|it| it.status().role == Role::Leader).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_groups_do_nothing_and_survive_the_failure_of_a_node() {
+    let ((_network, nodes), workers) = (cluster(Options::default()), Workers::new(2));
+    let open = |group| {
+        nodes.iter().zip([A, B, C]).map(|(node, id)| replica(&node.mux, &workers, group, id)).collect()
+    };
+    let groups: Vec<Vec<_>> = (0..60).map(open).collect();
+    pass(10).await;
+    for (group, replicas) in groups.iter().enumerate() {
+        replicas[group % 3].propose("first".into()).await.unwrap();
+    }
+    pass(1000).await;
+    let work = || {
+        let rounds: u64 = groups.iter().flatten().map(|it| it.status().counters.rounds).sum();
+        (rounds, nodes.each_ref().map(|node| node.mux.stats().packets_sent))
+    };
+    let before = work();
+    pass(30_000).await;
+    assert_eq!(work(), before);
+
+    nodes[0].task.abort();
+    pass(1300).await;
+    for replicas in &groups {
+        leader(&replicas[1..]).propose("second".into()).await.unwrap();
+        assert_eq!(replicas[2].read(Consistency::Linearizable, |counter| counter.0).await, Ok(2));
+    }
+}

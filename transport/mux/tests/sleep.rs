@@ -1,0 +1,340 @@
+//! The rules of the sleep protocol, one by one, for Raft and Multi-Paxos. Messages and disks take no time.
+
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_membership::configuration::{Change, Configuration, History, Member, Request, StoreId};
+use synod_mux::{Envelope, Quiescent};
+use synod_sim::disk::SimDisk;
+use synod_transport::host::{Host, decode};
+use synod_transport::ids::{LogIndex, NodeId, Position, Tag};
+use synod_transport::machine::{Event, Machine, Message, Role};
+use synod_transport::replication::{Command, Config, News, ReplicatedLog};
+use synod_transport::store::{LogStore, SnapshotMeta};
+use synod_transport::time::Instant;
+
+type Replica<L> = Host<Quiescent<L, History>, SimDisk>;
+
+fn id(at: usize) -> NodeId {
+    NodeId::new(at as u64 + 1)
+}
+
+struct Group<L: ReplicatedLog<History>> {
+    replicas: Vec<Replica<L>>,
+    now: Instant,
+    lease: bool,
+    /// How far the followers' clocks are ahead.
+    drift: Duration,
+    /// Decides by sender, receiver and kind.
+    is_lost: fn(usize, usize, &str) -> bool,
+    /// When which kind of message was sent to whom.
+    sent: Vec<(Instant, usize, &'static str)>,
+    events: Vec<Event<L::News>>,
+}
+
+impl<L: ReplicatedLog<History>> Group<L> {
+    fn empty(lease: bool) -> Self {
+        let (sent, events, is_lost) = (Vec::new(), Vec::new(), |_, _, _: &str| false);
+        Self { replicas: Vec::new(), now: Instant::ZERO, lease, drift: Duration::ZERO, is_lost, sent, events }
+    }
+
+    /// Three replicas that have slept for an hour. The first one leads.
+    fn asleep(lease: bool) -> Self {
+        let mut group = Self::empty(lease);
+        (0..3).for_each(|at| group.start(at, at == 0));
+        group.pass(3_600_000);
+        assert_eq!((group.sleepers(), group.leaders()), (vec![0, 1, 2], vec![0]));
+        group.sent.clear();
+        group
+    }
+
+    /// Starts or restarts a replica.
+    fn start(&mut self, at: usize, is_eager: bool) {
+        let mut store =
+            self.replicas.get_mut(at).map_or(SimDisk::new(64), |it| std::mem::take(it.store_mut()));
+        store.crash_keeping(0, false);
+        let config =
+            Config { lease_drift_ppm: self.lease.then_some(1000), keep_entries: 0, ..Config::new(id(at)) };
+        let voter = |at| {
+            (
+                id(at),
+                Member::voter(
+                    StoreId(id(at).get()),
+                    ([127, 0, 0, 1], 7000 + u16::try_from(at).unwrap()).into(),
+                ),
+            )
+        };
+        let history = History::new(Position::ZERO, Configuration::new((0..3).map(voter)).unwrap());
+        let replica = Quiescent::new(L::restore(config.clone(), history, &store.summary()).unwrap(), &config);
+        let host = Host::new(if is_eager { replica.eager() } else { replica }, store, LogIndex::ZERO);
+        self.replicas.splice(at..self.replicas.len().min(at + 1), [host]);
+        self.on(at, Host::wake);
+    }
+
+    fn clock(&self, at: usize) -> Instant {
+        if at == 0 { self.now } else { self.now.plus(self.drift) }
+    }
+
+    /// Gives a replica an input, and delivers all messages that follow.
+    fn on<E: std::fmt::Debug>(
+        &mut self,
+        at: usize,
+        input: impl FnOnce(&mut Replica<L>, Instant) -> Result<(), E>,
+    ) {
+        let now = self.clock(at);
+        input(&mut self.replicas[at], now).unwrap();
+        while (0..self.replicas.len()).filter(|at| self.flush(*at)).count() > 0 {}
+    }
+
+    fn flush(&mut self, at: usize) -> bool {
+        let (now, mut frames) = (self.clock(at), Vec::new());
+        let host = &mut self.replicas[at];
+        while host.store_mut().sync_one() {
+            assert_eq!(host.poll_durable(now, &mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())));
+        }
+        host.take_events(&mut self.events);
+        host.drain_frames(2000, |to, _, frame| frames.push((to, frame.join())));
+        for (to, frame) in &frames {
+            assert!(frame.len() <= 2000);
+            let kind = decode::<Envelope<L::Message>>(frame.clone(), &mut Vec::new()).unwrap().name();
+            let to = usize::try_from(to.get() - 1).unwrap();
+            self.sent.push((self.now, to, kind));
+            let now = self.clock(to);
+            if let Some(host) = self.replicas.get_mut(to).filter(|_| !(self.is_lost)(at, to, kind)) {
+                host.receive(now, id(at), frame.clone()).unwrap();
+            }
+        }
+        !frames.is_empty()
+    }
+
+    fn pass(&mut self, millis: u64) {
+        let end = self.now.plus(Duration::from_millis(millis));
+        loop {
+            let wait = |at: usize| (self.replicas[at].wake_at().since(self.clock(at)), at);
+            let (wait, at) = (0..self.replicas.len()).map(wait).min().unwrap();
+            if self.now.plus(wait) > end {
+                self.now = end;
+                return;
+            }
+            self.now = self.now.plus(wait);
+            self.on(at, Host::wake);
+        }
+    }
+
+    fn propose(&mut self, at: usize) {
+        self.on(at, |host, now| host.propose(now, Tag::ZERO, &mut vec![Bytes::from(vec![1; 600]); 10]));
+    }
+
+    /// Returns whether the read is confirmed without any time passing.
+    fn read(&mut self, at: usize) -> bool {
+        self.events.clear();
+        self.on(at, |host, now| host.read(now, Tag::ZERO));
+        self.events.iter().any(|event| matches!(event, Event::ReadReady { .. }))
+    }
+
+    fn report(&mut self, at: usize, down: usize) {
+        self.on(at, |host, now| host.peer_down(now, id(down)));
+    }
+
+    fn protocol(&self, at: usize) -> &L {
+        self.replicas[at].machine().protocol()
+    }
+
+    fn sleepers(&self) -> Vec<usize> {
+        (0..self.replicas.len()).filter(|at| self.replicas[*at].machine().is_asleep()).collect()
+    }
+
+    fn leaders(&self) -> Vec<usize> {
+        (0..self.replicas.len()).filter(|at| self.protocol(*at).role() == Role::Leader).collect()
+    }
+
+    /// All sleep without a timer, with this leader and its whole log.
+    #[track_caller]
+    fn assert_rests(&self, leader: usize) {
+        assert_eq!((self.sleepers(), self.leaders()), (vec![0, 1, 2], vec![leader]));
+        let last = self.protocol(leader).log().last().index;
+        assert!(self.replicas.iter().all(|it| (it.wake_at(), it.apply_through()) == (Instant::MAX, last)));
+    }
+
+    fn has_campaigned(&self) -> bool {
+        self.sent.iter().any(|(.., kind)| matches!(*kind, "PreVote" | "Poll"))
+    }
+}
+
+macro_rules! for_both {
+    ($(fn $name:ident() $body:block)*) => {
+        for_both!(@in raft, synod_raft::Raft<History>, $($name $body)*);
+        for_both!(@in paxos, synod_paxos::log::MultiPaxos<History>, $($name $body)*);
+    };
+    (@in $module:ident, $protocol:ty, $($name:ident $body:block)*) => {
+        mod $module {
+            use super::*;
+            type Group = super::Group<$protocol>;
+            $(#[test] fn $name() $body)*
+        }
+    };
+}
+
+for_both! {
+    fn an_eager_replica_leads_as_soon_as_a_quorum_has_started() {
+        let mut group = Group::empty(true);
+        group.start(0, true);
+        group.pass(300);
+        group.start(1, false);
+        assert_eq!(group.leaders(), [0]);
+    }
+
+    fn a_proposal_wakes_the_group_for_a_few_heartbeats() {
+        let mut group = Group::asleep(false);
+        let before = group.protocol(0).commit();
+        group.propose(0);
+        assert_eq!((group.protocol(0).commit(), group.sleepers()), (before.plus(10), vec![]));
+        group.pass(300);
+        group.assert_rests(0);
+        assert!(!group.has_campaigned());
+    }
+
+    fn a_lease_ends_during_sleep_and_waking_does_not_renew_it() {
+        let mut group = Group::asleep(true);
+        assert!(group.read(0));
+        group.pass(500);
+        group.assert_rests(0);
+        group.is_lost = |_, _, _| true;
+        group.pass(1000);
+        assert!(!group.read(0));
+        group.pass(50);
+        assert!(!group.read(0));
+    }
+
+    fn a_follower_reads_through_a_sleeping_group() {
+        let mut group = Group::asleep(false);
+        assert!(group.read(2));
+        group.pass(300);
+        group.assert_rests(0);
+    }
+
+    fn a_follower_with_a_pending_read_stays_awake_until_it_has_an_answer() {
+        let mut group = Group::asleep(false);
+        group.is_lost = |_, _, kind| matches!(kind, "Read" | "Ask");
+        assert!(!group.read(2));
+        group.pass(1500);
+        assert!(group.events.iter().any(|event| matches!(event, Event::Refused { .. })));
+        group.assert_rests(0);
+    }
+
+    fn a_sleeping_leader_changes_the_members_and_hands_over_at_once() {
+        let mut group = Group::asleep(false);
+        let request = Request { based_on: Position::ZERO, change: Change::Demote(id(2)) };
+        group.on(0, |host, now| host.command(now, Tag::ZERO, Command::Change(request)));
+        assert!(group.events.iter().any(|event| matches!(event, Event::News { news: News::Changed, .. })));
+        group.pass(60_000);
+        group.on(0, |host, now| host.command(now, Tag::ZERO, Command::Transfer(None)));
+        group.pass(400);
+        group.assert_rests(1);
+    }
+
+    fn a_snapshot_wakes_nobody() {
+        let mut group = Group::asleep(false);
+        for at in 0..3 {
+            let (last, machine) = (group.protocol(at).log().last(), group.replicas[at].machine());
+            let snapshot = SnapshotMeta { at: last, configuration: machine.configuration_at(last.index), ..Default::default() };
+            group.on(at, |host, now| host.snapshot_stored(now, snapshot, 0));
+            assert_eq!(group.protocol(at).log().base(), last);
+        }
+        group.assert_rests(0);
+        assert_eq!((group.sent.len(), group.protocol(0).situation().unwrap().live.len()), (0, 3));
+    }
+
+    fn a_lost_sleep_causes_no_election() {
+        let mut group = Group::asleep(false);
+        group.is_lost = |_, _, kind| kind == "Sleep";
+        group.propose(0);
+        group.pass(10_000);
+        group.is_lost = |_, _, _| false;
+        group.pass(1000);
+        group.assert_rests(0);
+        assert!(!group.has_campaigned());
+    }
+
+    fn clocks_that_drift_apart_during_sleep_cause_no_election() {
+        let mut group = Group::asleep(false);
+        group.drift = Duration::from_secs(10);
+        for _ in 0..30 {
+            group.propose(0);
+            group.pass(100);
+        }
+        assert!(!group.has_campaigned());
+    }
+
+    fn a_silent_member_that_lags_is_probed_with_backoff_and_catches_up() {
+        let mut group = Group::asleep(false);
+        group.is_lost = |_, to, _| to == 2;
+        group.propose(0);
+        group.pass(300);
+        let (asleep_at, ..) = *group.sent.last().unwrap();
+        group.sent.clear();
+        group.pass(200_000);
+        let probes: Vec<_> = group.sent.iter().map(|(at, to, _)| (at.since(asleep_at).as_secs(), *to)).collect();
+        assert_eq!(probes, [1, 3, 7, 15, 31, 63, 127, 191].map(|at| (at, 2)));
+        group.is_lost = |_, _, _| false;
+        group.pass(64_000);
+        group.assert_rests(0);
+    }
+
+    fn the_failure_of_the_leader_starts_an_election_at_once() {
+        for lease in [false, true] {
+            let mut group = Group::asleep(lease);
+            group.is_lost = |from, to, _| from == 0 || to == 0;
+            group.report(1, 0);
+            group.report(2, 0);
+            // The first candidate has woken the other follower, which then waits for a lease.
+            group.pass(if lease { 1050 } else { 50 });
+            assert_eq!(group.leaders(), [0, 1]);
+            group.pass(10_000);
+            group.is_lost = |_, _, _| false;
+            group.pass(10_000);
+            group.assert_rests(1);
+        }
+    }
+
+    fn the_failure_of_a_follower_wakes_only_a_leader_without_a_quorum() {
+        let mut group = Group::asleep(false);
+        group.report(0, 2);
+        group.report(1, 2);
+        group.assert_rests(0);
+        assert_eq!(group.sent, []);
+        group.is_lost = |_, _, _| true;
+        group.report(0, 1);
+        group.pass(1100);
+        assert!(group.leaders().is_empty());
+    }
+
+    fn a_member_that_returns_or_cannot_reach_the_leader_does_not_depose_it() {
+        let mut group = Group::asleep(false);
+        let term = group.protocol(0).term();
+        group.start(2, true);
+        group.pass(1000);
+        group.assert_rests(0);
+        group.is_lost = |from, to, _| from + to == 2;
+        group.report(2, 0);
+        group.pass(60_000);
+        assert_eq!((group.leaders(), group.protocol(1).term()), (vec![0], term));
+    }
+
+    fn a_request_finds_out_that_the_leader_has_stopped() {
+        let mut group = Group::asleep(false);
+        group.is_lost = |from, to, _| from == 0 || to == 0;
+        group.propose(1);
+        group.pass(5000);
+        assert_eq!(group.leaders().len(), 2);
+    }
+
+    fn a_leader_that_restarts_unreported_wakes_its_followers() {
+        let mut group = Group::asleep(false);
+        group.start(0, false);
+        assert!(group.sleepers().is_empty());
+        group.pass(3000);
+        group.assert_rests(group.leaders()[0]);
+    }
+}
