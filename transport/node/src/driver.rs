@@ -41,7 +41,7 @@ use crate::options::Options;
 use crate::request::Read;
 use crate::status::Counters;
 use crate::timer::Timer;
-use crate::transfers::{Transfers, check_end, check_log};
+use crate::transfers::{Transfers, check_end, check_log, last_applied};
 use crate::turn::Turn;
 use crate::waiting::{Proposals, Reads};
 use crate::workers::Workers;
@@ -569,16 +569,6 @@ where
         self.last_tag = self.last_tag.next();
         self.last_tag
     }
-}
-
-/// The position of the last entry that the service has applied before the start.
-fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
-    let (index, base) = (host.applied(), host.store().summary().base);
-    let mut entries = Vec::new();
-    if index > base.index && host.store().read(index, index, usize::MAX, &mut entries).is_ok() {
-        return entries.first().map_or(base, |entry| entry.position);
-    }
-    Position { index, ..base }
 }
 
 /// Passes a frame to the network. If the network rejects it, the frame is lost, and the protocol will send it again. Returns

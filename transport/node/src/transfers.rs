@@ -11,7 +11,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use synod_transport::host::{Host, HostError, encode_chunk};
-use synod_transport::ids::{LogIndex, NodeId};
+use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Machine, Message, Outgoing};
 use synod_transport::net::{Class, Frame};
 use synod_transport::service::Frozen;
@@ -277,6 +277,16 @@ impl<T: Message> Transfers<T> {
         // The caller may have gone.
         let _ = self.caller.take().map(|caller| caller.send(result.map_err(SnapshotError::Failed)));
     }
+}
+
+/// The position of the last entry that the service has applied before the start.
+pub(crate) fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
+    let (index, base) = (host.applied(), host.store().summary().base);
+    let mut entries = Vec::new();
+    if index > base.index && host.store().read(index, index, usize::MAX, &mut entries).is_ok() {
+        return entries.first().map_or(base, |entry| entry.position);
+    }
+    Position { index, ..base }
 }
 
 /// Checks that the log still has the next entry for the service.
