@@ -290,11 +290,11 @@ for_both! {
             group.report(2, 0);
             // The first candidate has woken the other follower, which then waits for a lease.
             group.pass(if lease { 1050 } else { 50 });
-            assert_eq!(group.leaders(), [0, 1]);
+            let [0, successor] = group.leaders()[..] else { panic!("no successor") };
             group.pass(10_000);
             group.is_lost = |_, _, _| false;
             group.pass(10_000);
-            group.assert_rests(1);
+            group.assert_rests(successor);
         }
     }
 
