@@ -17,6 +17,7 @@ pub(super) mod kind;
 mod machine;
 mod replica;
 mod requests;
+mod scrub;
 mod serve;
 mod steering;
 mod upkeep;
@@ -53,6 +54,7 @@ use keeper::Keeper;
 use kind::Kinds;
 use replica::{Factory, failed};
 pub(super) use requests::GroupServer;
+use scrub::Scrub;
 
 /// How many requests for new groups may wait. Further callers wait for a place.
 const CREATIONS: usize = 1024;
@@ -136,7 +138,8 @@ impl Hosting {
             (tokio::sync::mpsc::channel(CREATIONS), steering::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
-        let (keeper, default) = (Keeper::new(Arc::clone(&host), factory, moving), Arc::clone(default));
+        let scrub = Scrub::new(options.disk, opener.monitor.location.clone());
+        let (keeper, default) = (Keeper::new(Arc::clone(&host), factory, moving, scrub), Arc::clone(default));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
         lifecycle.spawn_graceful(async move {
             keep(keeper, &*default, &shutdown).await;

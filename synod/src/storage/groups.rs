@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use synod_transport::store::StoreError;
-use synod_wal::{SharedLog, SharedSnapshots};
+use synod_wal::{Scrubber, SharedLog, SharedSnapshots};
 
 use super::location::Location;
 use super::log::Log;
@@ -109,6 +109,10 @@ impl GroupStores {
             Self::Files(log, _) => log.sizes(),
             Self::Memory(disks) => disks.sizes(),
         }
+    }
+
+    pub(crate) fn scrubber(&self) -> Option<Scrubber> {
+        if let Self::Files(log, _) = self { Some(log.scrubber()) } else { None }
     }
 
     /// Why no log can be written any more.

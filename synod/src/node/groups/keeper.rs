@@ -13,6 +13,7 @@ use tracing::Instrument as _;
 
 use super::host::Host;
 use super::replica::{Factory, Failure, Replica};
+use super::scrub::Scrub;
 use super::steering::Moving;
 use super::upkeep::Upkeep;
 use crate::groups::ReplicaState;
@@ -28,6 +29,7 @@ pub(super) struct Keeper {
     factory: Arc<Factory>,
     moving: Moving,
     upkeep: Upkeep,
+    scrub: Scrub,
     tasks: JoinSet<(Key, Result<(), NodeError>)>,
     /// The replicas of this node. One that has failed is tried again after a restart.
     assigned: BTreeSet<Key>,
@@ -37,10 +39,10 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving) -> Self {
+    pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving, scrub: Scrub) -> Self {
         let (assigned, failed, unused) = Default::default();
         let (upkeep, factory) = (Upkeep::new(Arc::clone(&host), &factory), Arc::new(factory));
-        Self { host, factory, moving, upkeep, tasks: JoinSet::new(), assigned, failed, unused }
+        Self { host, factory, moving, upkeep, scrub, tasks: JoinSet::new(), assigned, failed, unused }
     }
 
     /// Returns the reason if the shared log fails.
@@ -58,7 +60,8 @@ impl Keeper {
                         return format!("the shared log of the groups has failed: {error}");
                     }
                     self.erase().await;
-                    self.upkeep.tick(&self.factory.stores, self.failed.len());
+                    let is_damaged = self.scrub.step(&self.host, &self.factory.stores, ticks.period()).await;
+                    self.upkeep.tick(&self.factory.stores, self.failed.len(), is_damaged);
                     self.report().await;
                 }
                 Some(ended) = self.tasks.join_next() => match ended {

@@ -29,7 +29,7 @@ impl Upkeep {
         Self { host, keep_bytes: factory.consensus.keep_bytes, compaction: JoinSet::new(), is_stale: true }
     }
 
-    pub(super) fn tick(&mut self, stores: &GroupStores, failed: usize) {
+    pub(super) fn tick(&mut self, stores: &GroupStores, failed: usize, is_damaged: bool) {
         let (mut leading, mut following, mut leaderless, mut awake) = (0, 0, 0, 0);
         for replica in self.host.replicas().values() {
             let (shown, is_asleep) = (&replica.shown, replica.shown.is_asleep.load(Relaxed));
@@ -55,11 +55,11 @@ impl Upkeep {
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
         self.host.is_disk_full.store(self.host.default.is_full(), Relaxed);
         while self.compaction.try_join_next().is_some() {}
-        if self.compaction.is_empty() && std::mem::take(&mut self.is_stale) {
+        if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_damaged) {
             let sizes = stores.sizes();
             gauge!(GROUP_LOG_BYTES, "node" => node)
                 .set(sizes.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>());
-            self.compact(sizes);
+            self.compact(sizes, if is_damaged { 0 } else { self.host.options.max_log_bytes });
         }
     }
 
@@ -68,9 +68,8 @@ impl Upkeep {
     }
 
     /// Takes snapshots of the groups with the longest logs, until the others have half of the limit.
-    fn compact(&mut self, mut sizes: Vec<(u64, u64)>) {
-        let (mut total, limit) =
-            (sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), self.host.options.max_log_bytes);
+    fn compact(&mut self, mut sizes: Vec<(u64, u64)>, limit: u64) {
+        let mut total = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
         if total <= limit {
             return;
         }
@@ -79,7 +78,7 @@ impl Upkeep {
         while let Some((key, bytes)) = sizes.pop().filter(|_| total > limit / 2) {
             total -= bytes;
             // Followers that are a little behind shouldn't need the snapshot, unless it would free too little then.
-            let purges_all = bytes <= self.keep_bytes.saturating_mul(2);
+            let purges_all = limit == 0 || bytes <= self.keep_bytes.saturating_mul(2);
             longest
                 .extend(self.host.replicas().get(&Key(key)).map(|replica| (Arc::clone(replica), purges_all)));
         }

@@ -1,7 +1,9 @@
 //! Groups in real data directories.
 
 use std::fs;
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use synod::groups::GroupSpec;
 use synod::{Client, NodeBuilder, Start};
@@ -41,10 +43,10 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-fn flip_byte(file: &Path, offset: usize) {
-    let mut bytes = fs::read(file).unwrap();
-    bytes[offset] ^= 0xff;
-    fs::write(file, bytes).unwrap();
+fn flip_byte(path: &Path, offset: u64) {
+    let (mut file, mut byte) = (fs::File::options().read(true).write(true).open(path).unwrap(), [0]);
+    file.seek(SeekFrom::Start(offset)).and_then(|_| file.read_exact(&mut byte)).unwrap();
+    file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(&[!byte[0]])).unwrap();
 }
 
 #[tokio::test]
@@ -132,4 +134,22 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
         assert!(lost.to_string().contains("no data of the group"), "{lost}");
         node.stop().await;
     }
+}
+
+#[tokio::test]
+async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
+    let data = tempfile::tempdir().unwrap();
+    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.disk.scrub_interval = Duration::ZERO);
+    let node = node.start(Start::Found).await.unwrap();
+    let clients = create(&node.groups(), 2).await;
+    let segment = files(&data.path().join("groups-log")).remove(0);
+    flip_byte(&segment, 200);
+    eventually(async || !segment.exists()).await;
+    all_grow_to(&clients, 2).await;
+    node.stop().await;
+
+    assert_eq!(files(&data.path().join("damaged/1/groups-log")).len(), 1);
+    let node = alone(data.path()).await;
+    all_grow_to(&open(&node, 2).await, 3).await;
+    node.stop().await;
 }
