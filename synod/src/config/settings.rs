@@ -123,7 +123,7 @@ impl Config {
             "groups.threads" => self.groups.threads = value.count(1)?,
             "groups.snapshot_threads" => self.groups.snapshot_threads = value.count(1)?,
             "groups.max_bytes_in_flight" => {
-                self.groups.max_bytes_in_flight = value.size(64 << 10..=1 << 40)?
+                self.groups.max_bytes_in_flight = value.size(64 << 10..=1 << 40)?;
             }
             "groups.max_log_bytes" => self.groups.max_log_bytes = value.size(1 << 20..=1 << 40)? as u64,
             "groups.max_moves" => self.groups.max_moves = value.count(0)?,

@@ -13,6 +13,9 @@ use super::info::ReplicaState;
 /// A replica's id within its group. A node that returns to a group gets a new one. Multi-Paxos has no room for more bits.
 pub(crate) type MemberId = u16;
 
+/// What a change concerns that affects no group and no placement. It is the default group's id.
+pub(crate) const NO_GROUP: u64 = 0;
+
 /// Names a replica and its stores. Zero names none.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct Key(pub(crate) u64);
@@ -53,6 +56,8 @@ pub(crate) struct Catalog {
 pub(crate) struct Host {
     pub(crate) offer: Offer,
     pub(crate) is_draining: bool,
+    /// A shared log with a lower one is an old copy.
+    pub(crate) generation: u64,
     /// How many replicas it has, how many of those stay, and how many should lead.
     pub(crate) all: u64,
     pub(crate) staying: u64,
@@ -65,6 +70,9 @@ pub(crate) struct Offer {
     pub(crate) node: u64,
     pub(crate) zone: String,
     pub(crate) capacity: u64,
+    pub(crate) kinds: Vec<String>,
+    /// Whether its disk is full.
+    pub(crate) is_full: bool,
 }
 
 /// What the creator of a group has chosen.
@@ -146,6 +154,11 @@ pub(crate) enum Change {
         host: u64,
         kept: Vec<Key>,
     },
+    /// The shared log has this generation.
+    Advance {
+        host: u64,
+        generation: u64,
+    },
 }
 
 impl Record {
@@ -205,6 +218,10 @@ impl Catalog {
                 let hosts = self.hosts.values_mut().filter(|it| it.offer.node == node);
                 hosts.for_each(|host| host.is_draining = is_draining);
             }
+            Change::Advance { host, generation } => {
+                self.hosts.entry(host).and_modify(|it| it.generation = it.generation.max(generation));
+                return Some(NO_GROUP);
+            }
             Change::Forget { host } => self.hosts.retain(|id, it| *id != host || it.all > 0),
             Change::Recover { cluster, host, kept } => self.recover(cluster, host, &kept),
             Change::Create { definition, hosts } => return Some(self.create(definition, hosts)),
@@ -231,7 +248,7 @@ impl Catalog {
             }
             Change::Removed(key) => {
                 return self.edit(key.group(), |it| {
-                    it.replicas.retain(|it| it.member != key.member() || it.stays())
+                    it.replicas.retain(|it| it.member != key.member() || it.stays());
                 });
             }
         }
@@ -239,10 +256,10 @@ impl Catalog {
     }
 
     fn register(&mut self, cluster: u128, host: u64, offer: Offer) {
-        let is_draining =
-            self.hosts.iter().any(|(id, it)| it.is_draining && (*id == host || it.offer.node == offer.node));
+        let is_draining = self.host_of(offer.node).is_some_and(|(_, it)| it.is_draining);
+        let generation = self.hosts.get(&host).map_or(0, |it| it.generation);
         self.hosts.retain(|_, it| it.offer.node != offer.node);
-        self.hosts.insert(host, Host { offer, is_draining, all: 0, staying: 0, leaders: 0 });
+        self.hosts.insert(host, Host { offer, is_draining, generation, all: 0, staying: 0, leaders: 0 });
         if self.groups.is_empty() {
             self.cluster = cluster;
         }

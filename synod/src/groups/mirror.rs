@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, NO_GROUP};
 
 #[derive(Default, Debug)]
 pub(crate) struct Mirror {
@@ -25,11 +25,13 @@ impl Mirror {
     /// `changed` is as in [`Mirror::take`].
     pub(crate) fn publish(&self, catalog: Catalog, changed: Option<BTreeSet<u64>>) {
         let mut state = self.lock();
+        state.version +=
+            u64::from(changed.as_ref().is_none_or(|it| it.iter().any(|group| *group != NO_GROUP)));
         state.changed = state.changed.take().zip(changed).map(|(mut all, more)| {
             all.extend(more);
             all
         });
-        (state.catalog, state.version) = (catalog, state.version + 1);
+        state.catalog = catalog;
         self.changed.notify_one();
     }
 
@@ -37,7 +39,7 @@ impl Mirror {
         read(&self.lock().catalog)
     }
 
-    /// Changes whenever the catalog does.
+    /// Changes whenever something does that a placement depends on.
     pub(crate) fn version(&self) -> u64 {
         self.lock().version
     }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// How a node hosts groups. They also use its [`consensus`](crate::NodeOptions::consensus) and [`driver`](crate::NodeOptions::driver) options.
+/// How a node hosts groups. They also use its [`consensus`](crate::NodeOptions::consensus) and [`driver`](crate::NodeOptions::driver) options, except for `fast_service`.
 /// All limits are for the whole node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

@@ -14,7 +14,10 @@ mod disk;
 mod host;
 mod keeper;
 pub(super) mod kind;
+mod label;
 mod machine;
+mod recovery;
+mod registration;
 mod replica;
 mod requests;
 mod scrub;
@@ -52,6 +55,7 @@ use disk::{Opened, Opener};
 use host::Host;
 use keeper::Keeper;
 use kind::Kinds;
+use label::StoredLabel;
 use replica::{Factory, failed};
 pub(super) use requests::GroupServer;
 use scrub::Scrub;
@@ -60,6 +64,10 @@ use scrub::Scrub;
 const CREATIONS: usize = 1024;
 /// At most this many bytes of entries stay behind a group's snapshot.
 const KEEP_BYTES: u64 = 256 << 10;
+/// The periods of the tasks here are multiples and fractions of an election timeout in this range.
+const TIMEOUTS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
+/// The multiplexer is fair to the groups only as long as the queue below it is short.
+const QUEUE_BYTES: usize = 1 << 20;
 /// A node that was dropped closes its shared log a moment after its data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -105,21 +113,22 @@ impl Hosting {
         let Context { default, lifecycle, options, .. } = &node;
         let (mux, mut tasks) =
             connect(&node, opener.environment.random().map_err(|_| StartError::Random)?).await?;
-        let Opened { id, stores, threads } = self.open(&**default, &opener).await?;
+        let Opened { label, stores, threads } = self.open(&**default, &opener).await?;
         let host = Arc::new(Host {
-            id,
+            id: label.label.id,
             place: opener.place,
             default: Arc::clone(default),
             catalog: self.catalog,
             mux: mux.clone(),
             router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
             options: options.groups.clone(),
-            election_timeout: options.consensus.election_timeout,
+            election_timeout: options.consensus.election_timeout.clamp(TIMEOUTS.0, TIMEOUTS.1),
             environment: opener.environment.clone(),
             kinds: self.kinds.keys().cloned().collect(),
             replicas: Default::default(),
             bytes_in_flight: 0.into(),
             is_disk_full: false.into(),
+            has_worked: false.into(),
             redirects: 0.into(),
         });
         let factory = Factory {
@@ -130,7 +139,7 @@ impl Hosting {
                 keep_bytes: options.consensus.keep_bytes.min(KEEP_BYTES),
                 ..options.consensus.clone()
             },
-            driver: synod_node::Options { max_news: 1, ..options.driver },
+            driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
             workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
             environment: opener.environment.clone(),
         };
@@ -139,11 +148,10 @@ impl Hosting {
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
         let scrub = Scrub::new(options.disk, opener.monitor.location.clone());
-        let (keeper, default) = (Keeper::new(Arc::clone(&host), factory, moving, scrub), Arc::clone(default));
+        let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving, scrub), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
         lifecycle.spawn_graceful(async move {
-            keep(keeper, &*default, &shutdown).await;
-            tasks.shutdown().await;
+            keep(&kept, keeper, label, tasks, &shutdown).await;
             environment.blocking(move || drop(Threads(threads))).await;
         });
         Ok(GroupServer { host, creations })
@@ -159,9 +167,14 @@ impl Hosting {
             }
         };
         if let Some(catalog) = opener.earlier_catalog().cloned() {
-            let (stores, kinds) = (opened.stores.clone(), self.kinds.clone());
-            let kept = opener.environment.blocking(move || disk::recover(&stores, &catalog, &kinds)).await?;
-            let change = Change::Recover { cluster: opener.place.cluster.0, host: opened.id, kept };
+            let (stores, kinds, monitor) =
+                (opened.stores.clone(), self.kinds.clone(), opener.monitor.clone());
+            let kept = opener
+                .environment
+                .blocking(move || recovery::run(&stores, &catalog, &kinds, &monitor))
+                .await?;
+            let change =
+                Change::Recover { cluster: opener.place.cluster.0, host: opened.label.label.id, kept };
             default.change(vec![change]).await.map_err(failed)?;
         }
         Ok(opened)
@@ -172,7 +185,7 @@ impl Hosting {
 async fn connect(node: &Context<'_>, epoch: u64) -> Result<(Multiplexer, JoinSet<()>), StartError> {
     let (options, mut tcp, mut shared) = (node.options, node.tcp.clone(), synod_mux::Options::default());
     // The default group's transport finds out whether this directory is a copy.
-    tcp.progress = Some(Progress::default());
+    (tcp.progress, tcp.queue_bytes) = (Some(Progress::default()), QUEUE_BYTES);
     tcp.max_frame_bytes = tcp.max_frame_bytes.saturating_add(synod_mux::HEAD_BYTES);
     (shared.heartbeat_interval, shared.timeout) =
         (options.consensus.heartbeat_interval, options.consensus.election_timeout);
@@ -191,11 +204,39 @@ async fn connect(node: &Context<'_>, epoch: u64) -> Result<(Multiplexer, JoinSet
     Ok((mux, tasks))
 }
 
-/// Runs the replicas until the node stops. Without its shared log, it must.
-async fn keep(mut keeper: Keeper, default: &dyn DefaultGroup, shutdown: &CancellationToken) {
-    if let Some(reason) = shutdown.run_until_cancelled(keeper.run()).await {
+/// Runs the replicas until the node stops. Without its shared log or one of the tasks, it must.
+async fn keep(
+    host: &Host,
+    mut keeper: Keeper,
+    mut label: StoredLabel,
+    mut tasks: JoinSet<()>,
+    shutdown: &CancellationToken,
+) {
+    let run = async {
+        if let Err(reason) = registration::register(host, &mut label).await {
+            return reason;
+        }
+        tokio::select! {
+            biased;
+            reason = registration::keep(host, &mut label) => reason,
+            reason = keeper.run() => reason,
+            reason = panic_of(&mut tasks) => reason,
+        }
+    };
+    if let Some(reason) = shutdown.run_until_cancelled(run).await {
         tracing::error!("{reason}");
-        default.end(reason).await;
+        host.default.end(reason).await;
     }
     keeper.close().await;
+    tasks.shutdown().await;
+}
+
+/// A task may also end by itself while the node stops.
+async fn panic_of(tasks: &mut JoinSet<()>) -> String {
+    while let Some(ended) = tasks.join_next().await {
+        if let Err(error) = ended {
+            return format!("a task of the groups has ended: {error}");
+        }
+    }
+    std::future::pending().await
 }

@@ -206,7 +206,7 @@ async fn find_source(
     }
 }
 
-fn is_bad_sector(error: &StartError) -> bool {
+pub(super) fn is_bad_sector(error: &StartError) -> bool {
     let StartError::Files(WalError::Io { what, message, .. }) = error else { return false };
     let is_message = |code: &i32| *message == std::io::Error::from_raw_os_error(*code).to_string();
     what.starts_with("reading ") && os::BAD_SECTOR.iter().any(is_message)

@@ -55,7 +55,7 @@ impl<A: App> Rpc for Services<A> {
             Request::Backup(request) => Box::pin(self.backups.request(request)).await,
             Request::InGroup(group, request) => match &self.groups {
                 Some(groups) => Ok(Box::pin(groups.request(group, *request)).await),
-                None => Err(Response::Unsupported(format!("this node has no group {group}"))),
+                None => Err(Response::NotDone(NO_GROUPS.to_owned())),
             },
             Request::Catalog(request) => match &self.groups {
                 Some(groups) => Box::pin(groups.catalog(*request)).await,
@@ -96,7 +96,9 @@ impl<A: App> Services<A> {
     }
 
     async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
-        if let Some(groups) = &self.groups {
+        // A mistake must not drain a node.
+        let is_valid = !matches!(request, Request::Replace { new, .. } if new == node || self.group.members().get(new.into()).is_none());
+        if let Some(groups) = self.groups.as_ref().filter(|_| is_valid) {
             groups.before_removal(node).await?;
         }
         Ok(self.group.request(request).await)

@@ -45,24 +45,30 @@ impl Monitor {
         Ok(GroupStores::Files(log, snapshots))
     }
 
-    /// Moves the files of all groups to the quarantine, and says where. If that is interrupted, the rest is a log without its beginning, or
-    /// snapshots without a log.
-    pub(crate) fn set_groups_aside(&self) -> io::Result<PathBuf> {
-        let directory = match &self.location {
-            Location::Directory(directory) => directory,
-            Location::Memory(memory) => {
-                return memory
-                    .groups(self.owner.clone())
-                    .clear()
-                    .map(|()| "memory".into())
-                    .map_err(io::Error::other);
-            }
-        };
-        let files = |folder: &Path| quarantine::files(folder, |name| name != "LOCK");
-        let files = [files(&directory.join(LOG))?, files(&directory.join(SNAPSHOTS))?].concat();
-        let kept = quarantine::link(directory, &files)?;
-        quarantine::remove(&files).map(|()| kept)
+    /// Gives the files of all groups a second name in the quarantine, and says where.
+    pub(crate) fn keep_groups(&self) -> io::Result<PathBuf> {
+        match &self.location {
+            Location::Directory(directory) => quarantine::link(directory, &files(directory)?),
+            Location::Memory(_) => Ok("memory".into()),
+        }
     }
+
+    /// Also removes them. If that is interrupted, the rest is a log without its beginning, or snapshots without a log.
+    pub(crate) fn set_groups_aside(&self) -> io::Result<PathBuf> {
+        let kept = self.keep_groups()?;
+        match &self.location {
+            Location::Directory(directory) => quarantine::remove(&files(directory)?)?,
+            Location::Memory(memory) => {
+                memory.groups(self.owner.clone()).clear().map_err(io::Error::other)?;
+            }
+        }
+        Ok(kept)
+    }
+}
+
+fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let files = |folder: &str| quarantine::files(&directory.join(folder), |name| name != "LOCK");
+    Ok([files(LOG)?, files(SNAPSHOTS)?].concat())
 }
 
 impl GroupStores {

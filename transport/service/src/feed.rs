@@ -65,16 +65,15 @@ impl Feed {
         self.lock().was_watched
     }
 
-    /// Keeps this many bytes until somebody watches.
-    pub fn set_limit(&self, bytes: usize) {
-        self.lock().limit = Some(bytes);
-    }
-
-    /// Drops all events and frees their memory, unless somebody has ever waited for one.
-    pub fn release_unless_watched(&self) {
+    /// Unless somebody has waited for an event since the last call: keeps only this many bytes, and frees the other memory. New events have
+    /// the last limit that wasn't zero, until somebody waits.
+    pub fn trim(&self, bytes: usize) {
         let mut events = self.lock();
-        if let Some((newest, _)) = events.starts.back().copied().filter(|_| !events.was_watched) {
-            (events.starts, events.changes, events.missing) = (VecDeque::new(), VecDeque::new(), newest);
+        if !core::mem::take(&mut events.was_watched) {
+            events.limit = Some(bytes).filter(|bytes| *bytes > 0).or(events.limit);
+            while events.cost() > bytes && events.drop_oldest() {}
+            events.starts.shrink_to_fit();
+            events.changes.shrink_to(bytes);
         }
     }
 

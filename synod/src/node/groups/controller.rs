@@ -1,5 +1,6 @@
 //! Decides where replicas go, while this node leads the default group. It only changes the catalog: the groups' leaders move the replicas.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use synod_membership::placement::{self, Placement, PlacementError, State, Step};
@@ -8,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::host::Host;
-use crate::groups::catalog::{Assignment, Catalog, Change, Definition, Key, Record};
+use crate::groups::catalog::{self, Assignment, Catalog, Change, Definition, Key, Record};
 use crate::groups::{GroupError, ReplicaState};
 use crate::rpc::Response;
 
@@ -61,7 +62,7 @@ async fn create(host: &Host, batch: Vec<Creation>) {
                 waiting.push(done);
                 continue;
             }
-            // A node that has just started may not have offered its disk yet.
+            // A node that has just joined may not have offered its disk yet.
             Err(error) if catalog.hosts.len() < host.default.members().ids().len().min(founders) => {
                 Err(Response::NotDone(format!("{error}; not all nodes host groups yet")))
             }
@@ -82,12 +83,12 @@ async fn create(host: &Host, batch: Vec<Creation>) {
 /// Returns whether there was anything to do.
 async fn rebalance(host: &Host) -> bool {
     let catalog = host.catalog.read(Catalog::clone);
-    let (mut placement, records, max_moves) =
-        (Placement::new(nodes(host, &catalog)), catalog.groups.clone(), host.options.max_moves);
+    let (nodes, records, max_moves) = (nodes(host, &catalog), catalog.groups.clone(), host.options.max_moves);
     let plan = move || {
+        let alive: BTreeSet<_> = nodes.iter().filter(|it| it.state != State::Lost).map(|it| it.id).collect();
         let known = records.iter().filter(|(_, record)| !record.replicas.is_empty());
-        let groups: Vec<_> = known.map(|(id, record)| describe(*id, record)).collect();
-        placement.plan(&groups, max_moves, LEADS_PER_NODE)
+        let groups: Vec<_> = known.map(|(id, record)| describe(*id, record, &alive)).collect();
+        Placement::new(nodes).plan(&groups, max_moves, LEADS_PER_NODE)
     };
     let steps = host.environment.blocking(plan).await;
     let members = host.default.members();
@@ -105,14 +106,16 @@ async fn rebalance(host: &Host) -> bool {
 }
 
 fn states(host: &Host) -> Vec<State> {
-    host.catalog
-        .read(|catalog| catalog.hosts.values().map(|it| state(host, it.offer.node, it.is_draining)).collect())
+    host.catalog.read(|catalog| catalog.hosts.values().map(|it| state(host, it)).collect())
 }
 
-fn state(host: &Host, node: u64, is_draining: bool) -> State {
-    match host.silence(node) {
+fn state(host: &Host, known: &catalog::Host) -> State {
+    let is_draining = known.is_draining;
+    match host.silence(known.offer.node) {
         Some(silence) if silence < host.election_timeout * DOWN_TIMEOUTS => match is_draining {
             true => State::Draining,
+            // It takes nothing new, and its groups get other leaders.
+            false if known.offer.is_full => State::Down,
             false => State::Up,
         },
         Some(silence) if silence < host.options.replace_after && !is_draining => State::Down,
@@ -123,11 +126,11 @@ fn state(host: &Host, node: u64, is_draining: bool) -> State {
 /// Placement knows a node by the id of its shared log.
 fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
     let size = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
-    let node = |(id, known): (&u64, &crate::groups::catalog::Host)| {
+    let node = |(id, known): (&u64, &catalog::Host)| {
         let mut node = placement::Node::new(NodeId::new(*id));
         (node.zone, node.capacity) = (known.offer.zone.clone(), size(known.offer.capacity));
         (node.replicas, node.leaders) = (size(known.staying), size(known.leaders));
-        node.state = state(host, known.offer.node, known.is_draining);
+        node.state = state(host, known);
         node
     };
     catalog.hosts.iter().map(node).collect()
@@ -138,12 +141,17 @@ fn place_of(replica: &Assignment) -> NodeId {
     NodeId::new(if replica.state == ReplicaState::Damaged { replica.member.into() } else { replica.host })
 }
 
-fn describe(id: u64, record: &Record) -> placement::Group {
+fn describe(id: u64, record: &Record, alive: &BTreeSet<NodeId>) -> placement::Group {
     let with = |stays: bool| record.replicas.iter().filter(|it| it.stays() == stays).map(place_of).collect();
     let mut group = placement::Group::new(id, with(true));
     (group.wanted, group.leaving, group.is_moving) =
         (record.definition.replicas.into(), with(false), record.is_moving());
     group.leader = record.replica(record.leader).map_or(group.leader, place_of);
+    // If the target of a move is lost, its source may be the only node that can take a new replica.
+    let survivors = group.replicas.iter().filter(|node| alive.contains(node)).count();
+    if survivors < group.replicas.len() && survivors > group.replicas.len() / 2 {
+        group.leaving.clear();
+    }
     group
 }
 

@@ -37,6 +37,8 @@ pub(super) struct Host {
     /// What the requests in progress cost.
     pub(super) bytes_in_flight: AtomicUsize,
     pub(super) is_disk_full: AtomicBool,
+    /// Whether a replica may have written since the label was.
+    pub(super) has_worked: AtomicBool,
     /// Counts redirects, so that they go to each replica in turn.
     pub(super) redirects: AtomicUsize,
 }
@@ -73,7 +75,7 @@ impl Host {
         };
         match response {
             Some(response) if response.is_temporary() => {
-                tracing::debug!("the catalog isn't changed: {response}")
+                tracing::debug!("the catalog isn't changed: {response}");
             }
             Some(response) => tracing::warn!("the catalog of groups refuses a report: {response}"),
             None => {}

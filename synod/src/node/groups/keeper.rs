@@ -12,14 +12,14 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::Instrument as _;
 
 use super::host::Host;
+use super::label;
 use super::replica::{Factory, Failure, Replica};
 use super::scrub::Scrub;
 use super::steering::Moving;
 use super::upkeep::Upkeep;
 use crate::groups::ReplicaState;
-use crate::groups::catalog::{Assignment, Catalog, Change, Key, Offer, Record};
+use crate::groups::catalog::{Assignment, Catalog, Change, Key, Record};
 use crate::groups::steps;
-use crate::retry::Retry;
 
 /// How many replicas are opened at a time.
 const BATCH: usize = 128;
@@ -45,10 +45,10 @@ impl Keeper {
         Self { host, factory, moving, upkeep, scrub, tasks: JoinSet::new(), assigned, failed, unused }
     }
 
-    /// Returns the reason if the shared log fails.
+    /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
     pub(super) async fn run(&mut self) -> String {
-        self.register().await;
-        self.assigned = self.factory.stores.keys().into_iter().filter(|key| *key != 0).map(Key).collect();
+        self.assigned =
+            self.factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let mut ticks = interval(self.host.election_timeout);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -62,7 +62,7 @@ impl Keeper {
                     self.erase().await;
                     let is_damaged = self.scrub.step(&self.host, &self.factory.stores, ticks.period()).await;
                     self.upkeep.tick(&self.factory.stores, self.failed.len(), is_damaged);
-                    self.report().await;
+                    self.report_damage().await;
                 }
                 Some(ended) = self.tasks.join_next() => match ended {
                     Ok((key, Err(error))) => self.fail(key, error.into()),
@@ -80,31 +80,6 @@ impl Keeper {
         replicas.values().for_each(|replica| stop(replica));
         while self.tasks.join_next().await.is_some() {}
         self.upkeep.close().await;
-    }
-
-    /// After a restart, the catalog goes through its past again. A replica from there may have been erased since, and would vote without
-    /// knowing what it has promised. So nothing starts before a linearizable read.
-    async fn register(&self) {
-        let mut retry = Retry::forever();
-        for attempt in 0u32.. {
-            if self.host.default.catch_up().await.is_ok() {
-                let Some(change) = self.registration() else { return };
-                self.host.report(vec![change]).await;
-            }
-            match attempt < 100 {
-                true => drop(retry.pause().await),
-                false => tokio::time::sleep(self.host.election_timeout).await,
-            }
-        }
-    }
-
-    /// `None` if the catalog knows this node as it is.
-    fn registration(&self) -> Option<Change> {
-        let Host { id, place, options, catalog, .. } = &*self.host;
-        let offer =
-            Offer { node: place.id.get(), zone: options.zone.clone(), capacity: options.max_replicas as u64 };
-        let is_known = catalog.read(|it| it.hosts.get(id).is_some_and(|it| it.offer == offer));
-        (!is_known).then_some(Change::Register { cluster: place.cluster.0, host: *id, offer })
     }
 
     async fn follow_catalog(&mut self) {
@@ -187,16 +162,14 @@ impl Keeper {
         }
     }
 
-    async fn report(&self) {
-        let mut changes: Vec<_> = self.host.catalog.read(|catalog| {
+    async fn report_damage(&self) {
+        let changes: Vec<_> = self.host.catalog.read(|catalog| {
             let state = |key: &Key| Some(catalog.groups.get(&key.group())?.replica(key.member())?.state);
             let new = self.failed.iter().filter(|(key, it)| {
                 it.is_damage && matches!(state(key), Some(ReplicaState::Joining | ReplicaState::Active))
             });
             new.take(BATCH).map(|(key, _)| Change::Damaged(*key)).collect()
         });
-        // A late message from before a restart may have replaced it.
-        changes.extend(self.registration());
         // If the whole log has failed, the node stops instead.
         if !changes.is_empty() && self.factory.stores.failure().is_none() {
             drop(tokio::time::timeout(self.host.election_timeout, self.host.report(changes)).await);

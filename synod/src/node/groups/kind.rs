@@ -14,8 +14,8 @@ use synod_transport::service::Service;
 
 use crate::builtin::Builtins;
 
-/// How many bytes of commands and replies a group keeps for watches.
-const WATCH_BYTES: usize = 256 << 10;
+/// How many bytes of commands and replies a group keeps while nobody watches it.
+pub(super) const WATCH_BYTES: usize = 256 << 10;
 
 pub(in crate::node) type Kinds = BTreeMap<String, Arc<Kind>>;
 
@@ -39,7 +39,7 @@ impl Kind {
                 &[Entry { payload: Replica::<A>::migration(), ..Entry::default() }],
                 &mut Vec::new(),
             )?;
-            replica.feed().set_limit(WATCH_BYTES);
+            replica.feed().trim(WATCH_BYTES);
             Ok(Application(Box::new(replica)))
         };
         Self { new: Box::new(new), validate: Replica::<A>::validate, frees_space: Replica::<A>::frees_space }

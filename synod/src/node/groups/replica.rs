@@ -22,6 +22,7 @@ use crate::error::StartError;
 use crate::groups::catalog::{Key, Record};
 use crate::groups::steps::{self, Goal};
 use crate::node::Protocol;
+use crate::node::repair::is_bad_sector;
 use crate::storage::{GroupStores, Log, Snapshots};
 
 /// A replica that runs until its driver is told to stop.
@@ -36,6 +37,8 @@ pub(super) struct Replica {
     /// What the catalog says: whether it is active, and whether it should lead.
     pub(super) is_active: AtomicBool,
     pub(super) is_preferred: AtomicBool,
+    /// Whether it has worked since its changes for watches were last trimmed.
+    pub(super) was_busy: AtomicBool,
     /// What its requests in progress cost.
     pub(super) bytes_in_flight: AtomicUsize,
 }
@@ -67,15 +70,17 @@ pub(super) struct Failure {
     pub(super) is_damage: bool,
 }
 
+pub(super) fn is_damage(error: &StartError) -> bool {
+    use StartError::{Files, Restore, Store};
+    matches!(
+        error,
+        Files(WalError::Corrupt(_)) | Store(StoreError::Damaged(_)) | Restore(RestoreError::LostEntries)
+    ) || is_bad_sector(error)
+}
+
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
-        let is_damage = matches!(
-            error,
-            StartError::Files(WalError::Corrupt(_))
-                | StartError::Store(StoreError::Damaged(_))
-                | StartError::Restore(RestoreError::LostEntries)
-        );
-        Self { why: error.to_string(), is_damage }
+        Self { why: error.to_string(), is_damage: is_damage(&error) }
     }
 }
 
@@ -85,7 +90,10 @@ impl From<NodeError> for Failure {
         let is_damage = match error {
             NodeError::Host(HostError::Store(_)) | NodeError::LogBehind { .. } => true,
             NodeError::Host(_) => why.contains("has lost entries"),
-            NodeError::Snapshots(_) => why.contains("damaged"),
+            // The same variant says that the program can't read an intact snapshot.
+            NodeError::Snapshots(_) => {
+                why.contains("the latest snapshot is damaged") || why.contains(".snapshot: bytes ")
+            }
             _ => false,
         };
         Self { why, is_damage }
@@ -183,6 +191,7 @@ impl Factory {
             control: Box::new(driver.control()),
             is_active: false.into(),
             is_preferred: false.into(),
+            was_busy: false.into(),
             bytes_in_flight: 0.into(),
         };
         Ok((replica, Box::pin(driver.run())))

@@ -89,6 +89,7 @@ impl GroupServer {
         if let Some(found) = find() {
             return Ok(found);
         }
+        self.check_nodes(&definition.kind)?;
         let ((done, outcome), stopped) =
             (oneshot::channel(), || Response::InDoubt("the node has stopped".to_owned()));
         let creation = Creation { definition: definition.clone(), founders, done };
@@ -98,6 +99,21 @@ impl GroupServer {
             (Err(error), None) => Ok(Err(error)),
             (Ok(()), None) => Err(Response::NotDone("the group was deleted at once".to_owned())),
         }
+    }
+
+    /// During a rolling upgrade, some nodes can't run the group yet. One without any kinds must not lead a cluster that has groups.
+    fn check_nodes(&self, kind: &String) -> Result<(), Response> {
+        let (host, members) = (&self.host, self.host.default.members());
+        let lacking = host.catalog.read(|catalog| {
+            let lacks = |node: &u64| match catalog.host_of(*node) {
+                Some((_, known)) => !known.offer.kinds.contains(kind) && host.is_up(*node),
+                None => catalog.last_id == 0,
+            };
+            members.iter().map(|(id, _)| id.get()).find(lacks)
+        });
+        lacking.map_or(Ok(()), |node| {
+            Err(Response::NotDone(format!("node {node} has no kind of group {kind:?} yet")))
+        })
     }
 
     async fn drain(&self, node: u64, is_draining: bool) -> Result<Result<(), GroupError>, Response> {

@@ -7,6 +7,7 @@ use metrics::gauge;
 use tokio::task::JoinSet;
 
 use super::host::Host;
+use super::kind::WATCH_BYTES;
 use super::replica::{Factory, Replica};
 use crate::groups::catalog::Key;
 use crate::node::metrics::names::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE};
@@ -14,6 +15,10 @@ use crate::storage::GroupStores;
 
 /// How many snapshots the limit of the log may have in progress. Each can hold a copy of a state.
 const MAX_SNAPSHOTS: usize = 4;
+/// Changes that nobody watches are trimmed at every so many ticks, and damage causes snapshots.
+const SLOW_TICKS: u32 = 10;
+/// By how much the limit of the log shrinks while the disk is full.
+const FULL_DIVISOR: u64 = 16;
 
 pub(super) struct Upkeep {
     host: Arc<Host>,
@@ -22,15 +27,25 @@ pub(super) struct Upkeep {
     compaction: JoinSet<()>,
     /// Whether the logs may have changed since they were measured.
     is_stale: bool,
+    turn: u32,
 }
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>, factory: &Factory) -> Self {
-        Self { host, keep_bytes: factory.consensus.keep_bytes, compaction: JoinSet::new(), is_stale: true }
+        Self {
+            host,
+            keep_bytes: factory.consensus.keep_bytes,
+            compaction: JoinSet::new(),
+            is_stale: true,
+            turn: 0,
+        }
     }
 
     pub(super) fn tick(&mut self, stores: &GroupStores, failed: usize, is_damaged: bool) {
         let (mut leading, mut following, mut leaderless, mut awake) = (0, 0, 0, 0);
+        self.turn = (self.turn + 1) % SLOW_TICKS;
+        // The next write also lets the log rewrite a damaged segment.
+        let mut has_worked = is_damaged;
         for replica in self.host.replicas().values() {
             let (shown, is_asleep) = (&replica.shown, replica.shown.is_asleep.load(Relaxed));
             match shown.leader.load(Relaxed) {
@@ -39,12 +54,17 @@ impl Upkeep {
                 _ => following += 1,
             }
             awake += usize::from(!is_asleep);
-            self.is_stale |= shown.has_worked.load(Relaxed);
-            if is_asleep && shown.has_worked.load(Relaxed) {
+            if shown.has_worked.load(Relaxed) {
                 shown.has_worked.store(false, Relaxed);
-                replica.feed.release_unless_watched();
+                replica.was_busy.store(true, Relaxed);
+                has_worked = true;
+            }
+            if self.turn == 0 {
+                replica.feed.trim(if replica.was_busy.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
         }
+        self.is_stale |= has_worked;
+        self.host.has_worked.fetch_or(has_worked, Relaxed);
         let node = self.host.place.id.get().to_string();
         let states =
             [("leading", leading), ("following", following), ("leaderless", leaderless), ("failed", failed)];
@@ -53,13 +73,15 @@ impl Upkeep {
         }
         gauge!(GROUPS_AWAKE, "node" => node.clone()).set(awake as f64);
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
-        self.host.is_disk_full.store(self.host.default.is_full(), Relaxed);
+        let is_full = self.host.default.is_full();
+        self.host.is_disk_full.store(is_full, Relaxed);
         while self.compaction.try_join_next().is_some() {}
-        if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_damaged) {
+        if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_full) {
             let sizes = stores.sizes();
             gauge!(GROUP_LOG_BYTES, "node" => node)
                 .set(sizes.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>());
-            self.compact(sizes, if is_damaged { 0 } else { self.host.options.max_log_bytes });
+            let limit = self.host.options.max_log_bytes / if is_full { FULL_DIVISOR } else { 1 };
+            self.compact(sizes, if is_damaged && self.turn == 0 { 0 } else { limit });
         }
     }
 
@@ -87,7 +109,7 @@ impl Upkeep {
             use futures_util::StreamExt as _;
             // A group whose application hangs must not keep the others from their turn.
             let each = async |(replica, purges_all)| {
-                drop(tokio::time::timeout(timeout * 30, snapshot(replica, purges_all)).await)
+                drop(tokio::time::timeout(timeout * 30, snapshot(replica, purges_all)).await);
             };
             futures_util::stream::iter(longest).for_each_concurrent(MAX_SNAPSHOTS, each).await;
         });

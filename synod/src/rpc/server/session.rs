@@ -41,16 +41,23 @@ enum Kind {
     Call,
     /// With the bytes that it has reserved.
     Query(usize),
-    /// Also with the tick in which it began. Its reservation ends with that, so that a slow group doesn't block the connection.
-    GroupQuery(usize, u64),
     Watch,
     Other,
+}
+
+/// A call or a query to another group than the default one. That has a limit of its own, and must not block the connection if it is slow. So the
+/// request counts only during the tick in which it began.
+#[derive(Clone, Copy)]
+struct InGroup {
+    bytes: usize,
+    tick: u64,
 }
 
 /// A request in progress.
 struct Running<'a> {
     id: u64,
     bytes: usize,
+    in_group: Option<InGroup>,
     kind: Kind,
     response: Either<BoxFuture<'a, Response>, Abortable<BoxFuture<'a, Response>>>,
 }
@@ -63,7 +70,13 @@ impl Future for Running<'_> {
             Either::Left(response) => Some(ready!(response.poll_unpin(cx))),
             Either::Right(cancellable) => ready!(cancellable.poll_unpin(cx)).ok(),
         };
-        Poll::Ready(Finished { id: self.id, bytes: self.bytes, kind: self.kind, response })
+        Poll::Ready(Finished {
+            id: self.id,
+            bytes: self.bytes,
+            in_group: self.in_group,
+            kind: self.kind,
+            response,
+        })
     }
 }
 
@@ -71,6 +84,7 @@ impl Future for Running<'_> {
 struct Finished {
     id: u64,
     bytes: usize,
+    in_group: Option<InGroup>,
     kind: Kind,
     /// `None` if it was cancelled.
     response: Option<Response>,
@@ -87,8 +101,9 @@ pub(super) struct Session<'a> {
     /// Of both.
     held_bytes: usize,
     reply_bytes: usize,
-    /// What queries to other groups have reserved in this tick.
+    /// The bytes of this tick's requests [in groups](InGroup), and how many of any tick are running.
     group_bytes: usize,
+    group_requests: usize,
     tick_count: u64,
     /// All requests but calls. Those are many, and cancelling one would save nothing.
     cancellable: BTreeMap<u64, AbortHandle>,
@@ -126,6 +141,7 @@ impl<'a> Session<'a> {
             held_bytes: 0,
             reply_bytes: FIRST_REPLY_BYTES,
             group_bytes: 0,
+            group_requests: 0,
             tick_count: 0,
             cancellable: BTreeMap::new(),
             share: Share::new(budget),
@@ -185,7 +201,7 @@ impl<'a> Session<'a> {
     fn has_room(&mut self) -> bool {
         !self.is_excessive()
             && self.finished.is_empty()
-            && self.running.len() < MAX_REQUESTS
+            && self.running.len() - self.group_requests < MAX_REQUESTS
             && self.held_bytes + self.group_bytes + self.wire.queued() < MAX_BYTES
     }
 
@@ -240,17 +256,18 @@ impl<'a> Session<'a> {
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
-            Request::Query(_) | Request::Stale(_) if group != DEFAULT_GROUP => {
-                self.group_bytes += self.reply_bytes;
-                Kind::GroupQuery(self.reply_bytes, self.tick_count)
-            }
-            Request::Query(_) | Request::Stale(_) => {
-                self.held_bytes += self.reply_bytes;
-                Kind::Query(self.reply_bytes)
-            }
+            Request::Query(_) | Request::Stale(_) => Kind::Query(self.reply_bytes),
             _ => Kind::Other,
         };
-        let bytes = bytes + REQUEST_BYTES;
+        let (mut bytes, mut in_group) = (bytes + REQUEST_BYTES, None);
+        let reserved = if let Kind::Query(reserved) = kind { reserved } else { 0 };
+        if group != DEFAULT_GROUP && matches!(kind, Kind::Call | Kind::Query(_)) {
+            in_group = Some(InGroup { bytes: bytes + reserved, tick: self.tick_count });
+            self.group_bytes += std::mem::take(&mut bytes) + reserved;
+            self.group_requests += 1;
+        } else {
+            self.held_bytes += reserved;
+        }
         let request =
             if group == DEFAULT_GROUP { request } else { Request::InGroup(group, Box::new(request)) };
         let response = self.handler.request(request);
@@ -263,7 +280,7 @@ impl<'a> Session<'a> {
             self.cancellable.insert(id, handle);
             Either::Right(response)
         };
-        self.running.push(Running { id, bytes, kind, response });
+        self.running.push(Running { id, bytes, in_group, kind, response });
         Ok(())
     }
 
@@ -280,14 +297,15 @@ impl<'a> Session<'a> {
     /// Keeps a response until the socket has room, or drops it if the node hasn't. Returns the length of its reply.
     fn hold(&mut self, mut finished: Finished) -> usize {
         let mut len = 0;
-        match finished.kind {
-            Kind::Query(reserved) => self.held_bytes -= reserved,
-            Kind::GroupQuery(reserved, tick) if tick == self.tick_count => self.group_bytes -= reserved,
-            _ => {}
+        if let Some(InGroup { bytes, tick }) = finished.in_group {
+            self.group_requests -= 1;
+            self.group_bytes -= if tick == self.tick_count { bytes } else { 0 };
+        } else if let Kind::Query(reserved) = finished.kind {
+            self.held_bytes -= reserved;
         }
         if let Some(Response::Done(reply)) = &finished.response {
             len = reply.len();
-            if matches!(finished.kind, Kind::Query(_) | Kind::GroupQuery(..)) {
+            if matches!(finished.kind, Kind::Query(_)) {
                 self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
             }
             if len > REQUEST_BYTES && !self.has_room_for_reply(len) {
@@ -307,7 +325,7 @@ impl<'a> Session<'a> {
         if self.finished.is_empty() { self.share.has_room_for(len) } else { !self.share.is_excessive() }
     }
 
-    fn finish(&mut self, Finished { id, bytes, kind, response }: Finished) -> io::Result<()> {
+    fn finish(&mut self, Finished { id, bytes, kind, response, .. }: Finished) -> io::Result<()> {
         self.held_bytes -= bytes;
         self.watches.0 -= usize::from(kind == Kind::Watch);
         self.cancellable.remove(&id);

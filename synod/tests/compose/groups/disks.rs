@@ -153,3 +153,39 @@ async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
     all_grow_to(&open(&node, 2).await, 3).await;
     node.stop().await;
 }
+
+#[tokio::test]
+async fn an_old_copy_of_the_shared_log_never_votes() {
+    let data = tempfile::tempdir().unwrap();
+    let (mut nodes, log, copy) =
+        (three(data.path(), u64::MAX).await, data.path().join("2/groups-log"), data.path().join("copy"));
+    let groups = nodes[0].groups();
+    let clients = create(&groups, 1).await;
+    fs::create_dir(&copy).unwrap();
+    for file in files(&log) {
+        fs::copy(&file, copy.join(file.file_name().unwrap())).unwrap();
+    }
+    // Only the generations of the three logs change the catalog now.
+    let (before, mut length) = (nodes[0].status().committed, 1);
+    eventually(async || {
+        length += 1;
+        all_grow_to(&clients, length).await;
+        nodes[0].status().committed >= before + 6
+    })
+    .await;
+    let old = nodes.pop().unwrap();
+    old.stop().await;
+    fs::remove_dir_all(&log).and_then(|()| fs::rename(&copy, &log)).unwrap();
+
+    let start = || in_directory(&data.path().join("2"), old.address()).start(Start::Existing);
+    let reason = soon(start().await.unwrap().stopped()).await.unwrap();
+    assert!(reason.contains("`groups-log` is older"), "{reason}");
+    let _new = start().await.unwrap();
+    assert!(data.path().join("2/damaged/1/groups-log").exists());
+    // Until the node has registered its new log, the catalog still lists the old replica as active.
+    let registered = nodes[0].status().committed;
+    eventually(async || nodes[0].status().committed >= registered + 2).await;
+    settled_on(&groups, |_| true).await;
+    nodes[1].stop().await;
+    all_grow_to(&clients, length + 1).await;
+}

@@ -1,5 +1,6 @@
 //! Creating, using and deleting groups.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join_all, pending};
@@ -166,4 +167,19 @@ async fn a_slow_group_delays_no_other_and_gets_only_its_share() {
         _ = slow.ask(&long) => panic!("the other group has waited for the slow one"),
         () = others => {}
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_kind_waits_until_all_nodes_have_it() {
+    static STARTS: AtomicUsize = AtomicUsize::new(0);
+    let build = |storage| match STARTS.fetch_add(1, Ordering::Relaxed) {
+        2 => builder(storage),
+        _ => builder(storage).group_kind("new", List::default),
+    };
+    let mut cluster = Cluster::start_with(3, build).await.unwrap();
+    let groups = cluster.remote().groups();
+    let early = groups.create("a", "new").await.unwrap_err();
+    assert!(matches!(&early, GroupError::Unavailable(why) if why.contains("node 3 has no kind")), "{early}");
+    cluster.restart(2).await.unwrap();
+    groups.create("a", "new").await.unwrap();
 }

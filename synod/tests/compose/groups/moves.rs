@@ -102,7 +102,7 @@ async fn each_node_in_turn_can_lose_its_disk() {
 async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
     static STARTS: AtomicUsize = AtomicUsize::new(0);
     let zone = |it: &mut synod::NodeOptions| {
-        it.groups.zone = (STARTS.fetch_add(1, Ordering::Relaxed) / 2).to_string()
+        it.groups.zone = (STARTS.fetch_add(1, Ordering::Relaxed) / 2).to_string();
     };
     let cluster = Cluster::<List>::start_with(1, move |it| builder(it).options(zone)).await.unwrap();
     let groups = cluster.remote().groups();
@@ -129,4 +129,31 @@ async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
         clients.push(nodes[4].groups().open(&name(at)).await.unwrap());
     }
     all_grow_to(&clients, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn moves_to_a_node_that_dies_are_undone() {
+    let cluster = cluster_with(3, |it| it.replace_after = Duration::from_secs(10)).await;
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 8).await;
+    let (host, storage) = (cluster.network(0).host(), MemoryStorage::new());
+    let new = builder(storage.clone()).network(host.clone()).listen("127.0.0.1:7004");
+    let _new = new.start(Start::join(["127.0.0.1:7001"])).await.unwrap();
+    storage.set_sync_time(Duration::from_secs(60));
+    eventually(async || groups.nodes().await.unwrap()[3].replicas > 0).await;
+    host.isolate();
+    settled_on(&groups, |node| node != 4).await;
+    all_grow_to(&clients, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_full_disk_gives_up_its_leaderships() {
+    let cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    let clients = create(&groups, 6).await;
+    cluster.storage(2).set_full(true);
+    evenly_led(&groups, 6, &[1, 2]).await;
+    all_grow_to(&clients, 2).await;
+    cluster.storage(2).set_full(false);
+    evenly_led(&groups, 6, &[1, 2, 3]).await;
 }
