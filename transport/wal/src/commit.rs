@@ -122,6 +122,19 @@ impl<G: Gathering> CommitQueue<G> {
         &self,
         take: impl FnOnce(&mut G, u64, Result<(), StoreError>) -> Result<usize, StoreError>,
     ) -> Result<u64, StoreError> {
+        let (number, sync_thread_sleeps) = self.submit_quietly(take)?;
+        if sync_thread_sleeps {
+            self.wake_sync_thread();
+        }
+        Ok(number)
+    }
+
+    /// Like [`CommitQueue::submit`], for a caller that holds a lock of its own. If this also returns true, it must call
+    /// [`CommitQueue::wake_sync_thread`] once it has unlocked.
+    pub(crate) fn submit_quietly(
+        &self,
+        take: impl FnOnce(&mut G, u64, Result<(), StoreError>) -> Result<usize, StoreError>,
+    ) -> Result<(u64, bool), StoreError> {
         let mut state = self.lock();
         state.check_alive()?;
         let has_room = state.waiting_bytes() < self.window_bytes;
@@ -129,12 +142,7 @@ impl<G: Gathering> CommitQueue<G> {
         let room = if has_room { Ok(()) } else { Err(StoreError::Full) };
         state.gathering_bytes += take(&mut state.gathering, number, room)?;
         state.submitted = number;
-        let sync_thread_sleeps = std::mem::take(&mut state.sync_thread_sleeps);
-        drop(state);
-        if sync_thread_sleeps {
-            self.work.notify_all();
-        }
-        Ok(number)
+        Ok((number, std::mem::take(&mut state.sync_thread_sleeps)))
     }
 
     /// Returns once batch `number` is durable. If no group is being written, this thread writes the next one.
@@ -224,7 +232,7 @@ impl<G: Gathering> CommitQueue<G> {
         }
     }
 
-    /// Lets the sync thread look for a group, although no batch was submitted.
+    /// Lets the sync thread look for a group.
     pub(crate) fn wake_sync_thread(&self) {
         self.work.notify_all();
     }

@@ -136,9 +136,13 @@ impl Engine {
         })
     }
 
-    /// Lets `apply` add a valid batch and return its size in bytes. It is called only if the log takes the batch.
-    pub(crate) fn submit_unchecked(&self, apply: impl FnOnce(&mut Log) -> usize) -> Result<u64, StoreError> {
-        self.queue.submit(|shared, _, room| room.map(|()| apply(&mut shared.log)))
+    /// Lets `apply` add a valid batch and return its size in bytes. It is called only if the log takes the batch. The result is
+    /// that of [`CommitQueue::submit_quietly`].
+    pub(crate) fn submit_unchecked(
+        &self,
+        apply: impl FnOnce(&mut Log) -> usize,
+    ) -> Result<(u64, bool), StoreError> {
+        self.queue.submit_quietly(|shared, _, room| room.map(|()| apply(&mut shared.log)))
     }
 
     /// The newest segment that is known to be damaged.

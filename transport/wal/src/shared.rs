@@ -43,6 +43,7 @@
 
 mod contents;
 mod flow;
+mod groups;
 mod hub;
 mod record;
 mod regions;
@@ -67,6 +68,7 @@ use crate::recover::Recovery;
 use crate::scrub::Scrubber;
 use crate::space::SpaceWait;
 use crate::store::SyncWork;
+use groups::Key;
 use hub::Hub;
 
 /// No batch is accepted while this many bytes wait for the disk. With one more batch, they still fit into a record of a segment.
@@ -93,7 +95,7 @@ struct Owner {
 #[derive(Debug)]
 pub struct GroupLog {
     shared: SharedLog,
-    id: u64,
+    key: Key,
     /// How many writes of this id came before this handle's first.
     inherited: u64,
     submitted: WriteId,
@@ -147,8 +149,8 @@ impl SharedLog {
     /// # Errors
     /// [`StoreError::Misuse`] if this id is open already, or [`StoreError::Fatal`].
     pub fn log(&self, id: u64) -> Result<GroupLog, StoreError> {
-        let inherited = self.hub().lock().state.open(id)?;
-        Ok(GroupLog { shared: self.clone(), id, inherited, submitted: WriteId::ZERO, reported: 0 })
+        let (key, inherited) = self.hub().lock().state.open(id)?;
+        Ok(GroupLog { shared: self.clone(), key, inherited, submitted: WriteId::ZERO, reported: 0 })
     }
 
     /// Removes the log of a group, if there is one. This never waits for the disk: the removal is durable before any batch that is submitted
@@ -157,12 +159,13 @@ impl SharedLog {
     /// # Errors
     /// [`StoreError::Misuse`] while this id is open, [`StoreError::Full`] while 448 MiB wait for the disk, or [`StoreError::Fatal`].
     pub fn remove(&self, id: u64) -> Result<(), StoreError> {
-        self.hub().lock().state.remove(&self.hub().engine, id)
+        self.hub().write(|locked| locked.state.remove(&self.hub().engine, id))
     }
 
     /// For each of the [`ids`](Self::ids), the bytes of its entries: their payloads, and 24 bytes each. O(groups).
     pub fn sizes(&self) -> Vec<(u64, u64)> {
-        let mut sizes = self.hub().lock().state.sizes();
+        let mut sizes: Vec<_> =
+            self.hub().lock().state.groups.stored().map(|it| (it.id, it.contents.bytes)).collect();
         sizes.sort_unstable();
         sizes
     }
@@ -207,7 +210,7 @@ impl Drop for Owner {
 
 impl Drop for GroupLog {
     fn drop(&mut self) {
-        let waker = self.shared.hub().lock().state.close(self.id);
+        let waker = self.shared.hub().lock().state.close(self.key);
         // It may own a task that owns another `GroupLog`, so the lock must be free.
         drop(waker);
     }
@@ -220,23 +223,24 @@ impl LogStore for GroupLog {
             .lock()
             .state
             .groups
-            .get(&self.id)
+            .get(self.key)
             .map(|it| it.contents.summary())
             .unwrap_or_default()
     }
 
     fn has_room(&self) -> bool {
-        self.shared.hub().lock().state.has_room(self.id, self.inherited)
+        self.shared.hub().lock().state.has_room(self.key, self.inherited)
     }
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
         let (hub, next) = (self.shared.hub(), self.submitted.next());
-        let state = &mut hub.lock().state;
-        state.check_alive()?;
-        if batch.id != next {
-            return Err(StoreError::Misuse("write numbers must rise by one"));
-        }
-        state.submit(&hub.engine, self.id, batch)?;
+        hub.write(|locked| {
+            locked.state.check_alive()?;
+            if batch.id != next {
+                return Err(StoreError::Misuse("write numbers must rise by one"));
+            }
+            locked.state.submit(&hub.engine, self.key, batch)
+        })?;
         self.submitted = next;
         Ok(())
     }
@@ -244,7 +248,7 @@ impl LogStore for GroupLog {
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
         let mut locked = self.shared.hub().lock();
         locked.state.check_alive()?;
-        let flow = &mut locked.state.group(self.id).flow;
+        let flow = &mut locked.state.groups.get(self.key)?.flow;
         let durable = flow.durable.saturating_sub(self.inherited);
         if durable > self.reported {
             self.reported = durable;
@@ -266,6 +270,6 @@ impl LogStore for GroupLog {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        self.shared.hub().read(self.id, (first, last), max_bytes, out)
+        self.shared.hub().read(self.key, (first, last), max_bytes, out)
     }
 }

@@ -21,7 +21,7 @@ synod_plant::faults! {
 
     /// A group that is opened again takes the unsynced writes of its last handle for durable.
     TrustEarlierHandle = "trust-earlier-handle" breaks "acknowledged data survives"
-        edit("shared::state::has_room", "flow.durable < inherited", "false");
+        edit("shared::state::has_room", "group.flow.durable < inherited", "false");
 
     /// Segments are removed before the copies of their entries are durable.
     DropBeforeRewriteIsDurable = "drop-before-rewrite-is-durable" breaks "acknowledged data survives"
@@ -38,8 +38,8 @@ synod_plant::faults! {
     /// A removal changes only the memory.
     RemovalForgotten = "removal-forgotten" breaks "nothing is revived"
         edit("shared::state::remove",
-            "self.write(engine, id, only(&mut Vec::new()), true, |it, _, regions| it.clear(regions))",
-            "Ok(self.groups.entry(id).or_default().contents.clear(&mut self.regions))");
+            "self.write(engine, key, only(&mut Vec::new()), true, |it, _, regions| it.clear(regions))",
+            "Ok(self.groups.get(key)?.contents.clear(&mut self.regions))");
 
     /// A rewrite overtakes a truncation, and replaces new entries with the old ones.
     StaleRewrite = "stale-rewrite" breaks "nothing is revived"

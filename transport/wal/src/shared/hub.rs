@@ -2,6 +2,7 @@
 //!
 //! The lock is taken before the engine's. It is never held during I/O, or while a waker is woken or dropped.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Wake, Waker};
 
@@ -10,6 +11,7 @@ use synod_transport::log::Entry;
 use synod_transport::store::StoreError;
 
 use super::contents::Slot;
+use super::groups::Key;
 use super::rewrite::{Chunk, Rewriter};
 use super::state::State;
 use crate::engine::Engine;
@@ -33,12 +35,24 @@ impl Hub {
     pub(super) fn start(engine: Arc<Engine>, state: State, options: &Options) -> Arc<Self> {
         let locked = Mutex::new(Locked { state, rewriter: Rewriter::new(options), is_closed: false });
         let hub = Arc::new(Self { engine, locked, work: Condvar::new() });
-        Arc::new(Receipts(Arc::downgrade(&hub))).wake();
+        Arc::new(Receipts { hub: Arc::downgrade(&hub), reported: AtomicU64::new(0) }).wake();
         hub
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Locked> {
         self.locked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs something that may append records. Woken any earlier, the sync thread would only wait for the lock.
+    pub(super) fn write<T>(&self, write: impl FnOnce(&mut Locked) -> T) -> T {
+        let mut locked = self.lock();
+        let result = write(&mut locked);
+        let must_wake = std::mem::take(&mut locked.state.must_wake);
+        drop(locked);
+        if must_wake {
+            self.engine.queue.wake_sync_thread();
+        }
+        result
     }
 
     /// Tells both threads to end.
@@ -57,16 +71,16 @@ impl Hub {
     /// Reads entries of a group as described at [`LogStore::read`](synod_transport::store::LogStore::read).
     pub(super) fn read(
         &self,
-        id: u64,
+        key: Key,
         range: (LogIndex, LogIndex),
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        let mut slots = self.locate(id, range, max_bytes)?;
+        let mut slots = self.locate(key, range, max_bytes)?;
         loop {
             let Err(error) = self.read_slots(range.0, &slots, out) else { return Ok(()) };
             // The entries may have been rewritten since, and their old copies purged.
-            let current = self.locate(id, range, max_bytes)?;
+            let current = self.locate(key, range, max_bytes)?;
             if current == slots {
                 return Err(match error {
                     StoreError::Fatal(why) if self.engine.newest_damaged().is_some() => {
@@ -81,12 +95,12 @@ impl Hub {
 
     fn locate(
         &self,
-        id: u64,
+        key: Key,
         (first, last): (LogIndex, LogIndex),
         max_bytes: usize,
     ) -> Result<Vec<Slot>, StoreError> {
         let state = &mut self.lock().state;
-        let contents = &state.group(id).contents;
+        let contents = &state.groups.get(key)?.contents;
         if first > last || contents.slot(first).is_none() || contents.slot(last).is_none() {
             return Err(StoreError::Missing { first, last });
         }
@@ -134,10 +148,9 @@ impl Hub {
 
     /// The second half.
     pub(crate) fn write_chunk(&self, (chunk, entries): (Chunk, Option<Vec<Entry>>)) {
-        let written = {
-            let Locked { state, rewriter, is_closed } = &mut *self.lock();
+        let written = self.write(|Locked { state, rewriter, is_closed }| {
             if *is_closed { Ok(()) } else { rewriter.finish(state, &self.engine, (&chunk, entries)) }
-        };
+        });
         written.unwrap_or_else(|error| self.fail(error));
     }
 
@@ -149,20 +162,25 @@ impl Hub {
 }
 
 /// The engine's waker. The sync thread hands out the receipts itself, which saves a thread switch for each sync.
-struct Receipts(Weak<Hub>);
+struct Receipts {
+    hub: Weak<Hub>,
+    /// The newest batch whose receipts were handed out. The engine wakes each registration once, so only one thread uses it at a time.
+    reported: AtomicU64,
+}
 
 impl Wake for Receipts {
     fn wake(self: Arc<Self>) {
-        let Some(hub) = self.0.upgrade() else { return };
-        let (waker, mut reported) = (Waker::from(self), hub.lock().state.durable);
+        let Some(hub) = self.hub.upgrade() else { return };
+        let waker = Waker::from(Arc::clone(&self));
         loop {
-            match hub.engine.queue.poll(reported, &waker) {
-                Ok(Some(durable)) => reported = durable,
+            let durable = match hub.engine.queue.poll(self.reported.load(Ordering::Relaxed), &waker) {
+                Ok(Some(durable)) => durable,
                 Ok(None) => return,
                 Err(error) => return hub.fail(error),
-            }
+            };
+            self.reported.store(durable, Ordering::Relaxed);
             let mut locked = hub.lock();
-            let wakers = locked.state.synced(reported);
+            let wakers = locked.state.synced(durable);
             let has_work = locked.rewriter.has_work(&locked.state, &hub.engine);
             drop(locked);
             wakers.into_iter().for_each(Waker::wake);

@@ -1,10 +1,10 @@
 //! The header of a record. The parent module documents its format.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use synod_transport::ids::Position;
 use synod_transport::store::HardState;
 
-use crate::format::{ENTRY_HEAD, MAX_NUMBER};
+use crate::format::{ENTRY_HEAD, MAX_NUMBER, put};
 
 pub(super) const VERSION: u8 = 1;
 /// What a record is taken to occupy besides its entries, in bytes: its header, and its framing in the underlying log.
@@ -35,17 +35,23 @@ impl Header {
             *buffer = BytesMut::with_capacity(BUFFER);
         }
         let Self { id, base, length, first, count, hard_state } = *self;
+        let (mut bytes, mut len) = ([0; MAX_LEN], 0);
+        let mut push = |more: &[u8]| {
+            put(&mut bytes, len, more);
+            len += more.len();
+        };
         for mut number in [id, base.term.get(), base.index.get(), length, first, count] {
             while number >= 0x80 {
-                buffer.put_u8(low_byte(number) | 0x80);
+                push(&[low_byte(number) | 0x80]);
                 number >>= 7;
             }
-            buffer.put_u8(low_byte(number));
+            push(&[low_byte(number)]);
         }
         if let Some(hard_state) = hard_state {
-            buffer.put_u8(1);
-            buffer.put_slice(hard_state.as_bytes());
+            push(&[1]);
+            push(hard_state.as_bytes());
         }
+        buffer.extend_from_slice(bytes.get(..len).unwrap_or_default());
         buffer.split().freeze()
     }
 

@@ -1,16 +1,17 @@
 //! Builds the index of each group from the underlying log.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::{Batch, HardState, StoreError};
 
-use super::contents::Slot;
+use super::contents::{Contents, Slot};
+use super::groups::Groups;
 use super::record::{Header, RECORD_COST, VERSION, entry_cost};
 use super::regions::Regions;
-use super::state::{Group, State, only};
+use super::state::{State, only};
 use crate::device::segment_name;
 use crate::engine::Engine;
 use crate::error::{Damage, WalError};
@@ -36,7 +37,7 @@ pub(super) fn recover(engine: &Engine, options: &Options) -> Result<State, WalEr
     check_kind(engine)?;
     let (base, last) = engine.with_log(|log| (log.index.base.index, log.index.last().index));
     let mut regions = Regions::new(base.next().get(), options.segment_bytes);
-    let mut histories = HashMap::<u64, History>::new();
+    let mut histories = BTreeMap::<u64, History>::new();
     let mut entries = Vec::new();
     while regions.end() <= last.get() {
         let first = LogIndex::new(regions.end());
@@ -60,12 +61,13 @@ pub(super) fn recover(engine: &Engine, options: &Options) -> Result<State, WalEr
             history.records.extend((header.count > 0).then_some((record, header.first, header.count)));
         }
     }
-    let mut groups = HashMap::new();
+    let mut groups = Groups::default();
     for (id, history) in histories {
-        let group = engine.with_log(|log| history.restore(&log.index, &mut regions));
-        let group = group.ok_or_else(|| corrupt(engine, history.newest, "entries of a group are missing"))?;
-        if group.contents.newest.is_some() {
-            groups.insert(id, group);
+        let contents = engine.with_log(|log| history.restore(&log.index, &mut regions));
+        let contents =
+            contents.ok_or_else(|| corrupt(engine, history.newest, "entries of a group are missing"))?;
+        if contents.newest.is_some() {
+            groups.insert(id, contents);
         }
     }
     Ok(State::new(groups, regions, options.window_bytes))
@@ -99,7 +101,7 @@ fn cost(index: &Index, record: u64, count: u64) -> Option<u64> {
 
 impl History {
     /// Takes the newest copy of each entry. Returns `None` if one has no copy.
-    fn restore(&self, index: &Index, regions: &mut Regions) -> Option<Group> {
+    fn restore(&self, index: &Index, regions: &mut Regions) -> Option<Contents> {
         let Header { base, length, hard_state, .. } = self.header;
         let start = base.index.get() + 1;
         // The length must not decide alone how much is allocated.
@@ -113,8 +115,7 @@ impl History {
                 *places.get_mut(usize::try_from(at - start).ok()?)? = Some((record, offset));
             }
         }
-        let mut group = Group::default();
-        let contents = &mut group.contents;
+        let mut contents = Contents::default();
         (contents.base, contents.hard_state) = (base, hard_state);
         for place in places {
             let (record, offset) = place?;
@@ -128,7 +129,7 @@ impl History {
             }
         }
         contents.set_newest(self.newest, regions);
-        Some(group)
+        Some(contents)
     }
 }
 

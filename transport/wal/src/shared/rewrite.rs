@@ -90,15 +90,14 @@ impl Rewriter {
                 self.cutoff = state.regions.cutoff().unwrap_or(self.cutoff);
             }
         }
-        self.remaining = state.groups.keys().copied().collect();
-        self.remaining.sort_unstable();
+        self.remaining = state.groups.stored().map(|group| group.id).collect();
         self.next = LogIndex::ZERO;
     }
 
     fn find_chunk(&mut self, state: &State) -> Option<Chunk> {
         let id = *self.remaining.last()?;
         let is_old = |record: u64| record < self.cutoff;
-        if let Some(contents) = state.groups.get(&id).map(|group| &group.contents) {
+        if let Some(contents) = state.groups.find(id).map(|(_, group)| &group.contents) {
             let from = self.next.max(contents.base.index.next());
             let skipped = contents.slots_from(from).take(MAX_SKIPPED).take_while(|it| !is_old(it.record));
             let first = from.plus(skipped.count() as u64);
@@ -134,8 +133,8 @@ impl Rewriter {
             self.next = chunk.first.plus(chunk.slots.len() as u64);
             return Ok(());
         };
-        let contents = state.groups.get(&chunk.id).map(|group| &group.contents);
-        let Some(contents) = contents.filter(|contents| contents.newest.is_some()) else { return Ok(()) };
+        let found = state.groups.find(chunk.id).map(|(key, group)| (key, &group.contents));
+        let Some((key, contents)) = found.filter(|(_, it)| it.newest.is_some()) else { return Ok(()) };
         let mut slots = chunk.slots.iter();
         entries.retain(|entry| contents.slot(entry.position.index) == slots.next());
         if self.budget == 0 {
@@ -143,7 +142,7 @@ impl Rewriter {
             self.submitted = state.window.submitted;
         }
         self.budget = self.budget.saturating_sub(record_cost(&entries));
-        let written = state.rewrite(engine, chunk.id, &mut entries);
+        let written = state.rewrite(engine, key, &mut entries);
         if self.budget == 0 {
             self.awaited = state.submitted;
         }

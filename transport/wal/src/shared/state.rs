@@ -1,6 +1,6 @@
 //! All groups, and the writes that change them. The caller holds one lock, so the underlying log has the same order as the memory.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::task::Waker;
 
 use bytes::BytesMut;
@@ -9,38 +9,25 @@ use synod_transport::log::{Entry, EntryKind};
 use synod_transport::store::{Batch, StoreError};
 
 use super::contents::Contents;
-use super::flow::{Flow, Window};
+use super::flow::Window;
+use super::groups::{Groups, Key};
 use super::record::{RECORD_COST, entry_cost};
 use super::regions::Regions;
 use crate::engine::Engine;
 use crate::format::{MAX_NUMBER, RECORD_MAX};
-
-#[derive(Debug, Default)]
-pub(super) struct Group {
-    pub(super) contents: Contents,
-    pub(super) flow: Flow,
-    is_open: bool,
-}
-
-impl Group {
-    fn is_needed(&self) -> bool {
-        self.is_open || self.contents.newest.is_some() || self.flow.durable < self.flow.submitted
-    }
-}
 
 /// A write of a group that isn't durable yet.
 #[derive(Debug)]
 struct Pending {
     /// The number of its batch in the underlying log.
     number: u64,
-    id: u64,
+    key: Key,
     bytes: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// Those that are open, have contents, or wait for the disk.
-    pub(super) groups: HashMap<u64, Group>,
+    pub(super) groups: Groups,
     pub(super) regions: Regions,
     pub(super) window: Window,
     pending: VecDeque<Pending>,
@@ -48,13 +35,15 @@ pub(super) struct State {
     pub(super) submitted: u64,
     pub(super) durable: u64,
     pub(super) failed: Option<StoreError>,
+    /// Whoever holds the lock must wake the sync thread after unlocking.
+    pub(super) must_wake: bool,
     /// Buffers to reuse.
     headers: BytesMut,
     entries: Vec<Entry>,
 }
 
 impl State {
-    pub(super) fn new(groups: HashMap<u64, Group>, regions: Regions, window_bytes: usize) -> Self {
+    pub(super) fn new(groups: Groups, regions: Regions, window_bytes: usize) -> Self {
         Self {
             groups,
             regions,
@@ -63,6 +52,7 @@ impl State {
             submitted: 0,
             durable: 0,
             failed: None,
+            must_wake: false,
             headers: BytesMut::new(),
             entries: Vec::new(),
         }
@@ -72,50 +62,38 @@ impl State {
         self.failed.clone().map_or(Ok(()), Err)
     }
 
-    pub(super) fn group(&mut self, id: u64) -> &mut Group {
-        self.groups.entry(id).or_default()
-    }
-
-    pub(super) fn sizes(&self) -> Vec<(u64, u64)> {
-        let stored = self.groups.iter().filter(|(_, group)| group.contents.newest.is_some());
-        stored.map(|(id, group)| (*id, group.contents.bytes)).collect()
-    }
-
-    /// Returns how many writes the group has had.
-    pub(super) fn open(&mut self, id: u64) -> Result<u64, StoreError> {
+    /// Returns the group's key, and how many writes it has had.
+    pub(super) fn open(&mut self, id: u64) -> Result<(Key, u64), StoreError> {
         self.check_alive()?;
-        let group = self.group(id);
+        let known = self.groups.find(id).map(|(key, _)| key);
+        let key = known.unwrap_or_else(|| self.groups.insert(id, Contents::default()));
+        let group = self.groups.get(key)?;
         if std::mem::replace(&mut group.is_open, true) {
             return Err(StoreError::Misuse("the log of this group is open already"));
         }
-        Ok(group.flow.submitted)
+        Ok((key, group.flow.submitted))
     }
 
-    pub(super) fn close(&mut self, id: u64) -> Option<Waker> {
-        let group = self.group(id);
+    pub(super) fn close(&mut self, key: Key) -> Option<Waker> {
+        let group = self.groups.get(key).ok()?;
         group.is_open = false;
         let waker = group.flow.waker.take();
-        if !group.is_needed() {
-            self.groups.remove(&id);
-        }
+        self.groups.remove_if_unused(key);
         waker
     }
 
     /// There is none until the first `inherited` writes are durable. After a failure there is, so that the caller goes on to learn of it.
-    pub(super) fn has_room(&mut self, id: u64, inherited: u64) -> bool {
-        let flow = &mut self.groups.entry(id).or_default().flow;
-        if self.failed.is_some() {
-            return true;
-        }
-        if flow.durable < inherited {
-            self.window.enqueue(id, flow);
+    pub(super) fn has_room(&mut self, key: Key, inherited: u64) -> bool {
+        let (None, Ok(group)) = (&self.failed, self.groups.get(key)) else { return true };
+        if group.flow.durable < inherited {
+            self.window.enqueue(group.id, &mut group.flow);
             return false;
         }
-        self.window.ask(id, flow)
+        self.window.ask(group.id, &mut group.flow)
     }
 
-    pub(super) fn submit(&mut self, engine: &Engine, id: u64, batch: Batch<'_>) -> Result<(), StoreError> {
-        let group = self.groups.entry(id).or_default();
+    pub(super) fn submit(&mut self, engine: &Engine, key: Key, batch: Batch<'_>) -> Result<(), StoreError> {
+        let group = self.groups.get(key)?;
         batch.check(group.contents.base.index, group.contents.last())?;
         let bytes = record_cost(batch.append);
         if bytes > RECORD_MAX as u64 / 2 {
@@ -128,15 +106,15 @@ impl State {
         if !self.window.accepts(&group.flow) {
             return Err(StoreError::Full);
         }
-        self.write(engine, id, batch, true, Contents::apply)
+        self.write(engine, key, batch, true, Contents::apply)
     }
 
     pub(super) fn remove(&mut self, engine: &Engine, id: u64) -> Result<(), StoreError> {
         self.check_alive()?;
-        match self.groups.get(&id) {
-            Some(group) if group.is_open => Err(StoreError::Misuse("the log of this group is open")),
-            Some(group) if group.contents.newest.is_some() => {
-                self.write(engine, id, only(&mut Vec::new()), true, |it, _, regions| it.clear(regions))
+        match self.groups.find(id) {
+            Some((_, group)) if group.is_open => Err(StoreError::Misuse("the log of this group is open")),
+            Some((key, group)) if group.contents.newest.is_some() => {
+                self.write(engine, key, only(&mut Vec::new()), true, |it, _, regions| it.clear(regions))
             }
             _ => Ok(()),
         }
@@ -146,10 +124,10 @@ impl State {
     pub(super) fn rewrite(
         &mut self,
         engine: &Engine,
-        id: u64,
+        key: Key,
         entries: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        self.write(engine, id, only(entries), false, |it, batch, regions| it.relocate(batch.append, regions))
+        self.write(engine, key, only(entries), false, |it, batch, regions| it.relocate(batch.append, regions))
     }
 
     /// Purges the underlying log before this record.
@@ -167,18 +145,18 @@ impl State {
     fn write(
         &mut self,
         engine: &Engine,
-        id: u64,
+        key: Key,
         batch: Batch<'_>,
         is_own: bool,
         change: impl FnOnce(&mut Contents, &Batch<'_>, &mut Regions),
     ) -> Result<(), StoreError> {
         let Self { groups, regions, headers, entries, failed, .. } = self;
-        let (group, bytes) = (groups.entry(id).or_default(), record_cost(batch.append));
+        let (group, bytes) = (groups.get(key)?, record_cost(batch.append));
         let taken = engine.submit_unchecked(move |log| {
             let batch = batch;
             let record = LogIndex::new(regions.end());
             change(&mut group.contents, &batch, regions);
-            let header = group.contents.header(id, batch.append);
+            let header = group.contents.header(group.id, batch.append);
             regions.push(header.count, bytes);
             let position = Position { term: Term::ZERO, index: record };
             entries.push(Entry { position, kind: EntryKind::Command, payload: header.encode(headers) });
@@ -193,10 +171,12 @@ impl State {
         if let Err(error @ StoreError::Fatal(_)) = &taken {
             failed.get_or_insert_with(|| error.clone());
         }
-        self.submitted = taken?;
+        let (number, must_wake) = taken?;
+        self.submitted = number;
+        self.must_wake |= must_wake;
         if is_own {
-            self.window.add(&mut self.groups.entry(id).or_default().flow, bytes);
-            self.pending.push_back(Pending { number: self.submitted, id, bytes });
+            self.window.add(&mut self.groups.get(key)?.flow, bytes);
+            self.pending.push_back(Pending { number, key, bytes });
         }
         Ok(())
     }
@@ -206,23 +186,23 @@ impl State {
         self.durable = self.durable.max(durable);
         let count = self.pending.partition_point(|write| write.number <= durable);
         let mut writers = Vec::new();
-        for Pending { id, bytes, .. } in self.pending.drain(..count) {
-            let Some(group) = self.groups.get_mut(&id) else { continue };
+        for Pending { key, bytes, .. } in self.pending.drain(..count) {
+            let Ok(group) = self.groups.get(key) else { continue };
             self.window.finish(&mut group.flow, bytes);
             writers.extend(group.flow.waker.take());
-            if !group.is_needed() {
-                self.groups.remove(&id);
-            }
+            self.groups.remove_if_unused(key);
         }
-        let queued = self.window.synced().into_iter().enumerate();
-        let queued = queued.filter_map(|(place, (_, id))| self.groups.get_mut(&id)?.flow.dequeue(place));
+        let queued = self.window.synced().into_iter().enumerate().filter_map(|(place, (_, id))| {
+            let (key, _) = self.groups.find(id)?;
+            self.groups.get(key).ok()?.flow.dequeue(place)
+        });
         queued.chain(writers).collect()
     }
 
     /// Stops the log for good. Returns whom to wake.
     pub(super) fn fail(&mut self, error: StoreError) -> Vec<Waker> {
         self.failed.get_or_insert(error);
-        self.groups.values_mut().filter_map(|group| group.flow.waker.take()).collect()
+        self.groups.iter_mut().filter_map(|group| group.flow.waker.take()).collect()
     }
 }
 

@@ -94,8 +94,8 @@ fn after(before: &Contents, change: &Change) -> Contents {
 fn random_change(rng: &mut Rng, now: &Contents, term: u64) -> Change {
     let (base, len) = (now.summary.base.index.get(), now.entries.len() as u64);
     let kept = if rng.below(4) == 0 { rng.below(len + 1) } else { len };
-    let mut change = Change::default();
-    change.truncate_from = (kept < len).then(|| LogIndex::new(base + kept + 1));
+    let truncate_from = (kept < len).then(|| LogIndex::new(base + kept + 1));
+    let mut change = Change { truncate_from, ..Change::default() };
     for index in 1..=rng.below(4) {
         let kind = if rng.below(8) == 0 { EntryKind::Configuration } else { EntryKind::Command };
         let len = usize::try_from(rng.below(400)).unwrap();
