@@ -126,7 +126,7 @@ fn fill_ours(folder: &Path, entries: u64) -> Result<()> {
 
 /// Tells raft-engine the index of an entry.
 #[derive(Clone)]
-struct Indexed;
+pub(super) struct Indexed;
 
 impl MessageExt for Indexed {
     type Entry = Entry;
@@ -136,7 +136,7 @@ impl MessageExt for Indexed {
     }
 }
 
-fn open_raft_engine(folder: &Path) -> Result<Engine> {
+pub(super) fn open_raft_engine(folder: &Path) -> Result<Engine> {
     let dir = folder.to_str().context("the path is not valid UTF-8")?.to_owned();
     Ok(Engine::open(Config { dir, batch_compression_threshold: ReadableSize(0), ..Config::default() })?)
 }
@@ -155,7 +155,7 @@ fn fill_raft_engine(folder: &Path, entries: u64) -> Result<()> {
     Ok(())
 }
 
-fn raft_entry() -> Entry {
+pub(super) fn raft_entry() -> Entry {
     Entry { data: vec![7; ENTRY_BYTES].into(), term: 1, ..Entry::default() }
 }
 

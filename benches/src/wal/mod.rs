@@ -5,6 +5,7 @@
 //! No group commit can be faster.
 
 mod contenders;
+mod groups;
 pub mod suite;
 mod threads;
 

@@ -10,6 +10,7 @@ use synod_wal::WalStore;
 use tempfile::tempdir_in;
 
 use super::Contender;
+use super::groups::{Load, Sharing};
 use crate::case::{Case, Column, in_turns};
 use crate::figure::{Row, write_all};
 use crate::measure::{Effort, median, number, process_cpu_ns};
@@ -43,6 +44,8 @@ pub enum Part {
     Threads,
     /// `WalStore`, as a node uses it.
     Store,
+    /// `SharedLog` and raft-engine with 1, 100 and 10,000 groups.
+    Groups,
     /// Opening a long log.
     Recovery,
 }
@@ -75,6 +78,13 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<()> {
             }
             write_all(&figures, out)?;
         }
+        if includes(Part::Groups) {
+            for (groups, window) in [(1, 1), (1, 64), (100, 1), (10_000, 1)] {
+                let cases =
+                    Sharing::ALL.map(|it| many_groups(it, place, Load { groups, window }, duration / 2));
+                write_all(&in_turns(cases.into(), rounds.min(5))?, out)?;
+            }
+        }
     }
     if includes(Part::Recovery) {
         let (rounds, mebibytes) = if is_quick { (1, 8) } else { (5, 1024) };
@@ -99,6 +109,17 @@ fn writes(contender: Contender, place: &Path, threads: u64, duration: Duration) 
     outcome::case(row, counts_syncs, move || {
         contender.write_for(tempdir_in(&place)?.path(), threads, duration)
     })
+}
+
+/// Groups that share a log.
+fn many_groups(sharing: Sharing, place: &Path, load: Load, duration: Duration) -> Case {
+    let row = Row::new("shared log", sharing.name())
+        .with("groups", load.groups)
+        .with("window", load.window)
+        .with("entry bytes", ENTRY_BYTES as u64)
+        .with("memory disk", (place == Path::new(MEMORY_DISK)).into());
+    let place = place.to_owned();
+    outcome::case(row, false, move || sharing.write_for(tempdir_in(&place)?.path(), load, duration))
 }
 
 /// How fast a log is opened while the page cache holds its files. For the bare device, how fast its bytes are read.
