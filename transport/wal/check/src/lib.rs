@@ -22,26 +22,45 @@ mod tests {
     use disk::Failure;
     use shared_checks::crash_many_groups;
 
-    /// The check that must find this fault.
-    fn check(fault: Fault) -> Result<(), String> {
-        match fault {
-            Fault::AllDamageIsTorn => flip_every_bit_after(&support::changes()[..3]).map(drop),
-            Fault::IgnoreFailedSync | Fault::TrustPageCache => fail_every_operation(Failure::Once).map(drop),
-            Fault::ReceiptBeforeSync
-            | Fault::TrustEarlierHandle
-            | Fault::DropBeforeRewriteIsDurable
-            | Fault::HeaderIsGarbage
-            | Fault::RemovalForgotten
-            | Fault::StaleRewrite
-            | Fault::OldestCopyWins => crash_many_groups(8).map(drop),
+    #[derive(Clone, Copy, Debug)]
+    enum Check {
+        FlipBits,
+        FailOperations,
+        CrashManyGroups,
+    }
+
+    impl Check {
+        /// The check that must find this fault.
+        fn of(fault: Fault) -> Self {
+            match fault {
+                Fault::AllDamageIsTorn => Self::FlipBits,
+                Fault::IgnoreFailedSync | Fault::TrustPageCache => Self::FailOperations,
+                Fault::ReceiptBeforeSync
+                | Fault::TrustEarlierHandle
+                | Fault::DropBeforeRewriteIsDurable
+                | Fault::HeaderIsGarbage
+                | Fault::RemovalForgotten
+                | Fault::StaleRewrite
+                | Fault::OldestCopyWins => Self::CrashManyGroups,
+            }
+        }
+
+        fn run(self) -> Result<(), String> {
+            match self {
+                Self::FlipBits => flip_every_bit_after(&support::changes()[..3]).map(drop),
+                Self::FailOperations => fail_every_operation(Failure::Once).map(drop),
+                Self::CrashManyGroups => crash_many_groups(40).map(drop),
+            }
         }
     }
 
     #[test]
     fn every_planted_fault_is_found() {
+        for check in [Check::FlipBits, Check::FailOperations, Check::CrashManyGroups] {
+            assert_eq!(check.run(), Ok(()), "{check:?} fails without a fault");
+        }
         for fault in Fault::ALL {
-            assert_eq!(check(*fault), Ok(()), "{}: the check fails without the fault", fault.name());
-            let found = fault.during(|| check(*fault));
+            let found = fault.during(|| Check::of(*fault).run());
             println!("{}: {found:?}", fault.name());
             assert!(found.is_err(), "{} was not found", fault.name());
         }
