@@ -1,5 +1,7 @@
 //! Requests to the catalog, in postcard. Variants are only ever added at the end. The reply is a `Result<_, GroupError>` in CBOR.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{Change, Definition};
@@ -51,7 +53,8 @@ impl GroupSpec {
         Self { kind: kind.into(), protocol: None, replicas: None }
     }
 
-    /// Takes 1 to 9 replicas, and needs as many nodes. Default: three, or one on each node until there are three.
+    /// Takes 1 to 9 replicas, and needs as many nodes. Default: three, but the group begins with fewer if the cluster is smaller, or one of three
+    /// nodes is lost or draining.
     #[must_use]
     pub fn replicas(self, count: u8) -> Self {
         Self { replicas: Some(count), ..self }
@@ -63,8 +66,12 @@ impl GroupSpec {
         Self { protocol: Some(protocol.to_string()), ..self }
     }
 
-    /// Also returns how many replicas the group begins with in a cluster of this size.
-    pub(crate) fn define(self, name: String, nodes: usize) -> Result<(Definition, usize), GroupError> {
+    /// Also returns how many replicas the group may begin with in a cluster of this size.
+    pub(crate) fn define(
+        self,
+        name: String,
+        nodes: usize,
+    ) -> Result<(Definition, RangeInclusive<usize>), GroupError> {
         check_name(&name)?;
         let replicas = self.replicas.unwrap_or(DEFAULT_REPLICAS);
         if !(1..=MAX_REPLICAS).contains(&replicas) {
@@ -75,7 +82,8 @@ impl GroupSpec {
         let protocol = self.protocol.unwrap_or_else(|| crate::Protocol::default().to_string());
         protocol.parse::<crate::Protocol>().map_err(|error| GroupError::Invalid(error.to_string()))?;
         let first = self.replicas.map_or(nodes.clamp(1, DEFAULT_REPLICAS.into()), usize::from);
-        Ok((Definition { name, kind: self.kind, protocol, replicas }, first))
+        let least = if self.replicas.is_some() { first } else { first / 2 + 1 };
+        Ok((Definition { name, kind: self.kind, protocol, replicas }, least..=first))
     }
 }
 

@@ -66,8 +66,8 @@ const CREATIONS: usize = 1024;
 const KEEP_BYTES: u64 = 256 << 10;
 /// The periods of the tasks here are multiples and fractions of an election timeout in this range.
 const TIMEOUTS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
-/// The multiplexer is fair to the groups only as long as the queue below it is short.
-const QUEUE_BYTES: usize = 1 << 20;
+/// The multiplexer is fair to the groups only as long as the queue below it is short. But it must hold the votes of all groups at once.
+const QUEUE_BYTES: usize = 4 << 20;
 /// A node that was dropped closes its shared log a moment after its data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 

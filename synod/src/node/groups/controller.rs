@@ -1,6 +1,7 @@
 //! Decides where replicas go, while this node leads the default group. It only changes the catalog: the groups' leaders move the replicas.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use synod_membership::placement::{self, Placement, PlacementError, State, Step};
@@ -23,8 +24,8 @@ const DOWN_TIMEOUTS: u32 = 3;
 /// A request for a new group.
 pub(super) struct Creation {
     pub(super) definition: Definition,
-    /// How many replicas it begins with.
-    pub(super) founders: usize,
+    /// How many replicas it may begin with.
+    pub(super) founders: RangeInclusive<usize>,
     pub(super) done: oneshot::Sender<Result<Result<(), GroupError>, Response>>,
 }
 
@@ -55,7 +56,12 @@ async fn create(host: &Host, batch: Vec<Creation>) {
     let (mut placement, mut changes, mut waiting) =
         (Placement::new(nodes(host, &catalog)), Vec::new(), Vec::new());
     for Creation { definition, founders, done } in batch {
-        let refusal = match placement.place(founders) {
+        let (least, founders) = founders.into_inner();
+        let placed = match placement.place(founders) {
+            Err(PlacementError::TooFewNodes { up, .. }) if up >= least => placement.place(up),
+            placed => placed,
+        };
+        let refusal = match placed {
             Ok(hosts) => {
                 changes
                     .push(Change::Create { definition, hosts: hosts.into_iter().map(NodeId::get).collect() });

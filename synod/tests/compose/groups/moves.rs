@@ -66,6 +66,9 @@ async fn a_drain_that_has_no_target_says_so_and_loses_nothing() {
         matches!(&failed, GroupError::Unavailable(why) if why.contains("still has 2 replicas")),
         "{failed}"
     );
+    assert_eq!(groups.create("meanwhile", "list").await.unwrap().replicas.len(), 2);
+    groups.undrain(1).await.unwrap();
+    settled_on(&groups, |_| true).await;
     all_grow_to(&clients, 2).await;
 }
 
