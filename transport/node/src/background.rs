@@ -23,6 +23,11 @@ pub(crate) trait Work: Send + 'static {
     fn is_long(&self) -> bool {
         true
     }
+
+    /// Whether the next run belongs in [`Background::snapshot_workers`].
+    fn reads_snapshot(&self) -> bool {
+        false
+    }
 }
 
 type Ended<W> = Result<Box<W>, NodeError>;
@@ -33,6 +38,8 @@ pub(crate) struct Background<W> {
     task: Option<Task<Ended<W>>>,
     /// The pool for the tasks, if any.
     pub(crate) workers: Option<Workers>,
+    /// The pool for runs that [read a snapshot](Work::reads_snapshot), if it is another one.
+    pub(crate) snapshot_workers: Option<Workers>,
     /// The outcome if there was no task.
     ended: Option<Ended<W>>,
     /// Whether the driver does the work itself.
@@ -48,6 +55,7 @@ impl<W: Work> Background<W> {
             here: Some(Box::new(work)),
             task: None,
             workers: None,
+            snapshot_workers: None,
             ended: None,
             is_inline: false,
             is_inline_if_short: false,
@@ -58,6 +66,11 @@ impl<W: Work> Background<W> {
     /// The work, unless a task has it.
     pub(crate) fn here(&mut self) -> Option<&mut W> {
         self.here.as_deref_mut()
+    }
+
+    /// Whether no task has the work.
+    pub(crate) fn is_here(&self) -> bool {
+        self.here.is_some()
     }
 
     /// Whether [`Self::start`] would do the work while the driver waits.
@@ -74,7 +87,8 @@ impl<W: Work> Background<W> {
             return;
         }
         self.has_used_threads = true;
-        match Task::start(self.workers.as_ref(), move || work.run().map(|()| work)) {
+        let workers = self.snapshot_workers.as_ref().filter(|_| work.reads_snapshot());
+        match Task::start(workers.or(self.workers.as_ref()), move || work.run().map(|()| work)) {
             Ok(task) => self.task = Some(task),
             Err(error) => self.ended = Some(Err(error)),
         }
@@ -123,8 +137,12 @@ impl<T: Send + 'static> Task<T> {
         let Some(workers) = workers else { return spawn(job).map(Self::Own) };
         let (sender, receiver) = oneshot::channel();
         workers.submit(Box::new(move || {
+            // Nobody waits for the job of a dropped driver, but the shutdown of the runtime would.
+            if sender.is_closed() {
+                return;
+            }
             let outcome = catch_unwind(AssertUnwindSafe(job));
-            // The driver may have gone.
+            // The driver may have gone meanwhile.
             let _ = sender.send(outcome.map_err(|panic| NodeError::Panicked(panic_text(&*panic).into())));
         }))?;
         Ok(Self::Pooled(receiver))
@@ -153,12 +171,24 @@ fn failure(error: &JoinError) -> NodeError {
 
 #[cfg(all(test, not(synod_loom)))]
 mod tests {
+    use std::sync::mpsc::{RecvError, channel};
+
     use super::*;
 
     impl Work for () {
         fn run(&mut self) -> Result<(), NodeError> {
             Ok(())
         }
+    }
+
+    #[tokio::test]
+    async fn a_queued_job_is_skipped_once_its_task_is_dropped() {
+        let workers = Workers::new(1);
+        let ((release, released), (report, reported)) = (channel::<()>(), channel());
+        let _slow = Task::start(Some(&workers), move || released.recv()).unwrap();
+        drop(Task::start(Some(&workers), move || report.send(())).unwrap());
+        drop(release);
+        assert_eq!(reported.recv(), Err(RecvError));
     }
 
     #[test]

@@ -156,10 +156,12 @@ where
     }
 
     /// Runs the service on one pool and the snapshot store on another, which many drivers can share. Call it after
-    /// [`with_snapshots`](Self::with_snapshots). With two pools, slow snapshots don't delay commands.
+    /// [`with_snapshots`](Self::with_snapshots). The service is restored on the second pool too, so slow snapshots don't delay the
+    /// commands of other drivers. To choose the pool, the driver's task calls [`SnapshotStore::newest`], which should be fast.
     #[must_use]
     pub fn with_workers(mut self, service: &Workers, snapshots: &Workers) -> Self {
         self.service.workers = Some(service.clone());
+        self.service.snapshot_workers = Some(snapshots.clone());
         self.snapshots.work_on(snapshots);
         self
     }

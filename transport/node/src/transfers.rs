@@ -129,10 +129,11 @@ impl<T: Message> Transfers<T> {
         }
     }
 
-    /// When the next part can be sent, if one is waiting for that.
+    /// When the next part can be sent, if one is waiting only for that. A store that returns wakes the driver itself.
     pub(crate) fn wake_at(&self) -> Instant {
+        let has_store = || !self.behind && self.work.as_ref().is_some_and(Background::is_here);
         match self.jobs.front() {
-            Some(Job::Read(..)) => {
+            Some(Job::Read(..)) if has_store() => {
                 Instant::ZERO.plus(self.sent_until.since(Instant::ZERO).saturating_sub(AHEAD))
             }
             _ => Instant::MAX,
@@ -311,7 +312,7 @@ pub(crate) fn check_end<M: Machine, S: LogStore>(
 mod tests {
     use core::convert::Infallible;
 
-    use synod_transport::store::snapshot::MemSnapshotStore;
+    use synod_transport::store::snapshot::{Chunk, MemSnapshotStore};
 
     use super::*;
 
@@ -331,6 +332,19 @@ mod tests {
         assert!(starts(Instant::ZERO, 10, 0));
         assert!(!starts(now, 1_000_000, 3999));
         assert!(starts(now, 0, 4000));
+    }
+
+    #[test]
+    fn a_part_that_waits_for_the_store_needs_no_timer() {
+        let mut transfers = Transfers::<Infallible>::new(Some(Box::new(MemSnapshotStore::new(1))));
+        transfers.work_inline();
+        let read = || Job::Read(Chunk { snapshot: SnapshotMeta::default(), offset: 0 }, 1);
+        transfers.jobs.extend([read(), read()]);
+        assert_eq!(transfers.wake_at(), Instant::MAX, "the service needs the store first");
+        transfers.behind = false;
+        assert_eq!(transfers.wake_at(), Instant::ZERO);
+        assert!(transfers.start_job(Instant::ZERO));
+        assert_eq!(transfers.wake_at(), Instant::MAX, "the store is busy");
     }
 
     #[test]

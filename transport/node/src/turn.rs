@@ -88,6 +88,11 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
         self.restore_from.is_some() || self.freeze
     }
 
+    /// A group that starts without a snapshot doesn't wait for those of other groups.
+    fn reads_snapshot(&self) -> bool {
+        self.restore_from.as_ref().is_some_and(|store| !matches!(store.newest(), Ok(None)))
+    }
+
     fn run(&mut self) -> Result<(), NodeError> {
         if let Some(store) = &self.restore_from {
             let newest = restore(&mut self.service, self.applied.index, store.as_ref());

@@ -15,7 +15,7 @@ type Job = Box<dyn FnOnce() + Send>;
 /// It's cheap to clone.
 ///
 /// Jobs wait in one queue, oldest first, which at most `threads` of tokio's blocking tasks drain. A driver has one job at a time, so a slow service occupies
-/// one thread, and a panic fails only its own driver. Without jobs, there are no tasks.
+/// one thread, and a panic fails only its own driver. The waiting job of a dropped driver doesn't run. Without jobs, there are no tasks.
 #[derive(Clone)]
 pub struct Workers(Arc<Pool>);
 

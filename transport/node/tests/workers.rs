@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -10,13 +10,14 @@ use bytes::Bytes;
 use synod_node::{Consistency, Driver, Handle, NodeError, Options, Service, Workers};
 use synod_raft::{Config, Raft};
 use synod_transport::host::Host;
-use synod_transport::ids::{LogIndex, NodeId};
+use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::log::Entry;
 use synod_transport::machine::{Effects, Fatal, Input, Machine, Role};
 use synod_transport::net::{MemEndpoint, MemNetwork};
 use synod_transport::quorum::{Members, Static};
-use synod_transport::store::{LogStore, MemLogStore, MemSnapshotStore, StoreError};
+use synod_transport::store::{LogStore, MemLogStore, MemSnapshotStore, SnapshotMeta, StoreError};
 use synod_transport::time::Instant;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 
 const ID: NodeId = NodeId::new(1);
@@ -116,6 +117,36 @@ async fn a_panic_fails_only_its_own_driver() {
     assert_eq!(other.propose("still".into()).await.unwrap(), "still");
     drop(other);
     assert_eq!(task.await.unwrap(), Ok(()));
+}
+
+#[tokio::test]
+async fn a_restore_occupies_the_snapshot_pool_and_delays_no_driver_without_a_snapshot() {
+    /// Restores until the sender is dropped.
+    struct Slow(UnboundedSender<()>, Receiver<()>);
+    impl Service for Slow {
+        fn apply(&mut self, _: &[Entry], _: &mut Vec<Bytes>) -> Result<(), StoreError> {
+            Ok(())
+        }
+        fn restore(&mut self, _: &mut dyn std::io::Read) -> Result<(), StoreError> {
+            self.0.send(()).unwrap();
+            self.1.recv().unwrap_err();
+            Ok(())
+        }
+    }
+    let (services, snapshots, mut store) = (Workers::new(1), Workers::new(1), MemSnapshotStore::new(10));
+    let snapshot = SnapshotMeta { at: Position::new(1, 1), ..SnapshotMeta::default() };
+    synod_node::saving::save(&mut store, snapshot, Box::new(|out| out.write_all(b"state"))).unwrap();
+    let ((_release, released), (begin, mut begun)) = (channel(), unbounded_channel());
+    let host = Host::new(Asleep, MemLogStore::new(), LogIndex::ZERO);
+    let network = MemNetwork::new([ID], 1).endpoint(ID).unwrap();
+    let (_handle, slow) = synod_node::start(host, network, Slow(begin, released), Options::default());
+    tokio::spawn(slow.with_snapshots(store).with_workers(&services, &snapshots).run());
+    begun.recv().await.unwrap();
+
+    let (handle, other) = create(Asleep);
+    tokio::spawn(other.with_snapshots(MemSnapshotStore::new(10)).with_workers(&services, &snapshots).run());
+    let read = tokio::time::timeout(Duration::from_secs(60), handle.read(Consistency::Stale, |_| 7));
+    assert_eq!(read.await, Ok(Ok(7)));
 }
 
 #[tokio::test]
