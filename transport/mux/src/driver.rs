@@ -37,6 +37,10 @@ const LAST: Address = Address { group: u64::MAX, from: NodeId::new(u64::MAX), to
 ///
 /// The frames that wait for the same node and class share a packet. Ports take turns, and no frame waits for a timer, except for the
 /// [rate limit](Options::max_bulk_rate) of Bulk. Pieces of 4 KiB or more aren't copied.
+///
+/// Fairness needs a short send queue in the network. The driver sends for as long as [`Transport::poll_ready`] allows, and from there on
+/// packets leave in order, so a quiet group waits behind all that a busy one has queued. About 1 MiB per peer suits Data and Bulk. Control needs more if the
+/// network drops such frames instead of exerting back-pressure, as `synod-tcp` does: one round sends up to 64 packets of 64 KiB.
 pub struct Driver<N> {
     network: N,
     epoch: u64,

@@ -32,9 +32,9 @@ type InputOf<'a, L> = Input<'a, <L as Machine>::Message, <L as Machine>::Command
 /// The network must report failed nodes through [`Machine::peer_down`], as a [`Port`](crate::Port) does. Time keeps running for the protocol, so leases expire
 /// during sleep, and the first read afterwards asks a quorum.
 ///
-/// - **A leader sleeps** after two quiet heartbeat intervals, if everything is committed, nothing is pending, a quorum has answered, and all that answered have
-///   its whole log. It sends [`Envelope::Sleep`] instead of a heartbeat. It repeats that for a silent member that lags, with a backoff from 1 to 64 election
-///   timeouts.
+/// - **A leader sleeps** after two quiet heartbeat intervals, if its whole log is committed and durable, nothing is pending, a quorum has answered, and all that
+///   answered have that log. It sends [`Envelope::Sleep`] instead of a heartbeat. It repeats that for a silent member that lags, with a backoff from 1 to 64
+///   election timeouts.
 /// - **A follower sleeps** if that message is from its leader and matches its term, log and commit index. Otherwise it answers [`Envelope::WakeUp`].
 /// - **A replica wakes** for a proposal, a read, a command or any other message, except for late answers to a leader. Taking a snapshot wakes nobody.
 /// - **A follower wakes its leader** if something else has woken it, or if the leader is silent for half an election timeout. So a lost message causes no
@@ -283,7 +283,9 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
             if now.since(since) < self.heartbeat_interval.saturating_mul(QUIET_HEARTBEATS) {
                 return;
             }
-            let are_level = self.answered.slots().all(|slot| self.has_whole_log(slot));
+            // That includes the leader's own disk: only its heartbeats notice a stall, and end the timing of a sync. A receipt restarts the quiet
+            // period, so a heartbeat follows the last one.
+            let are_level = self.live().slots().all(|slot| self.has_whole_log(slot));
             if commit == last.index && are_level && self.has_quorum() && self.protocol.is_idle() {
                 self.effects.send.clear();
                 self.forward(None, out);
@@ -342,10 +344,13 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
 
     /// Whether this leader could commit with the members that have answered.
     fn has_quorum(&self) -> bool {
-        let history = self.protocol.history();
-        let own = history.members().slot(self.protocol.id());
-        let live = own.map_or(self.answered, |slot| self.answered.with(slot));
-        history.quorum().verdict(Phase::Two, live, NodeSet::EMPTY) == Verdict::Won
+        self.protocol.history().quorum().verdict(Phase::Two, self.live(), NodeSet::EMPTY) == Verdict::Won
+    }
+
+    /// This leader, and the members that have answered.
+    fn live(&self) -> NodeSet {
+        let own = self.protocol.history().members().slot(self.protocol.id());
+        own.map_or(self.answered, |slot| self.answered.with(slot))
     }
 }
 

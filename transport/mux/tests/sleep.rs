@@ -26,6 +26,8 @@ struct Group<L: ReplicatedLog<History>> {
     lease: bool,
     /// How far the followers' clocks are ahead.
     drift: Duration,
+    /// The replica whose disk syncs nothing.
+    stalled: Option<usize>,
     /// Decides by sender, receiver and kind.
     is_lost: fn(usize, usize, &str) -> bool,
     /// When which kind of message was sent to whom.
@@ -36,7 +38,16 @@ struct Group<L: ReplicatedLog<History>> {
 impl<L: ReplicatedLog<History>> Group<L> {
     fn empty(lease: bool) -> Self {
         let (sent, events, is_lost) = (Vec::new(), Vec::new(), |_, _, _: &str| false);
-        Self { replicas: Vec::new(), now: Instant::ZERO, lease, drift: Duration::ZERO, is_lost, sent, events }
+        Self {
+            replicas: Vec::new(),
+            now: Instant::ZERO,
+            lease,
+            drift: Duration::ZERO,
+            stalled: None,
+            is_lost,
+            sent,
+            events,
+        }
     }
 
     /// Three replicas that have slept for an hour. The first one leads.
@@ -90,7 +101,7 @@ impl<L: ReplicatedLog<History>> Group<L> {
     fn flush(&mut self, at: usize) -> bool {
         let (now, mut frames) = (self.clock(at), Vec::new());
         let host = &mut self.replicas[at];
-        while host.store_mut().sync_one() {
+        while self.stalled != Some(at) && host.store_mut().sync_one() {
             assert_eq!(host.poll_durable(now, &mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())));
         }
         host.take_events(&mut self.events);
@@ -193,6 +204,22 @@ for_both! {
         group.pass(300);
         group.assert_rests(0);
         assert!(!group.has_campaigned());
+    }
+
+    fn a_leader_stays_awake_until_its_own_log_is_durable() {
+        let mut group = Group::asleep(false);
+        group.stalled = Some(0);
+        group.propose(0);
+        group.pass(600);
+        assert_eq!((group.protocol(0).commit(), group.sleepers()), (group.protocol(0).log().last().index, vec![]));
+        group.stalled = None;
+        group.pass(3_600_000);
+        group.assert_rests(0);
+
+        group.stalled = Some(0);
+        group.propose(0);
+        group.pass(5000);
+        assert!(matches!(group.leaders()[..], [1 | 2]), "a stalled disk ends the leadership");
     }
 
     fn a_lease_ends_during_sleep_and_waking_does_not_renew_it() {
