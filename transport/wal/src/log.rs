@@ -358,7 +358,8 @@ impl Log {
         out.extend_from_slice(&entry.payload);
         self.index.slots.push_back(Slot { term, segment: 0, offset, len });
         if entry.kind == EntryKind::Configuration {
-            self.index.configurations.push((entry.position, entry.payload.clone()));
+            // The payload may be a slice of a much larger buffer.
+            self.index.configurations.push((entry.position, Bytes::copy_from_slice(&entry.payload)));
         }
         self.cache_bytes += cost(&entry);
         self.cache.push_back(entry);

@@ -33,7 +33,7 @@
 //!
 //! Only a part that is more than half garbage is rewritten. So rewriting about doubles the bytes written at worst, and at rest the log takes
 //! up to about twice its live bytes plus three segments. For each sync, the thread copies 256 KiB or as much as the groups have written,
-//! whichever is more.
+//! whichever is more, up to a window and at most 64 MiB.
 //!
 //! # Damage
 //!
@@ -130,10 +130,18 @@ impl SharedLog {
         let cache_bytes = options.cache_bytes.saturating_add(options.window_bytes);
         let underlying = Options { window_bytes: MAX_WAITING, cache_bytes, ..options.clone() };
         let (engine, recovery) = Engine::open_any_kind(files, dir, &underlying)?;
+        Ok((Self::start(engine, options, spawn)?, recovery))
+    }
+
+    pub(crate) fn start(
+        engine: Arc<Engine>,
+        options: &Options,
+        spawn: impl FnMut(SyncWork),
+    ) -> Result<Self, WalError> {
         let state = replay::recover(&engine, options)?;
         let log = Self(Arc::new(Owner { hub: Hub::start(engine, state, options) }));
         hub::works(&log.0.hub).into_iter().for_each(spawn);
-        Ok((log, recovery))
+        Ok(log)
     }
 
     /// The ids of the logs that have entries, a base or a hard state, durable or not, in ascending order.
@@ -144,7 +152,8 @@ impl SharedLog {
     /// Opens the log of one group, which is empty if the id is new. This never waits for the disk. Write ids count from 1.
     ///
     /// The log includes what earlier handles have submitted. Until all of that is durable, and an earlier [removal](Self::remove) too,
-    /// [`LogStore::has_room`] is false. So a driver, which takes no input without room, promises nothing that a crash could undo.
+    /// [`LogStore::has_room`] is false. Until then, the caller must not acknowledge anything that it finds in the log, because a crash could
+    /// undo it. `synod-node` takes no message or request without room; only its first step, a timeout, doesn't wait for room.
     ///
     /// # Errors
     /// [`StoreError::Misuse`] if this id is open already, or [`StoreError::Fatal`].
@@ -229,7 +238,8 @@ impl LogStore for GroupLog {
     }
 
     fn has_room(&self) -> bool {
-        self.shared.hub().lock().state.has_room(self.key, self.inherited)
+        let hub = self.shared.hub();
+        hub.lock().state.has_room(&hub.engine, self.key, self.inherited)
     }
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {

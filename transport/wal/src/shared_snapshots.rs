@@ -23,6 +23,9 @@ pub struct SharedSnapshots(Arc<Directory>);
 
 /// The [`SnapshotStore`] of one group. It behaves like a [`FileSnapshotStore`], but holds no open file between calls. In exchange, it reads
 /// a new snapshot back before it replaces the old one.
+///
+/// If a file exists but can't be opened for a chunk, typically for lack of descriptors, the call fails with [`StoreError::Full`] and the
+/// store stays usable. A snapshot that was being written must begin again.
 #[derive(Debug)]
 pub struct GroupSnapshots {
     store: FileSnapshotStore,

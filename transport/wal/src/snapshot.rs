@@ -32,7 +32,7 @@ use crate::format::{later_version, position_at, put, put_position, u32_at, u64_a
 use crate::scrub::{Latest, Scrubber};
 use crate::state::{fatal, open_dir};
 use installed::{Blocks, HEAD, Installed};
-use reopened::Reopened;
+use reopened::{Reopened, failed_open, is_transient};
 
 const MAGIC: [u8; 8] = *b"synodsnp";
 const NAME: &str = "snapshot";
@@ -150,10 +150,10 @@ impl FileSnapshotStore {
         error
     }
 
-    /// The new snapshot can't be written. On a full disk, this frees its space, and the latest snapshot stays usable.
+    /// The new snapshot can't be written. On a full disk or after a transient error, this frees its space, and the store stays usable.
     fn fail_incoming(&mut self, error: &std::io::Error) -> StoreError {
         self.incoming = None;
-        if !is_full(error.kind()) {
+        if !is_full(error.kind()) && !is_transient(error) {
             return self.fail(error);
         }
         match self.files.remove(&self.temporary()) {
@@ -170,7 +170,8 @@ impl FileSnapshotStore {
         new.file.sync_data()?;
         if self.closes_files {
             // The kernel may forget a failed write-back while nobody has the file open. The sync succeeds then.
-            verify(&self.temporary(), self.files.open(&self.temporary())?).map_err(std::io::Error::other)?;
+            let file = self.files.open(&self.temporary()).map_err(failed_open)?;
+            verify(&self.temporary(), file).map_err(std::io::Error::other)?;
             new.file = Reopened::at(&self.files, &new.path);
         }
         owned::check_unless_damaged(&*self.files, &new.path, MAGIC, replaces_damage)?;
@@ -265,13 +266,22 @@ impl SnapshotStore for FileSnapshotStore {
         let Some(newest) = self.latest.lock().clone().filter(|newest| offset <= newest.meta.len) else {
             return Err(StoreError::Misuse("this chunk is outside the snapshot"));
         };
-        let read = newest.read(&*newest.file, offset, max_bytes).inspect_err(|error| newest.note(error));
+        let file = if self.closes_files {
+            let opened = self.files.open(&newest.path).map_err(failed_open);
+            opened.map_err(|error| {
+                if is_transient(&error) { StoreError::Full } else { fatal(&newest.path, &error) }
+            })?
+        } else {
+            Arc::clone(&newest.file)
+        };
+        let read = newest.read(&*file, offset, max_bytes).inspect_err(|error| newest.note(error));
         read.map_err(|error| StoreError::Fatal(error.to_string()))
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
         self.check_alive()?;
         let created = self.files.create(&self.temporary(), 0);
+        let created = if self.closes_files { created.map_err(failed_open) } else { created };
         let file = created.map_err(|error| self.fail_incoming(&error))?;
         let file = if self.closes_files { Reopened::at(&self.files, &self.temporary()) } else { file };
         self.incoming = Some(Incoming { at, file, len: 0, checksum: 0, blocks: Blocks::default() });

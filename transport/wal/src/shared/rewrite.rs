@@ -14,6 +14,8 @@ use crate::options::Options;
 
 /// The size of a chunk in bytes, unless segments are small or one entry is larger.
 const CHUNK: usize = 256 << 10;
+/// The most bytes that are rewritten for one sync. With the largest window, they stay well below what may wait for the disk.
+const MAX_BUDGET: u64 = 64 << 20;
 /// How many slots are skipped at most while the lock is held.
 const MAX_SKIPPED: usize = 4096;
 
@@ -48,7 +50,8 @@ pub(super) struct Rewriter {
 impl Rewriter {
     pub(super) fn new(options: &Options) -> Self {
         let chunk_bytes = CHUNK.min(options.segment_bytes / 4) as u64;
-        Self { chunk_bytes, max_budget: chunk_bytes.max(options.window_bytes as u64), ..Self::default() }
+        let max_budget = chunk_bytes.max(options.window_bytes as u64).min(MAX_BUDGET);
+        Self { chunk_bytes, max_budget, ..Self::default() }
     }
 
     pub(super) fn has_work(&self, state: &State, engine: &Engine) -> bool {

@@ -82,10 +82,11 @@ impl State {
         waker
     }
 
-    /// There is none until the first `inherited` writes are durable. After a failure there is, so that the caller goes on to learn of it.
-    pub(super) fn has_room(&mut self, key: Key, inherited: u64) -> bool {
+    /// There is none until the first `inherited` writes are durable, or while the underlying log takes no batch. After a failure there is,
+    /// so that the caller goes on to learn of it.
+    pub(super) fn has_room(&mut self, engine: &Engine, key: Key, inherited: u64) -> bool {
         let (None, Ok(group)) = (&self.failed, self.groups.get(key)) else { return true };
-        if group.flow.durable < inherited {
+        if group.flow.durable < inherited || !engine.queue.has_room() {
             self.window.enqueue(group.id, &mut group.flow);
             return false;
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use synod_transport::ids::{LogIndex, Position};
+use synod_transport::log::{Entry, EntryKind};
 use synod_transport::rng::Rng;
 use synod_transport::store::{HardState, LogStore, StoreError};
 use synod_transport::testing::log_store::{Harness, conformance};
@@ -13,6 +14,7 @@ use synod_transport::testing::log_store::{Harness, conformance};
 use super::disk::{Disk, Failure};
 use super::shared_checks::{Manual, SMALL, contents, crash_many_groups, submit};
 use super::support::{Contents, DIR, append, entry, open, put};
+use crate::engine::Engine;
 use crate::format::SHARED_MAGIC;
 use crate::{Change, GroupLog, Options, SharedLog, WalError};
 
@@ -166,7 +168,7 @@ fn one_sync_serves_all_groups_and_wakes_only_those_that_wrote() {
 fn an_open_log_can_be_neither_opened_nor_removed() {
     let (_, manual) = start(&SMALL);
     let mut group = Writer::new(&manual.log, 7);
-    assert_eq!(manual.log.ids(), []);
+    assert!(manual.log.ids().is_empty());
     group.submit(Change { hard_state: HardState::new(&[]), ..Change::default() }).unwrap();
     assert!(matches!(manual.log.log(7), Err(StoreError::Misuse(_))));
     assert!(matches!(manual.log.remove(7), Err(StoreError::Misuse(_))));
@@ -206,6 +208,31 @@ fn a_busy_group_leaves_room_for_others_and_a_promise_of_room_holds() {
     assert_eq!((idle.poll(), idle.log.has_room()), (Ok(None), false));
     manual.sync().unwrap();
     assert!(idle.was_woken() && idle.log.has_room());
+}
+
+#[test]
+fn a_group_waits_while_the_underlying_log_is_full_although_the_window_is_not() {
+    let (engine, _) = Engine::open_any_kind(Disk::new(Failure::None), Path::new(DIR), &SMALL).unwrap();
+    let mut works = Vec::new();
+    let log = SharedLog::start(engine, &Options::default(), |work| works.push(work)).unwrap();
+    let manual = Manual { log, works };
+    let [mut busy, mut idle] = [1, 2].map(|id| Writer::new(&manual.log, id));
+    busy.append(SMALL.window_bytes).unwrap();
+    assert_eq!((idle.poll(), idle.log.has_room()), (Ok(None), false));
+    manual.sync().unwrap();
+    assert!(idle.was_woken() && idle.log.has_room());
+}
+
+#[test]
+fn a_configuration_does_not_pin_the_buffer_that_it_came_in() {
+    let (_, manual) = start(&SMALL);
+    let configuration = Entry { kind: EntryKind::Configuration, ..entry(1, 1, 50) };
+    let buffer = configuration.payload.clone();
+    let mut group = Writer::new(&manual.log, 1);
+    group.submit(append(vec![configuration])).unwrap();
+    manual.sync().unwrap();
+    let (_, kept) = manual.log.hub().engine.with_log(|log| log.index.configurations[0].clone());
+    assert!(kept == buffer && kept.as_ptr() != buffer.as_ptr());
 }
 
 #[test]
@@ -377,7 +404,7 @@ fn the_other_kind_of_log_and_a_later_version_are_refused() {
     let long = [[0xFF; 9].as_slice(), &[0x7F, 0, 0, 0, 0, 0]].concat();
     let missing = [&[0, 0, 0], [0x80; 8].as_slice(), &[1, 0, 0]].concat();
     for header in [vec![0; 5], long, vec![0, 0, 0, 1, 1, 1], missing] {
-        let append = vec![synod_transport::log::Entry { payload: header.into(), ..entry(0, 1, 0) }];
+        let append = vec![Entry { payload: header.into(), ..entry(0, 1, 0) }];
         let error = open_after(Change { append, ..hard_state(&[SHARED_MAGIC, &[1]].concat()) });
         assert!(matches!(error, WalError::Corrupt(_)), "{error}");
     }

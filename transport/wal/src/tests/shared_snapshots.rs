@@ -97,6 +97,24 @@ fn a_write_that_was_lost_silently_does_not_replace_the_snapshot() {
 }
 
 #[test]
+fn a_file_that_cannot_be_opened_fails_only_that_call_unless_it_is_gone() {
+    let disk = Disk::new(Failure::None);
+    let mut store = open(&disk).unwrap().store(1).unwrap();
+    install(&mut store, 1).unwrap();
+    disk.set_failure(Failure::Once(1));
+    assert_eq!(store.read_chunk(0, 5000), Err(StoreError::Full));
+    // The operations that open the file: one in `begin`, one for each chunk, and four in `install`.
+    for operation in [1, 2, 4, 6, 8, 10, 12] {
+        disk.set_failure(Failure::Once(operation));
+        assert_eq!((install(&mut store, 2), disk.names().len()), (Err(StoreError::Full), 1), "{operation}");
+        assert_eq!(store.read_chunk(0, 5000).unwrap(), vec![1; 1200]);
+    }
+    install(&mut store, 2).unwrap();
+    disk.remove_name(&disk.names()[0]);
+    assert!(matches!(store.read_chunk(0, 5000), Err(StoreError::Fatal(_))));
+}
+
+#[test]
 fn a_crash_at_any_operation_leaves_the_old_state_or_the_new_one() {
     for operation in 1.. {
         let disk = Disk::new(Failure::None);
