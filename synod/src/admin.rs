@@ -18,7 +18,7 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Admin {
     pub(crate) cluster: Arc<dyn Rpc>,
     network: Arc<dyn Network>,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Admin {

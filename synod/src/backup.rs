@@ -11,8 +11,12 @@
 mod client;
 pub(crate) mod error;
 pub(crate) mod file;
+mod groups;
 pub(crate) mod message;
+pub(crate) mod parallel;
 pub(crate) mod server;
+pub(crate) mod snapshot_file;
+mod transfer;
 
 pub use crate::node::directory::inspect::{DirectoryInfo, Inspection, inspect};
 pub use crate::node::directory::restore::restore;

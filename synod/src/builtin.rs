@@ -37,6 +37,10 @@ impl Builtins {
         Self { mirror, ..Self::default() }
     }
 
+    pub(crate) fn groups_with_replicas(&self) -> Vec<u64> {
+        self.catalog.groups.iter().filter(|(_, it)| !it.replicas.is_empty()).map(|(id, _)| *id).collect()
+    }
+
     fn change_catalog(&mut self, changes: Vec<Change>) {
         let changed: Vec<_> = changes.into_iter().map(|change| self.catalog.apply(change)).collect();
         self.publish(changed.into_iter().collect());

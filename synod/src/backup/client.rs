@@ -1,22 +1,14 @@
-//! Fetches a backup from the leader, one chunk after the other.
+//! Takes a backup: the default group first, and then the groups in its catalog.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-
-use serde::de::DeserializeOwned;
-use tokio::time::timeout;
 
 use super::error::BackupError;
-use super::file::{BackupInfo, Unfinished};
-use super::message::{BackupRequest, Chunk, Origin};
-use crate::admin::{Admin, AdminError};
+use super::file::{BackupInfo, End, Unfinished};
+use super::groups;
+use super::transfer::{Failures, Transfer};
+use crate::admin::Admin;
 use crate::environment::Environment;
-use crate::rpc::{Request, Response, Rpc};
-
-/// How often a backup begins.
-const MAX_ATTEMPTS: u32 = 3;
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Admin {
     /// Writes the state of the running cluster to a new file, with its sessions, locks and registers. The backup contains every write that
@@ -26,9 +18,12 @@ impl Admin {
     /// streams it while commands continue. If the leader fails, the backup begins again, twice at most. The
     /// [timeout](Self::with_timeout) limits the wait for each beginning, and not the transfer.
     ///
+    /// The file also has all [groups](crate::groups) that exist when the default group is frozen. Each is frozen later, on its own leader and
+    /// with attempts of its own, so groups aren't consistent with each other. One that is deleted before its turn isn't restored.
+    ///
     /// # Errors
-    /// [`BackupError::Exists`], [`BackupError::Cluster`] or [`BackupError::Io`]. The temporary file is removed then, and also if you drop
-    /// the future.
+    /// [`BackupError::Exists`], [`BackupError::Cluster`], [`BackupError::Group`] or [`BackupError::Io`]. The temporary file is removed then,
+    /// and also if you drop the future.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<BackupInfo, BackupError> {
         self.fetch(path.as_ref(), false, |_, _| ()).await
     }
@@ -52,79 +47,20 @@ impl Admin {
         measure: bool,
         mut progress: impl FnMut(u64, u64),
     ) -> Result<BackupInfo, BackupError> {
-        let (environment, mut attempts) = (Environment::default(), 1);
+        let (environment, mut failures) = (Environment::default(), Failures::default());
         let (random, path) = (environment.random().map_err(BackupError::io(path))?, path.to_owned());
         let file = Arc::new(environment.blocking(move || Unfinished::create(&path, random)).await?);
-        loop {
-            let begun = self.until_done(&Request::Backup(BackupRequest::Begin { measure })).await?;
-            let (id, origin): (u64, Origin) = reply(begun)?;
-            let mut transfer = Transfer { cluster: Arc::clone(&self.cluster), id, is_complete: false };
-            match transfer.receive(&file, &mut progress).await {
-                Ok((len, checksum)) => {
-                    return environment.blocking(move || file.finish(&origin, len, checksum)).await;
-                }
-                Err(BackupError::Cluster(AdminError::Unavailable(why))) if attempts < MAX_ATTEMPTS => {
-                    tracing::warn!("a backup begins again: {why}");
-                    attempts += 1;
-                }
-                Err(error) => return Err(error),
+        let (state, ids) = loop {
+            let mut transfer = Transfer::begin(Arc::clone(&self.cluster), measure, self.timeout).await?;
+            match transfer.receive(&file, 0, &mut progress).await {
+                Ok(state) => break (state, std::mem::take(&mut transfer.groups)),
+                Err(error) => failures.tolerate(error)?,
             }
-        }
-    }
-}
-
-/// A frozen state on the leader. Dropping this releases it, if the leader is reachable. Otherwise it expires.
-struct Transfer {
-    cluster: Arc<dyn Rpc>,
-    id: u64,
-    is_complete: bool,
-}
-
-impl Transfer {
-    /// Returns the length of the state, and the leader's checksum.
-    async fn receive(
-        &mut self,
-        file: &Arc<Unfinished>,
-        progress: &mut impl FnMut(u64, u64),
-    ) -> Result<(u64, u32), BackupError> {
-        let (mut done, mut known) = (0, 0);
-        loop {
-            let response = self.cluster.request(Request::Backup(BackupRequest::Read { id: self.id })).await;
-            let Chunk { bytes, total, checksum } = reply(response)?;
-            self.is_complete = checksum.is_some();
-            let (file, offset) = (Arc::clone(file), done);
-            done += bytes.len() as u64;
-            Environment::default().blocking(move || file.write(offset, &bytes)).await?;
-            known = if self.is_complete { done } else { total.max(known) };
-            progress(done, known);
-            if let Some(checksum) = checksum {
-                return Ok((done, checksum));
-            }
-        }
-    }
-}
-
-impl Drop for Transfer {
-    fn drop(&mut self) {
-        let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !self.is_complete) else {
-            return;
         };
-        let (cluster, cancel) =
-            (Arc::clone(&self.cluster), Request::Backup(BackupRequest::Cancel { id: self.id }));
-        runtime.spawn(async move {
-            let response = timeout(CANCEL_TIMEOUT, cluster.request(cancel)).await;
-            tracing::debug!("cancelled a backup: {response:?}");
-        });
-    }
-}
-
-fn reply<T: DeserializeOwned>(response: Response) -> Result<T, AdminError> {
-    match response {
-        Response::Done(reply) => postcard::from_bytes(&reply)
-            .map_err(|error| AdminError::Refused(format!("unexpected response: {error}"))),
-        response if response.is_temporary() => {
-            Err(AdminError::Unavailable(format!("the backup was interrupted: {response}")))
+        let mut end = End::after(&state);
+        if !ids.is_empty() {
+            end = groups::save(self, ids, (&file, end), &mut progress).await?;
         }
-        response => Err(AdminError::Refused(response.to_string())),
+        environment.blocking(move || file.finish(&state, end)).await
     }
 }

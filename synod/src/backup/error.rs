@@ -14,6 +14,9 @@ pub enum BackupError {
     /// The cluster has refused the backup, or hasn't delivered it. No file was left.
     #[error(transparent)]
     Cluster(#[from] AdminError),
+    /// The group with this name has refused the backup, or hasn't delivered its state. No file was left.
+    #[error("cannot back up the group {0:?}: {1}")]
+    Group(String, AdminError),
     /// A file or a directory can't be read or written.
     #[error("{0}: {1}")]
     Io(PathBuf, io::Error),

@@ -6,16 +6,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum BackupRequest {
     /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if
-    /// that takes another pass over the state.
+    /// that takes another pass over the state. It is unsupported if the state's catalog has groups, which the client would leave out.
     Begin { measure: bool },
     /// Return the next [`Chunk`]. It is empty if there was none for a second.
     Read { id: u64 },
     /// Release the frozen state.
     Cancel { id: u64 },
+    /// Like `Begin`. If the state's catalog has groups with replicas, their ids follow the [`Origin`].
+    BeginWithGroups { measure: bool },
 }
 
 /// Where and when a state was frozen.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) cluster: u128,
     /// No entry has a higher one. Neither has the grantor of locks, which ignores lower ones.

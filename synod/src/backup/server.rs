@@ -1,4 +1,4 @@
-//! Streams the frozen state to clients, on the leader.
+//! Streams frozen states to clients, on the leader of each group.
 //!
 //! A blocking thread writes the state into a short queue, and each request takes one chunk from it. So the client sets the pace, and the
 //! node needs no disk space.
@@ -13,22 +13,25 @@ use bytes::Bytes;
 use metrics::counter;
 use serde::Serialize;
 use synod_node::{Consistency, Service};
-use synod_service::{App, Frozen, Replica, StoreError};
+use synod_service::{App, Frozen, Replica};
 use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::store::snapshot::crc32c;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::message::{BackupRequest, Chunk, Origin};
+use crate::builtin::Builtins;
 use crate::environment::{Environment, wall_time};
 use crate::node::group::Group;
 use crate::rpc::Response;
 
 /// How many backups a node serves at a time. Each may hold a copy of the state.
 const MAX_BACKUPS: usize = 2;
+/// The same for the states of other groups, of which a backup fetches several at a time.
+const MAX_GROUP_BACKUPS: usize = 8;
 const CHUNK_BYTES: usize = 256 << 10;
 /// How many chunks wait for the client.
 const QUEUE: usize = 2;
@@ -40,71 +43,113 @@ const LONG_POLL: Duration = Duration::from_secs(1);
 /// A request for the next chunk.
 type Pull = oneshot::Sender<Result<Chunk, Response>>;
 
-pub(crate) struct BackupServer<A> {
-    group: Arc<Group<Replica<A>>>,
+/// The state of a group after a linearizable read.
+pub(crate) struct FrozenState {
+    /// No entry in it has a higher term or index.
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+    pub(crate) frozen: Frozen,
+    /// The same state, to be measured.
+    pub(crate) twin: Option<Frozen>,
+    /// The groups that have replicas in its catalog.
+    pub(crate) groups: Vec<u64>,
+}
+
+pub(crate) struct BackupServer {
     cluster: ClusterId,
     environment: Environment,
     permits: Arc<Semaphore>,
+    group_permits: Arc<Semaphore>,
     running: Mutex<BTreeMap<u64, mpsc::Sender<Pull>>>,
     tasks: TaskTracker,
     shutdown: CancellationToken,
 }
 
-impl<A: App> BackupServer<A> {
+impl BackupServer {
     /// Also returns a task that ends after the shutdown, once all frozen states are released. They may keep a database open.
     pub(crate) fn new(
-        group: Arc<Group<Replica<A>>>,
         cluster: ClusterId,
         environment: Environment,
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send) {
-        let (tasks, permits) = (TaskTracker::new(), Arc::new(Semaphore::new(MAX_BACKUPS)));
+        let [permits, group_permits] = [MAX_BACKUPS, MAX_GROUP_BACKUPS].map(Semaphore::new).map(Arc::new);
+        let (tasks, running) = (TaskTracker::new(), Mutex::default());
         let (tracked, stopping) = (tasks.clone(), shutdown.clone());
         let released = async move {
             stopping.cancelled().await;
             tracked.close();
             tracked.wait().await;
         };
-        (Self { group, cluster, environment, permits, running: Mutex::default(), tasks, shutdown }, released)
+        (Self { cluster, environment, permits, group_permits, running, tasks, shutdown }, released)
     }
 
-    pub(crate) async fn request(&self, request: BackupRequest) -> Result<Response, Response> {
+    /// Answers a request to the default group.
+    pub(crate) async fn request<A: App>(
+        &self,
+        group: &Group<Replica<A>>,
+        request: BackupRequest,
+    ) -> Result<Response, Response> {
+        if let Some(answered) = self.resume(request).await {
+            return answered;
+        }
+        // All of a client's requests find their way to the leader, so that is where its reads will arrive.
+        group.require_leader()?;
+        let (BackupRequest::Begin { measure } | BackupRequest::BeginWithGroups { measure }) = request else {
+            return Err(ended());
+        };
+        let permit = acquire(&self.permits, MAX_BACKUPS, "backups")?;
+        let read = move |replica: &Replica<A>| {
+            let groups = replica.extension().map(Builtins::groups_with_replicas).unwrap_or_default();
+            if !groups.is_empty() && matches!(request, BackupRequest::Begin { .. }) {
+                let why = "the cluster has groups, which this client would leave out; use a newer one";
+                return Err(Response::Unsupported(why.to_owned()));
+            }
+            // A state in memory arrives in one write, which shows its size. One in a database is cheap to freeze twice.
+            let twin = (measure && replica.applied() > LogIndex::ZERO).then(|| replica.snapshot());
+            Ok((
+                replica.last(),
+                replica.snapshot().map_err(failed)?,
+                twin.transpose().map_err(failed)?,
+                groups,
+            ))
+        };
+        let read = group.handle.read(Consistency::Linearizable, read).await;
+        let (index, frozen, twin, groups) = read.map_err(|error| group.unread(error))??;
+        let term = group.status.borrow().term.get();
+        self.stream(FrozenState { term, index, frozen, twin, groups }, permit)
+    }
+
+    /// Answers a request about a state that is frozen on this node. `None` for any other.
+    pub(crate) async fn resume(&self, request: BackupRequest) -> Option<Result<Response, Response>> {
         match request {
-            BackupRequest::Begin { measure } => done(&self.begin(measure).await?),
             BackupRequest::Read { id } => {
-                let (pulls, (pull, chunk)) = (self.find(id)?, oneshot::channel());
-                pulls.send(pull).await.map_err(|_| ended())?;
-                done(&chunk.await.map_err(|_| ended())??)
+                let pulls = self.running().get(&id)?.clone();
+                Some(pull(&pulls).await)
             }
             BackupRequest::Cancel { id } => {
-                self.find(id)?;
-                self.running().remove(&id);
-                Ok(Response::Done(Bytes::new()))
+                self.running().remove(&id).map(|_| Ok(Response::Done(Bytes::new())))
             }
+            BackupRequest::Begin { .. } | BackupRequest::BeginWithGroups { .. } => None,
         }
     }
 
-    async fn begin(&self, measure: bool) -> Result<(u64, Origin), Response> {
-        // All of a client's requests find their way to the leader, so that is where its reads will arrive.
-        self.group.require_leader()?;
-        let busy = |_| Response::Busy(format!("the leader is already serving {MAX_BACKUPS} backups"));
-        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(busy);
-        let permit =
-            permit.inspect_err(|_| counter!("synod_refusals_total", "reason" => "backups").increment(1))?;
+    /// Answers the other requests, on the leader of a group that isn't the default one.
+    pub(crate) async fn begin(
+        &self,
+        request: BackupRequest,
+        freeze: impl Future<Output = Result<FrozenState, Response>>,
+    ) -> Result<Response, Response> {
+        if matches!(request, BackupRequest::Read { .. } | BackupRequest::Cancel { .. }) {
+            return Err(ended());
+        }
+        let permit = acquire(&self.group_permits, MAX_GROUP_BACKUPS, "backups of groups")?;
+        self.stream(freeze.await?, permit)
+    }
+
+    fn stream(&self, state: FrozenState, permit: OwnedSemaphorePermit) -> Result<Response, Response> {
+        let FrozenState { term, index, frozen, twin, groups } = state;
         let id = self.environment.random().map_err(|error| Response::Refused(error.to_string()))?;
-        let freeze = move |replica: &Replica<A>| {
-            // A state in memory arrives in one write, which shows its size. One in a database is cheap to freeze twice.
-            let twin = (measure && replica.applied() > LogIndex::ZERO).then(|| replica.snapshot());
-            Ok::<_, StoreError>((replica.last(), replica.snapshot()?, twin.transpose()?))
-        };
-        let read = self.group.handle.read(Consistency::Linearizable, freeze).await;
-        let (index, frozen, twin) = read.map_err(|error| self.group.unread(error))?.map_err(failed)?;
-        let origin = Origin {
-            cluster: self.cluster.0,
-            term: self.group.status.borrow().term.get(),
-            index,
-            time_us: wall_time(),
-        };
+        let origin = Origin { cluster: self.cluster.0, term, index, time_us: wall_time() };
 
         // A simulation writes the whole state before anybody reads.
         let queue = if self.environment.is_simulated() { Semaphore::MAX_PERMITS } else { QUEUE };
@@ -118,17 +163,26 @@ impl<A: App> BackupServer<A> {
         let mut running = self.running();
         running.retain(|_, pulls| !pulls.is_closed());
         running.insert(id, puller);
-        Ok((id, origin))
-    }
-
-    fn find(&self, id: u64) -> Result<mpsc::Sender<Pull>, Response> {
-        let found = self.running().get(&id).cloned();
-        found.ok_or_else(|| self.group.require_leader().err().unwrap_or_else(ended))
+        drop(running);
+        if groups.is_empty() { done(&(id, origin)) } else { done(&(id, origin, groups)) }
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Pull>>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn acquire(permits: &Arc<Semaphore>, limit: usize, what: &str) -> Result<OwnedSemaphorePermit, Response> {
+    Arc::clone(permits).try_acquire_owned().map_err(|_| {
+        counter!("synod_refusals_total", "reason" => "backups").increment(1);
+        Response::Busy(format!("the leader is already serving {limit} {what}"))
+    })
+}
+
+async fn pull(pulls: &mpsc::Sender<Pull>) -> Result<Response, Response> {
+    let (pull, chunk) = oneshot::channel();
+    pulls.send(pull).await.map_err(|_| ended())?;
+    done(&chunk.await.map_err(|_| ended())??)
 }
 
 /// Answers requests until the state ends or the client has gone. The writer fails then, because its queue is closed.
@@ -212,7 +266,7 @@ fn done(reply: &impl Serialize) -> Result<Response, Response> {
     Ok(Response::Done(postcard::to_stdvec(reply).map_err(failed)?.into()))
 }
 
-fn failed(cause: impl std::fmt::Display) -> Response {
+pub(crate) fn failed(cause: impl std::fmt::Display) -> Response {
     Response::Refused(format!("the leader can't write its state: {cause}"))
 }
 

@@ -8,6 +8,7 @@
 //!
 //! Each replica has a driver of its own. They share one transport through `synod-mux`, one log, and two pools of threads.
 
+mod backup;
 mod controller;
 mod default;
 mod disk;
@@ -166,16 +167,18 @@ impl Hosting {
                 opened => break opened?,
             }
         };
-        if let Some(catalog) = opener.earlier_catalog().cloned() {
-            let (stores, kinds, monitor) =
-                (opened.stores.clone(), self.kinds.clone(), opener.monitor.clone());
-            let kept = opener
-                .environment
-                .blocking(move || recovery::run(&stores, &catalog, &kinds, &monitor))
-                .await?;
-            let change =
-                Change::Recover { cluster: opener.place.cluster.0, host: opened.label.label.id, kept };
-            default.change(vec![change]).await.map_err(failed)?;
+        if let Some(mut catalog) = opener.earlier_catalog().cloned() {
+            let mut changes = backup::apply_tombstones(&opened.stores, &mut catalog);
+            let (stores, kinds, inner) = (opened.stores.clone(), self.kinds.clone(), Arc::clone(opener));
+            let recover =
+                move || recovery::run(&stores, &catalog, &kinds, &inner.monitor, &inner.environment);
+            let kept = opener.environment.blocking(recover).await?;
+            changes.push(Change::Recover {
+                cluster: opener.place.cluster.0,
+                host: opened.label.label.id,
+                kept,
+            });
+            default.change(changes).await.map_err(failed)?;
         }
         Ok(opened)
     }

@@ -32,7 +32,7 @@ pub(super) struct Services<A> {
     pub(super) group: Arc<Group<Replica<A>>>,
     pub(super) log: Arc<SharedLog<A>>,
     pub(super) locks: LockServer<A>,
-    pub(super) backups: BackupServer<A>,
+    pub(super) backups: BackupServer,
     pub(super) groups: Option<GroupServer>,
     pub(super) feed: Feed,
     pub(super) environment: Environment,
@@ -52,10 +52,13 @@ impl<A: App> Rpc for Services<A> {
             Request::Watch { after } => Ok(Box::pin(self.watch(after)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
             Request::Register(request) => Box::pin(self.log.register(&request)).await,
-            Request::Backup(request) => Box::pin(self.backups.request(request)).await,
-            Request::InGroup(group, request) => match &self.groups {
-                Some(groups) => Ok(Box::pin(groups.request(group, *request)).await),
-                None => Err(Response::NotDone(NO_GROUPS.to_owned())),
+            Request::Backup(request) => Box::pin(self.backups.request(&self.group, request)).await,
+            Request::InGroup(group, request) => match (&self.groups, *request) {
+                (Some(groups), Request::Backup(it)) => {
+                    Box::pin(groups.backup(&self.backups, group, it)).await
+                }
+                (Some(groups), request) => Ok(Box::pin(groups.request(group, request)).await),
+                (None, _) => Err(Response::NotDone(NO_GROUPS.to_owned())),
             },
             Request::Catalog(request) => match &self.groups {
                 Some(groups) => Box::pin(groups.catalog(*request)).await,

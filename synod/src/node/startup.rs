@@ -141,12 +141,8 @@ async fn complete<A: App>(
     let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
     let registered = registered.map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
-    let (backups, released) = BackupServer::new(
-        Arc::clone(group),
-        group.place.cluster,
-        environment.clone(),
-        lifecycle.shutdown.clone(),
-    );
+    let (backups, released) =
+        BackupServer::new(group.place.cluster, environment.clone(), lifecycle.shutdown.clone());
     lifecycle.spawn_graceful(released);
     let services = Services {
         group: Arc::clone(group),

@@ -13,13 +13,19 @@ use synod_transport::wire::Reader;
 use synod_wal::{FileSnapshotStore, FileStateStore};
 
 use super::RESTORING;
+use super::restore::names;
 use crate::backup::error::BackupError;
 use crate::backup::file::{BackupFile, BackupInfo};
+use crate::backup::snapshot_file;
 use crate::environment::Environment;
 use crate::error::StartError;
+use crate::groups::catalog::Key;
 use crate::identity;
 use crate::node::record::{Place, Record};
-use crate::storage::os;
+use crate::storage::{groups, os};
+
+/// How many damaged snapshots of groups are listed one by one.
+const MAX_LISTED: usize = 20;
 
 /// What [`inspect`] has found.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,9 +55,11 @@ pub struct DirectoryInfo {
     pub last: Option<Position>,
     /// The last entry in the snapshot, and the size of its state in bytes.
     pub snapshot: Option<(Position, u64)>,
-    /// The bytes of an unsynced write at the end of the log. They are harmless, and the next start removes them.
+    /// How many snapshots of other [groups](crate::groups) it has. `None` if the node has never hosted groups.
+    pub group_snapshots: Option<u64>,
+    /// The bytes of unsynced writes at the ends of the logs. They are harmless, and the next start removes them.
     pub torn_bytes: u64,
-    /// Damage, and whatever else would keep the node from starting.
+    /// Damage, also in the files of groups, and whatever else would keep the node from starting.
     pub problems: Vec<String>,
 }
 
@@ -72,7 +80,7 @@ pub fn inspect(
         return Ok(Inspection::Directory(Box::new(directory(path)?)));
     }
     let backup = BackupFile::open(path)?;
-    backup.verify(&mut |done| progress(done, backup.info.state_bytes))?;
+    backup.verify(&mut |done| progress(done, backup.info.all_bytes()))?;
     Ok(Inspection::Backup(backup.info))
 }
 
@@ -112,7 +120,35 @@ fn directory(path: &Path) -> Result<DirectoryInfo, BackupError> {
             Err(error) => info.problems.push(format!("the list of members can't be read: {error}")),
         }
     }
+    if exists(groups::LOG)? || exists(groups::SNAPSHOTS)? {
+        check_groups(path, &mut info)?;
+    }
     Ok(info)
+}
+
+fn check_groups(directory: &Path, info: &mut DirectoryInfo) -> Result<(), BackupError> {
+    let (log, folder) = (directory.join(groups::LOG), directory.join(groups::SNAPSHOTS));
+    let key = |name: &str| name.strip_suffix(".snapshot").filter(|it| it.len() == 20)?.parse().ok().map(Key);
+    let snapshots: BTreeMap<_, _> =
+        names(&folder)?.into_iter().filter_map(|name| Some((key(name.to_str()?)?, name))).collect();
+    info.group_snapshots = Some(snapshots.len() as u64);
+    let mut damaged = snapshots.iter().filter_map(|(key, name)| {
+        let (file, group) = (folder.join(name), key.group());
+        snapshot_file::verify(&file).err().map(|error| format!("group {group}: {}: {error}", file.display()))
+    });
+    info.problems.extend(damaged.by_ref().take(MAX_LISTED));
+    if let more @ 1.. = damaged.count() {
+        info.problems.push(format!("{more} more snapshots of groups are damaged"));
+    }
+    let exists = log.try_exists().map_err(BackupError::io(&log))?;
+    match exists.then(|| synod_wal::inspect(&log, |_| ())).transpose().map(Option::unwrap_or_default) {
+        Ok((summary, _)) if summary.hard_state.is_none() && !snapshots.is_empty() => {
+            info.problems.push(format!("the groups have snapshots, but {} has no log", log.display()));
+        }
+        Ok((_, recovery)) => info.torn_bytes += recovery.torn.map_or(0, |torn| torn.bytes),
+        Err(error) => info.problems.push(error.to_string()),
+    }
+    Ok(())
 }
 
 /// Keeps nodes out. A copy of a directory may have no lock file.

@@ -4,10 +4,12 @@
 //! |---|---|---|
 //! | check the backup and the directory, and lock it | none | The directory is still empty |
 //! | check that the stores are empty | [`CLAIMED`] | No node starts. The next restore checks again |
-//! | write the snapshot, the log and the identity | [`WRITING`] | No node starts. The next restore replaces them |
+//! | write the snapshots, the log and the identity | [`WRITING`] | No node starts. The next restore replaces them |
 //!
 //! As in a recovery, the log continues at the current time in microseconds. A cluster commits less than one entry per microsecond, so
 //! that is above every index of the lost cluster and of earlier restores. Fencing tokens and session ids are indexes.
+//!
+//! Each other group gets a snapshot without members. The node's first start recovers them, as it does the replicas of a survivor.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -18,25 +20,33 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use synod_membership::configuration::{Configuration, Member};
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::machine::Message as _;
-use synod_transport::store::snapshot::crc32c;
-use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore as _, StateStore as _, StoreError};
+use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore, StateStore as _, StoreError};
 use synod_transport::wire::Writer;
 use synod_wal::{FileStateStore, WalError};
 
 use super::{Directory, FIRST, RESTORING, Recovered};
 use crate::backup::error::BackupError;
-use crate::backup::file::BackupFile;
+use crate::backup::file::{BackupFile, Section};
+use crate::backup::parallel;
 use crate::environment::Environment;
 use crate::error::StartError;
+use crate::groups::catalog::{Key, MemberId};
 use crate::node::group::Group;
 use crate::node::protocol::Mark;
 use crate::node::record::{Place, Record};
-use crate::storage::Storage;
+use crate::storage::{GroupStores, Location, Storage, Threads, groups};
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const CLAIMED: &[u8] = &[1];
 const WRITING: &[u8] = &[2];
+/// How many small groups are written between two reports of progress. Larger ones report each chunk.
+const BATCH: usize = 256;
+const MAX_SMALL_BYTES: u64 = 1 << 20;
+/// Every group has had this member, so no later replica gets its id.
+const FIRST_MEMBER: MemberId = 1;
+/// No replica has this id. A snapshot of it says that the group was deleted during the backup.
+pub(in crate::node) const TOMBSTONE: MemberId = 0;
 
 /// Restores a backup of any application into a new or empty data directory. The result is a new cluster with the same protocol and this one
 /// node. Start it as usual, at any address, and let empty nodes join it. Clients have to reconnect: they refuse another cluster.
@@ -45,7 +55,9 @@ const WRITING: &[u8] = &[2];
 /// fencing token or session id repeats, not even one from after the backup, as long as this host's clock is right. Leased Snowflake ids wait
 /// until 15 seconds after the restore for the same reason. Locks in the backup expire after their TTL.
 ///
-/// This blocks. `progress` gets the bytes that are done and their total; the state counts twice, because it is verified before anything is
+/// The node gets the only replica of every [group](crate::groups), and must start with all their kinds. They spread as nodes join.
+///
+/// This blocks. `progress` gets the bytes that are done and their total; each state counts twice, because it is verified before anything is
 /// written. For other stores, use [`NodeBuilder::restore`](crate::NodeBuilder::restore).
 ///
 /// # Errors
@@ -65,13 +77,14 @@ pub(in crate::node) fn restore_with(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Recovered, BackupError> {
     let backup = BackupFile::open(backup)?;
-    let (len, last) = (backup.info.state_bytes, backup.info.last);
+    let (len, last) = (backup.info.all_bytes(), backup.info.last);
     storage.directory().map(require_empty).transpose()?;
     backup.verify(&mut |done| progress(done, len.saturating_mul(2)))?;
     let now = SystemTime::now();
     let micros = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
     let index = LogIndex::new(u64::try_from(micros).unwrap_or(0));
-    if now < backup.info.taken || index <= last.index {
+    let highest = backup.groups.values().map(|it| it.last.index).fold(last.index, LogIndex::max);
+    if now < backup.info.taken || index <= highest {
         return Err(BackupError::Clock);
     }
 
@@ -82,7 +95,13 @@ pub(in crate::node) fn restore_with(
         return Err(BackupError::Clock);
     }
     let at = Position { term: last.term.max(earlier.term), index };
-    copy_state(&mut directory, &backup, at, &mut |done| progress(len + done, len.saturating_mul(2)))?;
+    let mut done = len;
+    let mut advance = |bytes| {
+        done += bytes;
+        progress(done, len.saturating_mul(2));
+    };
+    copy_default(&mut directory, &backup, at, &mut advance)?;
+    copy_groups(&mut directory, &backup, index, &mut advance)?;
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
     let place =
@@ -117,7 +136,7 @@ fn require_empty(directory: &Path) -> Result<(), BackupError> {
 }
 
 /// Without `lost+found`, which a new volume has.
-fn names(directory: &Path) -> Result<Vec<OsString>, BackupError> {
+pub(super) fn names(directory: &Path) -> Result<Vec<OsString>, BackupError> {
     // An empty path means the current directory.
     let entries = match Path::new(".").join(directory).read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -143,7 +162,7 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
         }
         directory.record.identity.state.set(RESTORING, CLAIMED)?;
         // Replaced stores may keep their data elsewhere.
-        if directory.last()? > Position::ZERO {
+        if directory.last()? > Position::ZERO || has_groups(&mut directory)? {
             return Err(BackupError::NotEmpty(format!("a store of {}", path.display()).into()));
         }
         directory.record.identity.state.set(RESTORING, WRITING)?;
@@ -151,30 +170,86 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
     Ok(directory)
 }
 
-/// Installs the state as a snapshot whose only member is this node, and reads it back.
-fn copy_state(
+/// Creates no file.
+fn has_groups(directory: &mut Directory) -> Result<bool, BackupError> {
+    match directory.stores.monitor()?.location {
+        Location::Directory(path) => Ok(!names(&path.join(groups::SNAPSHOTS))?.is_empty()),
+        Location::Memory(_) => with_groups(directory, |stores| Ok(!stores.keys().is_empty())),
+    }
+}
+
+/// Returns once the stores are closed again.
+fn with_groups<T>(
+    directory: &mut Directory,
+    work: impl FnOnce(&GroupStores) -> Result<T, BackupError>,
+) -> Result<T, BackupError> {
+    let mut threads = Threads::default();
+    let stores = directory.stores.monitor()?.open_groups(u64::MAX, &mut threads)?;
+    work(&stores)
+}
+
+/// Installs the default group's state as a snapshot whose only member is this node.
+fn copy_default(
     directory: &mut Directory,
     backup: &BackupFile,
     at: Position,
-    progress: &mut dyn FnMut(u64),
+    advance: &mut dyn FnMut(u64),
 ) -> Result<(), BackupError> {
-    let (mut members, mut checksum) = (Writer::default(), 0);
+    let mut members = Writer::default();
     let alone = Configuration::new([(FIRST, Member::voter(directory.record.store(), NO_ADDRESS))]);
     alone.map_err(|error| StoreError::Fatal(error.to_string()))?.encode(&mut members);
-    let store = directory.stores.snapshots()?;
-    store.begin(at)?;
-    backup.read(|end, chunk| {
-        store.write_chunk(end - chunk.len() as u64, chunk)?;
-        checksum = crc32c(checksum, chunk);
-        progress(end);
+    let snapshot = SnapshotMeta { at, configuration: Some((at, members.take())), ..SnapshotMeta::default() };
+    copy(backup, &backup.state, directory.stores.snapshots()?, snapshot, advance)
+}
+
+fn copy_groups(
+    directory: &mut Directory,
+    backup: &BackupFile,
+    index: LogIndex,
+    advance: &mut dyn FnMut(u64),
+) -> Result<(), BackupError> {
+    if backup.groups.is_empty() && !has_groups(directory)? {
+        return Ok(());
+    }
+    let environment = directory.environment.clone();
+    with_groups(directory, |stores| {
+        // An interrupted attempt may have restored another backup.
+        for key in stores.keys() {
+            if !stores.remove(key)? {
+                return Err(StoreError::Misuse("the store of a group is in use").into());
+            }
+        }
+        let copy_group = |&(id, section): &(&u64, &Section), advance: &mut dyn FnMut(u64)| {
+            let member = if section.is_tombstone() { TOMBSTONE } else { FIRST_MEMBER };
+            let (_, mut store) = stores.open(Key::new(*id, member).0)?;
+            let at = Position { term: section.last.term, index };
+            copy(backup, section, &mut store, SnapshotMeta { at, ..SnapshotMeta::default() }, advance)
+        };
+        let (small, large): (Vec<_>, Vec<_>) =
+            backup.groups.iter().partition(|(_, it)| it.len <= MAX_SMALL_BYTES);
+        for batch in small.chunks(BATCH) {
+            parallel::try_map(&environment, batch, |group| copy_group(group, &mut |_| ()))?;
+            advance(batch.iter().map(|(_, section)| section.len).sum());
+        }
+        large.iter().try_for_each(|group| copy_group(group, advance))
+    })
+}
+
+/// Installs a state as this snapshot, and reads it back. `advance` gets the length of each chunk.
+fn copy(
+    backup: &BackupFile,
+    section: &Section,
+    store: &mut dyn SnapshotStore,
+    snapshot: SnapshotMeta,
+    advance: &mut dyn FnMut(u64),
+) -> Result<(), BackupError> {
+    store.begin(snapshot.at)?;
+    backup.read(section, |offset, chunk| {
+        store.write_chunk(offset, chunk)?;
+        advance(chunk.len() as u64);
         Ok(())
     })?;
-    let snapshot = SnapshotMeta {
-        at,
-        len: backup.info.state_bytes,
-        checksum,
-        configuration: Some((at, members.take())),
-    };
+    let snapshot = SnapshotMeta { len: section.len, checksum: section.checksum, ..snapshot };
     store.install(snapshot.clone())?;
     // With this snapshot installed, it only reads.
     synod_node::saving::save(

@@ -11,7 +11,8 @@ use synod_transport::wire::Writer;
 
 use super::kind::Kinds;
 use super::replica::{failed, find, is_damage};
-use crate::environment::wall_time;
+use crate::backup::parallel;
+use crate::environment::{Environment, wall_time};
 use crate::error::StartError;
 use crate::groups::catalog::{Catalog, Key, Record};
 use crate::groups::steps;
@@ -24,6 +25,7 @@ pub(super) fn run(
     catalog: &Catalog,
     kinds: &Kinds,
     monitor: &Monitor,
+    environment: &Environment,
 ) -> Result<Vec<Key>, StartError> {
     // A node can have several replicas of a group: one that leaves, and one that takes its place.
     let (mut best, mut has_damage) = (BTreeMap::<u64, (Position, Key, &Record)>::new(), false);
@@ -53,12 +55,12 @@ pub(super) fn run(
         best.len(),
         catalog.groups.len()
     );
-    let recover = |(_, key, record): (Position, Key, &Record)| {
+    let recover = |&(_, key, record): &(Position, Key, &Record)| {
         let why =
             |error| failed(format_args!("cannot recover the group {:?}: {error}", record.definition.name));
         recover_replica(stores, key, record, kinds).map(|()| key).map_err(why)
     };
-    best.into_values().map(recover).collect()
+    parallel::try_map(environment, &Vec::from_iter(best.into_values()), recover)
 }
 
 fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
