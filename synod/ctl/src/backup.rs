@@ -36,12 +36,13 @@ pub(crate) async fn take(options: &Options, file: &Path) -> Result<()> {
         _ = terminate.recv() => bail!("the backup was terminated"),
     };
     drop(progress);
-    output::line(&format!(
-        "wrote {}: {} through entry {}",
-        file.display(),
-        HumanBytes(info.state_bytes),
-        info.last.index
-    ))
+    let groups = match info.groups {
+        0 => String::new(),
+        1 => format!(", and {} of 1 group", HumanBytes(info.group_bytes)),
+        count => format!(", and {} of {count} groups", HumanBytes(info.group_bytes)),
+    };
+    let (file, size) = (file.display(), HumanBytes(info.state_bytes));
+    output::line(&format!("wrote {file}: {size} through entry {}{groups}", info.last.index))
 }
 
 pub(crate) fn restore(file: &Path, directory: &Path) -> Result<()> {
@@ -105,6 +106,8 @@ fn backup_fields(info: &BackupInfo) -> Vec<(&'static str, Value)> {
         ("taken", json!(date(info.taken))),
         ("last_entry", position(info.last)),
         ("state_bytes", json!(info.state_bytes)),
+        ("groups", json!(info.groups)),
+        ("group_bytes", json!(info.group_bytes)),
     ]
 }
 
@@ -127,6 +130,7 @@ fn directory_fields(info: &DirectoryInfo) -> Vec<(&'static str, Value)> {
         ("committed", json!(info.committed.get())),
         ("snapshot", json!(info.snapshot.map(|(at, _)| position(at)))),
         ("snapshot_bytes", json!(info.snapshot.map(|(_, bytes)| bytes))),
+        ("group_snapshots", json!(info.group_snapshots)),
         ("torn_bytes", json!(info.torn_bytes)),
         ("problems", json!(info.problems)),
     ]

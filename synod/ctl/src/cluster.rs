@@ -22,11 +22,15 @@ pub(crate) enum Members {
         id: u64,
     },
     /// Remove a member. It can return only with an empty data directory.
+    ///
+    /// A running node is drained first. If that outlasts the timeout, repeat the command, or use `undrain`.
     Remove {
         /// Its id.
         id: u64,
     },
     /// Remove a member, which may have failed, and promote another one instead.
+    ///
+    /// A running node is drained first. If that outlasts the timeout, repeat the command, or use `undrain`.
     Replace {
         /// The id of the member to remove.
         old: u64,

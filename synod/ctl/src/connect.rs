@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use synod::groups::Groups;
 use synod::{Admin, Remote, Tls};
 
 #[derive(clap::Args)]
@@ -53,6 +54,10 @@ impl Options {
 
     pub(crate) fn admin(&self) -> Result<Admin> {
         Ok(self.cluster()?.connect().admin().with_timeout(self.timeout))
+    }
+
+    pub(crate) fn groups(&self) -> Result<Groups> {
+        Ok(self.cluster()?.connect().groups().with_timeout(self.timeout))
     }
 
     pub(crate) fn secret_file(&self) -> Option<PathBuf> {

@@ -4,6 +4,7 @@ mod backup;
 mod cert;
 mod cluster;
 mod connect;
+mod groups;
 mod output;
 mod status;
 
@@ -45,6 +46,22 @@ enum Command {
         /// The id of the next leader [default: the voter with the longest log].
         to: Option<u64>,
     },
+    /// List, show, create or delete groups.
+    #[command(alias = "groups")]
+    Group {
+        #[command(subcommand)]
+        command: Option<groups::Command>,
+    },
+    /// Move all replicas of groups off a node, and wait for that. It takes no new ones.
+    Drain {
+        /// Its id.
+        node: u64,
+    },
+    /// Let a drained node take replicas again.
+    Undrain {
+        /// Its id.
+        node: u64,
+    },
     /// List the held locks.
     Locks(Format),
     /// Switch a cluster of format version 2 to version 3. This can't be undone.
@@ -52,7 +69,7 @@ enum Command {
     /// Create secrets, CAs and certificates, or show a certificate.
     #[command(subcommand)]
     Cert(cert::Command),
-    /// Write the state of the running cluster to a new file.
+    /// Write the state of the running cluster, with all groups, to a new file.
     Backup {
         /// It must not exist.
         file: PathBuf,
@@ -98,6 +115,9 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Status(format) => online(status::show(&options, format)),
         Command::Members { command } => online(cluster::members(&options, command)),
         Command::Transfer { to } => online(cluster::transfer(&options, to)),
+        Command::Group { command } => online(groups::run(&options, command)),
+        Command::Drain { node } => online(groups::drain(&options, node)),
+        Command::Undrain { node } => online(groups::undrain(&options, node)),
         Command::Locks(format) => online(cluster::locks(&options, format)),
         Command::Migrate => online(cluster::migrate(&options)),
         Command::Cert(command) => cert::run(&options, command),

@@ -8,6 +8,7 @@ use serde::Serialize;
 use synod::{MemberStatus, NodeStatus, Overview};
 
 use crate::connect::{Cluster, Options};
+use crate::groups::Summary;
 use crate::output::{self, Format, Progress};
 
 /// How long a single node gets to answer. A dead one delays the output by this much.
@@ -20,6 +21,8 @@ struct Status {
     members: Vec<Member>,
     /// The answers of all members. Without a leader, those of the seeds.
     nodes: Vec<Node>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    groups: Option<Summary>,
     error: Option<String>,
 }
 
@@ -72,17 +75,21 @@ impl Member {
 
 pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
     let (cluster, progress) = (options.cluster()?, Progress::new("asking the nodes")?);
-    let overview = cluster.connect().admin().with_timeout(options.timeout).overview().await;
+    let remote = cluster.connect();
+    let overview = remote.admin().with_timeout(options.timeout).overview().await;
     let timeout = options.timeout.min(NODE_TIMEOUT);
     let status = match &overview {
         Ok(overview) => {
             let members = Member::all(overview);
-            let nodes = join_all(members.iter().map(|member| ask_member(&cluster, member, timeout))).await;
+            let nodes = join_all(members.iter().map(|member| ask_member(&cluster, member, timeout)));
+            let groups = remote.groups().with_timeout(options.timeout);
+            let (nodes, groups) = tokio::join!(nodes, Summary::of(&groups));
             Status {
                 leader: Some(overview.leader),
                 committed: Some(overview.committed),
                 members,
                 nodes,
+                groups,
                 error: None,
             }
         }
@@ -132,7 +139,8 @@ fn print_members(overview: &Overview, status: &Status) -> Result<()> {
         (member.row(), state)
     });
     let rows = [(Member::HEADER.map(String::from), "STATE".to_owned())].into_iter().chain(rows);
-    output::table(rows.map(|([id, node, role, leader, lag], state)| [id, node, role, leader, lag, state]))
+    output::table(rows.map(|([id, node, role, leader, lag], state)| [id, node, role, leader, lag, state]))?;
+    status.groups.iter().try_for_each(Summary::print)
 }
 
 fn print_seeds(nodes: &[Node]) -> Result<()> {

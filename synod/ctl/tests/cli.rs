@@ -6,6 +6,9 @@
     reason = "a test's failure is a panic"
 )]
 
+#[path = "cli/groups.rs"]
+mod groups;
+
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -114,6 +117,16 @@ impl Shell {
 
 fn join(node: &SumNode) -> Start {
     Start::join([node.address().to_string()])
+}
+
+/// The user's end of a new terminal, and the program's.
+fn terminal() -> (File, File) {
+    use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+
+    let user = File::from(openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap());
+    grantpt(&user).and_then(|()| unlockpt(&user)).unwrap();
+    let name = ptsname(&user, Vec::new()).unwrap();
+    (user, File::options().read(true).write(true).open(name.to_str().unwrap()).unwrap())
 }
 
 fn cells(table: &str, row: usize) -> Vec<&str> {
@@ -346,7 +359,6 @@ async fn mistakes_in_arguments_are_named() {
 #[tokio::test]
 async fn a_terminal_shows_progress_and_a_signal_leaves_no_file() {
     use rustix::process::{Pid, Signal, kill_process};
-    use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
     let mut shell = Shell::new();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -354,10 +366,7 @@ async fn a_terminal_shows_progress_and_a_signal_leaves_no_file() {
         ("TERM", "xterm".to_owned()),
         ("SYNOD_BOOTSTRAP", silent.local_addr().unwrap().to_string()),
     ]);
-    let mut screen = File::from(openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap());
-    grantpt(&screen).and_then(|()| unlockpt(&screen)).unwrap();
-    let terminal =
-        File::options().write(true).open(ptsname(&screen, Vec::new()).unwrap().to_str().unwrap()).unwrap();
+    let (mut screen, terminal) = terminal();
     let mut child = shell.command("backup monday --timeout 1min").stderr(terminal).spawn().unwrap();
     let mut shown = Vec::new();
     while !String::from_utf8_lossy(&shown).contains("backing up")

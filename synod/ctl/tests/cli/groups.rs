@@ -1,0 +1,326 @@
+//! Groups: their commands, and their backups.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use synod::backup::{BackupError, BackupInfo, inspect, restore};
+use synod::groups::{GroupSpec, Groups, ReplicaState};
+use synod::{Admin, App, MemoryStorage, Node, NodeBuilder, Protocol, Start, Storage};
+use tokio::sync::Notify;
+
+use super::{Shell, Sum, SumNode, cells, join, terminal};
+
+/// Too long to be fetched into memory.
+const LARGE: usize = 6 << 20;
+
+/// A command adds this many bytes. The reply is the length, and the command's index.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Text(String);
+
+impl App for Text {
+    type Command = usize;
+    type Reply = (usize, u64);
+
+    fn apply(&mut self, bytes: usize, index: u64) -> (usize, u64) {
+        self.0.push_str(&"x".repeat(bytes));
+        (self.0.len(), index)
+    }
+}
+
+fn host(storage: impl Into<Storage>) -> NodeBuilder<Sum> {
+    Node::builder(storage, Sum::default()).group_kind("text", Text::default).listen("127.0.0.1:0")
+}
+
+async fn hosts(shell: &mut Shell, count: usize) -> Vec<SumNode> {
+    let mut nodes = Vec::new();
+    for id in 1..=count {
+        let node = host(shell.path(&id.to_string())).options(|it| it.groups.zone = format!("zone\x1b{id}"));
+        nodes.push(node.start(nodes.first().map_or(Start::Found, join)).await.unwrap());
+    }
+    shell.point_at(&nodes);
+    nodes
+}
+
+async fn create(groups: &Groups, name: &str, spec: impl Into<GroupSpec>, bytes: usize) {
+    groups.create(name, spec).await.unwrap();
+    grow(groups, name, bytes).await;
+}
+
+async fn grow(groups: &Groups, name: &str, bytes: usize) -> (usize, u64) {
+    groups.open::<Text>(name).await.unwrap().call(&bytes).await.unwrap()
+}
+
+async fn lengths(groups: &Groups) -> Vec<(String, usize)> {
+    let mut all = Vec::new();
+    for group in groups.list().await.unwrap() {
+        all.push((group.name.clone(), grow(groups, &group.name, 0).await.0));
+    }
+    all
+}
+
+fn named<const N: usize>(lengths: [(&str, usize); N]) -> Vec<(String, usize)> {
+    lengths.map(|(name, len)| (name.to_owned(), len)).into()
+}
+
+async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(50));
+    let wait = async {
+        while !holds().await {
+            ticks.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+}
+
+/// Runs a backup until `pauses` likes its progress. It continues only when the result is polled.
+async fn paused(
+    admin: Admin,
+    file: PathBuf,
+    mut pauses: impl FnMut(u64) -> bool + Send,
+) -> impl Future<Output = Result<BackupInfo, BackupError>> + Send {
+    let reached = Arc::new(Notify::new());
+    let notify = Arc::clone(&reached);
+    let progress = move |done, total| {
+        assert!(done <= total);
+        if pauses(done) {
+            notify.notify_one();
+        }
+    };
+    let mut backup = Box::pin(async move { admin.backup_with_progress(file, progress).await });
+    tokio::select! {
+        biased;
+        () = reached.notified() => {}
+        ended = &mut backup => panic!("{ended:?}"),
+    }
+    backup
+}
+
+async fn restored(file: PathBuf) -> SumNode {
+    let memory = MemoryStorage::new();
+    host(memory.clone()).restore(file).await.unwrap();
+    host(memory).start(Start::Existing).await.unwrap()
+}
+
+#[tokio::test]
+async fn groups_are_created_shown_drained_and_deleted() {
+    let mut shell = Shell::new();
+    let nodes = hosts(&mut shell, 2).await;
+    assert!(!shell.ok("status").await.contains("groups"));
+    let name = "a\u{202e}b";
+    shell.ok(&format!("group create {name} text --replicas 1 --protocol paxos")).await;
+    shell.fails(&format!("group create {name} text"), "already exists").await;
+    shell.fails("group create b lost", "no kind of group").await;
+    shell.fails("group create b text --replicas 3", "needs 3 nodes").await;
+    shell.run("group create b text --protocol zab", 2).await;
+    shell.fails("group show b", "no group").await;
+    let shown = shell.json(&format!("group show {name}")).await;
+    let old = shown["leader"].as_u64().unwrap();
+    assert_eq!(shown["replicas"], json!([{ "node": old, "state": "active", "preferred_leader": true }]));
+    assert_eq!(shell.json("group list").await[0]["name"], name);
+
+    shell.fails("drain 9", "no node 9").await;
+    shell.ok(&format!("drain {old} --timeout 1min")).await;
+    let (new, row) = ((3 - old).to_string(), usize::try_from(old).unwrap());
+    assert_eq!(cells(&shell.ok("group").await, 1), [r"a\u{202e}b", "1", "text", "paxos", "1/1", &new]);
+    assert_eq!(cells(&shell.ok(&format!("group show {name}")).await, 2), [&new, "active", "yes", "yes"]);
+    let zone = format!(r"zone\u{{1b}}{old}");
+    assert_eq!(cells(&shell.ok("group nodes").await, row)[1..], [&zone, "0", "0", "yes", "up"]);
+    shell.fails(&format!("drain {new} --timeout 1s"), "isn't drained yet").await;
+    for node in 1..=2 {
+        shell.ok(&format!("undrain {node}")).await;
+        assert_eq!(shell.json("group nodes").await[node - 1]["draining"], false);
+    }
+    // It wants three replicas.
+    shell.ok("group create b text").await;
+    assert!(shell.ok("status").await.ends_with("groups: 2, under-replicated: 1\n"));
+    assert_eq!(shell.json("status").await["groups"]["count"], 2);
+
+    shell.fails("group delete b", "--yes").await;
+    for (answer, status, left) in [("\n", 1, 2), ("y\n", 0, 1)] {
+        let (mut keyboard, input) = terminal();
+        keyboard.write_all(answer.as_bytes()).unwrap();
+        let output = shell.command("group delete b").stdin(input).output().await.unwrap();
+        assert!(String::from_utf8(output.stderr).unwrap().contains("[y/N]"));
+        assert_eq!(
+            (output.status.code(), nodes[0].groups().list().await.unwrap().len()),
+            (Some(status), left)
+        );
+    }
+    shell.fails("group delete b --yes", "no group").await;
+    shell.ok(&format!("group delete {name} --yes")).await;
+    assert_eq!(shell.json("group list").await, json!([]));
+}
+
+#[tokio::test]
+async fn all_groups_are_restored_and_spread_to_new_nodes() {
+    let mut shell = Shell::new();
+    let old = hosts(&mut shell, 3).await;
+    shell.ok("backup none").await;
+    let groups = old[0].groups();
+    create(&groups, "deleted", "text", 1).await;
+    create(&groups, "large", "text", LARGE).await;
+    create(&groups, "paxos", GroupSpec::new("text").protocol(Protocol::Paxos), 2).await;
+    create(&groups, "single", GroupSpec::new("text").replicas(1), 3).await;
+    groups.create("unused", "text").await.unwrap();
+    groups.delete("deleted").await.unwrap();
+    old[0].call(&40).await.unwrap();
+    assert!(shell.ok("backup monday").await.ends_with("of 4 groups\n"));
+    assert_eq!(["none", "monday"].map(|name| fs::read(shell.path(name)).unwrap()[8]), [1, 2]);
+    assert_eq!(shell.json("inspect monday").await["groups"], 4);
+    let (_, lost_index) = grow(&groups, "paxos", 10).await;
+    futures_util::future::join_all(old.iter().map(SumNode::stop)).await;
+
+    for line in ["verify 2", "restore monday new", "verify new"] {
+        shell.ok(line).await;
+    }
+    let expected = named([("large", LARGE), ("paxos", 2), ("single", 3), ("unused", 0)]);
+    let first = host(shell.path("new")).start(Start::Existing).await.unwrap();
+    assert_eq!((first.call(&2).await.unwrap(), lengths(&first.groups()).await), (42, expected.clone()));
+    assert!(grow(&first.groups(), "paxos", 0).await.1 > lost_index);
+    first.groups().delete("single").await.unwrap();
+    first.stop().await;
+
+    let first = host(shell.path("new")).start(Start::Existing).await.unwrap();
+    let mut others = Vec::new();
+    for _ in 0..2 {
+        others.push(host(MemoryStorage::new()).start(join(&first)).await.unwrap());
+    }
+    let groups = others[0].groups();
+    eventually(async || {
+        let replicas = groups.list().await.unwrap().into_iter().flat_map(|it| it.replicas);
+        replicas.filter(|it| it.state == ReplicaState::Active).count() == 9
+    })
+    .await;
+    first.stop().await;
+    assert_eq!(lengths(&groups).await, named([("large", LARGE), ("paxos", 2), ("unused", 0)]));
+}
+
+#[tokio::test]
+async fn groups_that_come_or_go_during_a_backup_are_not_restored() {
+    let mut shell = Shell::new();
+    let node = hosts(&mut shell, 1).await.remove(0);
+    let groups = node.groups();
+    for (name, bytes) in [("early", 1), ("kept", 1), ("late", LARGE), ("streamed", LARGE)] {
+        create(&groups, name, "text", bytes).await;
+    }
+    // After the default group, and before the others are listed.
+    let backup = paused(node.admin(), shell.path("first"), |_| true).await;
+    groups.delete("early").await.unwrap();
+    create(&groups, "early", "text", 5).await;
+    assert_eq!(backup.await.unwrap().groups, 3);
+    let first = restored(shell.path("first")).await;
+    assert_eq!(lengths(&first.groups()).await, named([("kept", 1), ("late", LARGE), ("streamed", LARGE)]));
+
+    // Within one large group, whose frozen state outlives it, and before the other.
+    let backup = paused(node.admin(), shell.path("second"), |done| done > 1 << 20).await;
+    for name in ["late", "streamed"] {
+        groups.delete(name).await.unwrap();
+    }
+    create(&groups, "late", "text", 7).await;
+    assert_eq!(backup.await.unwrap().groups, 3);
+    let found = lengths(&restored(shell.path("second")).await.groups()).await;
+    assert_eq!((&found[..2], found[2].1, found.len()), (&*named([("early", 5), ("kept", 1)]), LARGE, 3));
+}
+
+#[tokio::test]
+async fn a_backup_follows_a_group_to_its_next_leader_or_names_it() {
+    let mut shell = Shell::new();
+    let nodes = hosts(&mut shell, 3).await;
+    let remote = synod::Remote::connect(nodes.iter().map(|it| it.address().to_string()));
+    let groups = remote.groups();
+    create(&groups, "large", "text", LARGE).await;
+    let leader = groups.leader("large").await.unwrap();
+    let backup = paused(remote.admin(), shell.path("monday"), |done| done > 1 << 20).await;
+    nodes[usize::try_from(leader).unwrap() - 1].stop().await;
+    grow(&groups, "large", 1).await;
+    backup.await.unwrap();
+    assert_eq!(lengths(&restored(shell.path("monday")).await.groups()).await, named([("large", LARGE + 1)]));
+
+    let mut shell = Shell::new();
+    let nodes = hosts(&mut shell, 3).await;
+    let group = nodes[0].groups().create("alone", GroupSpec::new("text").replicas(1)).await.unwrap();
+    let at = usize::try_from(group.replicas[0].node.unwrap()).unwrap() - 1;
+    shell.ok(&format!("transfer {}", (at + 1) % 3 + 1)).await;
+    nodes[at].stop().await;
+    shell.fails("backup tuesday --timeout 2s", "cannot back up the group \"alone\"").await;
+    assert_eq!(shell.data.path().read_dir().unwrap().count(), 3);
+    let shown: Value =
+        serde_json::from_str(&shell.run("group show alone --json --timeout 1s", 1).await.0).unwrap();
+    assert_eq!((&shown["name"], &shown["leader"]), (&json!("alone"), &Value::Null));
+
+    // A survivor has no data of it, and so nothing to save.
+    futures_util::future::join_all(nodes.iter().map(SumNode::stop)).await;
+    let survivor = shell.path(&((at + 1) % 3 + 1).to_string());
+    host(&survivor).recover().await.unwrap();
+    let node = host(&survivor).start(Start::Existing).await.unwrap();
+    create(&node.groups(), "new", "text", 1).await;
+    assert_eq!(node.admin().backup(shell.path("tuesday")).await.unwrap().groups, 1);
+    let node = restored(shell.path("tuesday")).await;
+    assert_eq!(node.groups().get("alone").await.unwrap().replicas, []);
+    assert_eq!(grow(&node.groups(), "new", 0).await.0, 1);
+}
+
+#[tokio::test]
+async fn damage_is_found_and_an_interrupted_restore_is_replaced() {
+    let mut shell = Shell::new();
+    let node = hosts(&mut shell, 1).await.remove(0);
+    shell.ok("backup none").await;
+    for name in ["a", "b"] {
+        create(&node.groups(), name, "text", 1).await;
+    }
+    let info = node.admin().backup(shell.path("monday")).await.unwrap();
+    let (bytes, changed) = (fs::read(shell.path("monday")).unwrap(), shell.path("changed"));
+    for at in (8..12).chain(68 + usize::try_from(info.state_bytes).unwrap()..bytes.len()) {
+        let flipped = [&bytes[..at], &[bytes[at] ^ 3], &bytes[at + 1..]].concat();
+        for damaged in [&bytes[..at], &flipped, &[&bytes[..], &[0]].concat()] {
+            fs::write(&changed, damaged).unwrap();
+            assert!(inspect(&changed, |_, _| ()).is_err(), "at {at}");
+        }
+    }
+    fs::write(&changed, [&bytes[..bytes.len() - 1], &[!bytes[bytes.len() - 1]]].concat()).unwrap();
+    shell.fails("restore changed new", "the checksum of group").await;
+    assert!(!shell.path("new").exists());
+
+    let stop_after_groups = |done, total| assert!(done < total, "this restore is interrupted on purpose");
+    let interrupted = || restore(shell.path("monday"), shell.path("new"), stop_after_groups);
+    assert!(catch_unwind(AssertUnwindSafe(interrupted)).is_err());
+    assert_eq!(inspected(&shell, "new", 1).await["group_snapshots"], 2);
+    assert!(host(shell.path("new")).start(Start::Existing).await.is_err());
+    shell.ok("restore none new").await;
+    assert_eq!(inspected(&shell, "new", 0).await["group_snapshots"], 0);
+    shell.fails("restore monday new", "not empty").await;
+
+    shell.ok("restore monday other").await;
+    host(shell.path("other")).start(Start::Existing).await.unwrap().stop().await;
+    for (folder, suffix) in [("other/groups-snapshots", "snapshot"), ("other/groups-log", "wal")] {
+        let mut files = shell.path(folder).read_dir().unwrap().map(|it| it.unwrap().path());
+        let file = files.find(|it| it.extension().is_some_and(|it| it == suffix)).unwrap();
+        let len = if suffix == "wal" { 0 } else { fs::metadata(&file).unwrap().len() - 1 };
+        for at in [20, 60, len] {
+            flip(&file, at);
+            shell.fails("verify other", folder).await;
+            flip(&file, at);
+        }
+    }
+    shell.ok("verify other").await;
+    fs::remove_dir_all(shell.path("other/groups-log")).unwrap();
+    shell.fails("verify other", "has no log").await;
+}
+
+async fn inspected(shell: &Shell, directory: &str, status: i32) -> Value {
+    serde_json::from_str(&shell.run(&format!("inspect {directory} --json"), status).await.0).unwrap()
+}
+
+fn flip(path: &Path, at: u64) {
+    use std::os::unix::fs::FileExt as _;
+
+    let (file, mut byte) = (File::options().read(true).write(true).open(path).unwrap(), [0]);
+    file.read_exact_at(&mut byte, at).unwrap();
+    file.write_all_at(&[!byte[0]], at).unwrap();
+}
