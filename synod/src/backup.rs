@@ -15,7 +15,6 @@ mod groups;
 pub(crate) mod message;
 pub(crate) mod parallel;
 pub(crate) mod server;
-pub(crate) mod snapshot_file;
 mod transfer;
 
 pub use crate::node::directory::inspect::{DirectoryInfo, Inspection, inspect};

@@ -37,6 +37,10 @@ impl Builtins {
         Self { mirror, ..Self::default() }
     }
 
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
     pub(crate) fn groups_with_replicas(&self) -> Vec<u64> {
         self.catalog.groups.iter().filter(|(_, it)| !it.replicas.is_empty()).map(|(id, _)| *id).collect()
     }

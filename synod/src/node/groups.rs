@@ -127,6 +127,7 @@ impl Hosting {
             environment: opener.environment.clone(),
             kinds: self.kinds.keys().cloned().collect(),
             replicas: Default::default(),
+            misplaced: Default::default(),
             bytes_in_flight: 0.into(),
             is_disk_full: false.into(),
             has_worked: false.into(),
@@ -143,6 +144,7 @@ impl Hosting {
             driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
             workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
             environment: opener.environment.clone(),
+            any_step: Arc::default(),
         };
         let ((creations, requested), moving) =
             (tokio::sync::mpsc::channel(CREATIONS), steering::Moving::default());

@@ -136,7 +136,7 @@ async fn complete<A: App>(
     let log = Arc::new(SharedLog::new(Arc::clone(group)));
     let groups = match extras.groups {
         Some(hosting) => Some(host_groups(node, hosting, &log, &plan).await?),
-        None => None,
+        None => require_no_groups(node).await.map(|()| None)?,
     };
     let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
     let registered = registered.map(GroupServer::registered);
@@ -186,6 +186,22 @@ async fn host_groups<A: App>(
         until(node, is_current).await.map_err(StartError::Failed)?;
     }
     hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
+}
+
+/// Only the first start of a recovered or restored node can take over its groups.
+async fn require_no_groups<A: App>(node: &Launched<Replica<A>>) -> Result<(), StartError> {
+    let cluster = node.group.place.cluster.0;
+    let awaits_recovery = move |replica: &Replica<A>| {
+        let catalog = replica.extension().map(Builtins::catalog);
+        catalog.is_some_and(|it| !it.groups.is_empty() && it.cluster != cluster)
+    };
+    match node.group.handle.read(Consistency::Stale, awaits_recovery).await {
+        Ok(true) => {
+            Err(StartError::Option("the recovered cluster has groups; add their kinds with `group_kind`"))
+        }
+        Ok(false) => Ok(()),
+        Err(_) => Err(StartError::Failed(stop(node).await)),
+    }
 }
 
 fn is_alone<V>(node: &Launched<V>) -> bool {

@@ -203,8 +203,12 @@ impl Rpc for Router {
     async fn request_via(&self, node: Option<&Target>, request: Request) -> Response {
         let Some(target) = node.cloned().or_else(|| lock(&self.known).next(true)) else { return no_node() };
         let response = self.send(&target, request).await.unwrap_or_else(|it| self.not_sent(&target, it));
-        if node.is_none() && matches!(response, Response::NotDone(_) | Response::InDoubt(_)) {
-            lock(&self.known).avoid(&target);
+        match response {
+            Response::NotDone(_) | Response::InDoubt(_) if node.is_none() => lock(&self.known).avoid(&target),
+            Response::Done(_) if node.is_none() => {
+                lock(&self.known).preferred.get_or_insert_with(|| target.clone());
+            }
+            _ => {}
         }
         match self.leader_in(&response, &target) {
             Some(Target::Address(address)) => Response::Redirect(address),

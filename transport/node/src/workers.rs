@@ -1,13 +1,17 @@
 //! A limit on the threads that many drivers use together.
 
 use core::fmt;
+use core::time::Duration;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::error::NodeError;
+
+/// How long a task waits for the next job. Tokio starts another thread if the one of a task that has just ended isn't idle yet.
+const LINGER: Duration = Duration::from_millis(10);
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -15,13 +19,14 @@ type Job = Box<dyn FnOnce() + Send>;
 /// It's cheap to clone.
 ///
 /// Jobs wait in one queue, oldest first, which at most `threads` of tokio's blocking tasks drain. A driver has one job at a time, so a slow service occupies
-/// one thread, and a panic fails only its own driver. The waiting job of a dropped driver doesn't run. Without jobs, there are no tasks.
+/// one thread, and a panic fails only its own driver. The waiting job of a dropped driver doesn't run. A task ends after 10 ms without a job.
 #[derive(Clone)]
 pub struct Workers(Arc<Pool>);
 
 struct Pool {
     threads: usize,
     queue: Mutex<Queue>,
+    submitted: Condvar,
 }
 
 /// Invariant: there are no jobs without a task.
@@ -29,6 +34,8 @@ struct Pool {
 struct Queue {
     jobs: VecDeque<Job>,
     tasks: usize,
+    /// How many of them wait for a job.
+    idle: usize,
 }
 
 /// One of the pool's tasks. It is counted until it finds no job, or is dropped without having run.
@@ -37,13 +44,18 @@ struct Task(Option<Arc<Pool>>);
 impl Workers {
     /// Creates a pool of at most this many threads. Zero counts as one.
     pub fn new(threads: usize) -> Self {
-        Self(Arc::new(Pool { threads: threads.max(1), queue: Mutex::default() }))
+        Self(Arc::new(Pool { threads: threads.max(1), queue: Mutex::default(), submitted: Condvar::new() }))
     }
 
     /// Queues a job. It is dropped without running if the runtime shuts down.
     pub(crate) fn submit(&self, job: Job) -> Result<(), NodeError> {
         let mut queue = lock(&self.0.queue);
         queue.jobs.push_back(job);
+        if queue.jobs.len() <= queue.idle {
+            drop(queue);
+            self.0.submitted.notify_one();
+            return Ok(());
+        }
         if queue.tasks == self.0.threads {
             return Ok(());
         }
@@ -62,6 +74,10 @@ impl Task {
         let Some(pool) = self.0.take() else { return };
         loop {
             let mut queue = lock(&pool.queue);
+            queue.idle += 1;
+            let waited = pool.submitted.wait_timeout_while(queue, LINGER, |it| it.jobs.is_empty());
+            let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            queue.idle -= 1;
             let Some(job) = queue.jobs.pop_front() else {
                 queue.tasks -= 1;
                 return;

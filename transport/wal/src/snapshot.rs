@@ -77,10 +77,18 @@ impl FileSnapshotStore {
     /// # Errors
     /// [`WalError::Corrupt`], [`WalError::Newer`] or [`WalError::Io`].
     pub fn inspect(dir: impl AsRef<Path>) -> Result<Option<SnapshotMeta>, WalError> {
-        let path = dir.as_ref().join(NAME);
-        let file = open_if_exists(&ReadOnlyFiles, &path)
+        Self::inspect_file(dir.as_ref().join(NAME))
+    }
+
+    /// Like [`inspect`](Self::inspect), for one file, such as those of [`SharedSnapshots`](crate::SharedSnapshots).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn inspect_file(path: impl AsRef<Path>) -> Result<Option<SnapshotMeta>, WalError> {
+        let path = path.as_ref();
+        let file = open_if_exists(&ReadOnlyFiles, path)
             .map_err(WalError::io(format!("opening {}", path.display())))?;
-        file.map(|file| Ok(verify(&path, file)?.meta)).transpose()
+        file.map(|file| Ok(verify(path, file)?.meta)).transpose()
     }
 
     pub(crate) fn open_on(files: Arc<dyn Files>, dir: &Path, limit: u64) -> Result<Self, WalError> {

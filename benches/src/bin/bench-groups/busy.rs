@@ -37,15 +37,17 @@ const CASES: [(&str, &str, Case); 6] = [
 /// Commands per second, and CPU time per command in microseconds.
 type Round = (f64, f64);
 
-pub(crate) fn run(rounds: usize, time: Duration) -> Result<Vec<Figure>> {
-    let mut results = CASES.map(|_| Vec::new());
+pub(crate) fn run(rows: &str, rounds: usize, time: Duration) -> Result<Vec<Figure>> {
+    let cases: Vec<_> =
+        CASES.iter().filter(|(bench, name, _)| format!("{bench}: {name}").contains(rows)).collect();
+    let mut results = vec![Vec::new(); cases.len()];
     for _ in 0..rounds {
-        for ((.., case), results) in CASES.iter().zip(&mut results) {
+        for ((.., case), results) in cases.iter().zip(&mut results) {
             let data = app::directory()?;
             results.push(app::runtime()?.block_on(round(*case, data.path(), time))?);
         }
     }
-    let figures = CASES.iter().zip(results).flat_map(|((bench, name, _), results)| {
+    let figures = cases.iter().zip(results).flat_map(|((bench, name, _), results)| {
         let (rates, cpu): (Vec<_>, Vec<_>) = results.into_iter().unzip();
         let row = Row::new(bench, *name).with("callers", CALLERS as u64);
         [row.figure("commands", median(&rates), "1/s"), row.figure("CPU per command", median(&cpu), "µs")]

@@ -20,6 +20,12 @@ struct Args {
     /// Run only this part.
     #[arg(long)]
     only: Option<Part>,
+    /// Of the busy groups, only the rows whose name contains this.
+    #[arg(long, default_value = "")]
+    rows: String,
+    /// How often each of them runs.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
     /// Be a node: its data directory, its address, and all peers.
     #[arg(long, hide = true, num_args = 3)]
     node: Vec<String>,
@@ -42,8 +48,8 @@ fn main() -> Result<()> {
         write_all(&app::runtime()?.block_on(idle::run(groups, Duration::from_secs(seconds)))?, &mut out)?;
     }
     if args.only != Some(Part::Idle) {
-        let (rounds, millis) = if is_quick { (1, 200) } else { (5, 3000) };
-        write_all(&busy::run(rounds, Duration::from_millis(millis))?, &mut out)?;
+        let (rounds, millis) = if is_quick { (1, 200) } else { (args.rounds, 3000) };
+        write_all(&busy::run(&args.rows, rounds, Duration::from_millis(millis))?, &mut out)?;
     }
     Ok(())
 }

@@ -16,7 +16,6 @@ use super::RESTORING;
 use super::restore::names;
 use crate::backup::error::BackupError;
 use crate::backup::file::{BackupFile, BackupInfo};
-use crate::backup::snapshot_file;
 use crate::environment::Environment;
 use crate::error::StartError;
 use crate::groups::catalog::Key;
@@ -134,7 +133,7 @@ fn check_groups(directory: &Path, info: &mut DirectoryInfo) -> Result<(), Backup
     info.group_snapshots = Some(snapshots.len() as u64);
     let mut damaged = snapshots.iter().filter_map(|(key, name)| {
         let (file, group) = (folder.join(name), key.group());
-        snapshot_file::verify(&file).err().map(|error| format!("group {group}: {}: {error}", file.display()))
+        FileSnapshotStore::inspect_file(file).err().map(|error| format!("group {group}: {error}"))
     });
     info.problems.extend(damaged.by_ref().take(MAX_LISTED));
     if let more @ 1.. = damaged.count() {

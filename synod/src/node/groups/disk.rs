@@ -3,7 +3,7 @@
 use std::thread::JoinHandle;
 
 use synod_transport::ids::NodeId;
-use synod_transport::store::{LogStore as _, StoreError};
+use synod_transport::store::{LogStore as _, SnapshotStore as _, StoreError};
 
 use super::label::{self, Label, StoredLabel};
 use super::replica::{failed, is_damage};
@@ -82,6 +82,11 @@ impl Opener {
             {
                 return damaged("has lost its log");
             }
+            None if has_run(stores)? => {
+                return damaged(
+                    "has lost its log; without the folder `groups-snapshots`, the recovery keeps no group",
+                );
+            }
             // Smaller numbers stand for damaged replicas in a placement.
             None => (self.environment.random().map_err(|_| StartError::Random)? | 1 << 63, 0),
         };
@@ -98,4 +103,10 @@ impl Opener {
         (cluster == self.place.cluster || self.earlier_catalog().is_some())
             && (id == self.place.id || self.former.contains(&id))
     }
+}
+
+/// Whether the snapshots were taken by replicas. Those from a restore have no members.
+fn has_run(stores: &GroupStores) -> Result<bool, StartError> {
+    let Some(key) = stores.keys().into_iter().rfind(|key| *key != label::KEY) else { return Ok(false) };
+    Ok(stores.open(key)?.1.newest()?.is_some_and(|snapshot| snapshot.configuration.is_some()))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use synod_mux::Multiplexer;
@@ -34,6 +34,8 @@ pub(super) struct Host {
     pub(super) environment: Environment,
     pub(super) kinds: Vec<String>,
     pub(super) replicas: RwLock<Replicas>,
+    /// Those that lead although another replica should, as of the last look at all of them.
+    pub(super) misplaced: Mutex<Vec<Key>>,
     /// What the requests in progress cost.
     pub(super) bytes_in_flight: AtomicUsize,
     pub(super) is_disk_full: AtomicBool,

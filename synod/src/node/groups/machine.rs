@@ -32,7 +32,9 @@ pub(super) struct Shown {
 pub(super) struct Steered<L: Machine> {
     pub(super) inner: Quiescent<L, History>,
     pub(super) shown: Arc<Shown>,
-    /// How many usually stay.
+    /// Set by every step of any replica, and cleared by the node.
+    pub(super) any_step: Arc<AtomicBool>,
+    /// How many entries usually stay behind a snapshot.
     pub(super) keep_entries: u64,
 }
 
@@ -65,6 +67,10 @@ impl<L: ReplicatedLog<History>> Steered<L> {
         self.shown.leader.store(self.inner.protocol().leader().map_or(0, NodeId::get), Relaxed);
         self.shown.is_asleep.store(self.inner.is_asleep(), Relaxed);
         self.shown.has_worked.store(true, Relaxed);
+        // A load leaves the cache line to all cores.
+        if !self.any_step.load(Relaxed) {
+            self.any_step.store(true, Relaxed);
+        }
     }
 }
 

@@ -37,8 +37,6 @@ pub(super) struct Replica {
     /// What the catalog says: whether it is active, and whether it should lead.
     pub(super) is_active: AtomicBool,
     pub(super) is_preferred: AtomicBool,
-    /// Whether it has worked since its changes for watches were last trimmed.
-    pub(super) was_busy: AtomicBool,
     /// What its requests in progress cost.
     pub(super) bytes_in_flight: AtomicUsize,
 }
@@ -113,6 +111,7 @@ pub(super) struct Factory {
     /// For applications, and for snapshot stores.
     pub(super) workers: (Workers, Workers),
     pub(super) environment: Environment,
+    pub(super) any_step: Arc<AtomicBool>,
 }
 
 /// What a replica has besides its protocol.
@@ -174,7 +173,12 @@ impl Factory {
             Config { id: steps::id(key.member()), auto_campaign: true, seed, ..self.consensus.clone() };
         let inner = Quiescent::new(L::restore(config.clone(), history, &stored)?, &config);
         let (inner, shown) = (if is_eager { inner.eager() } else { inner }, Arc::<Shown>::default());
-        let machine = Steered { inner, shown: Arc::clone(&shown), keep_entries: config.keep_entries };
+        let machine = Steered {
+            inner,
+            shown: Arc::clone(&shown),
+            any_step: Arc::clone(&self.any_step),
+            keep_entries: config.keep_entries,
+        };
         let application = kind.create()?;
         let (feed, routes) = (application.feed(), port.routes());
         let (handle, driver) =
@@ -191,7 +195,6 @@ impl Factory {
             control: Box::new(driver.control()),
             is_active: false.into(),
             is_preferred: false.into(),
-            was_busy: false.into(),
             bytes_in_flight: 0.into(),
         };
         Ok((replica, Box::pin(driver.run())))

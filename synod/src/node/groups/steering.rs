@@ -1,8 +1,7 @@
 //! Lets the groups that this node leads follow the catalog: they change their members, and hand over to their preferred leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_transport::replication::News;
@@ -22,7 +21,7 @@ const TICKS: u32 = 8;
 const RETRY_TIMEOUTS: u32 = 8;
 
 /// The groups that are moving, according to the catalog.
-pub(super) type Moving = Arc<std::sync::Mutex<BTreeSet<Key>>>;
+pub(super) type Moving = Arc<Mutex<BTreeSet<Key>>>;
 
 pub(super) async fn run(host: Arc<Host>, moving: Moving) {
     let mut ticks = interval(host.election_timeout / TICKS);
@@ -36,11 +35,10 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
             _ = ticks.tick() => {
                 let now = Instant::now();
                 waiting.retain(|_, until| *until > now);
-                due.extend(moving.lock().unwrap_or_else(std::sync::PoisonError::into_inner).iter().copied());
+                due.extend(moving.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
                 tick = (tick + 1) % TICKS;
                 if tick == 0 {
-                    let is_misplaced = |it: &&Arc<Replica>| !it.is_preferred.load(Relaxed) && it.leads();
-                    due.extend(host.replicas().values().filter(is_misplaced).map(|it| it.key));
+                    due.extend(host.misplaced.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
                 }
             }
             Some((key, may_retry)) = running.next() => if may_retry {

@@ -1,7 +1,7 @@
 //! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, and limits the length of the shared log.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError};
 
 use metrics::gauge;
 use tokio::task::JoinSet;
@@ -28,6 +28,9 @@ pub(super) struct Upkeep {
     /// Whether the logs may have changed since they were measured.
     is_stale: bool,
     turn: u32,
+    any_step: Arc<AtomicBool>,
+    /// The version of the catalog and the number of replicas at the last tick.
+    seen: (u64, usize),
 }
 
 impl Upkeep {
@@ -38,40 +41,24 @@ impl Upkeep {
             compaction: JoinSet::new(),
             is_stale: true,
             turn: 0,
+            any_step: Arc::clone(&factory.any_step),
+            seen: (u64::MAX, 0),
         }
     }
 
     pub(super) fn tick(&mut self, stores: &GroupStores, failed: usize, is_damaged: bool) {
-        let (mut leading, mut following, mut leaderless, mut awake) = (0, 0, 0, 0);
         self.turn = (self.turn + 1) % SLOW_TICKS;
         // The next write also lets the log rewrite a damaged segment.
-        let mut has_worked = is_damaged;
-        for replica in self.host.replicas().values() {
-            let (shown, is_asleep) = (&replica.shown, replica.shown.is_asleep.load(Relaxed));
-            match shown.leader.load(Relaxed) {
-                0 => leaderless += 1,
-                _ if replica.leads() => leading += 1,
-                _ => following += 1,
-            }
-            awake += usize::from(!is_asleep);
-            if shown.has_worked.load(Relaxed) {
-                shown.has_worked.store(false, Relaxed);
-                replica.was_busy.store(true, Relaxed);
-                has_worked = true;
-            }
-            if self.turn == 0 {
-                replica.feed.trim(if replica.was_busy.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
-            }
-        }
+        let has_worked = self.any_step.swap(false, Relaxed) || is_damaged;
         self.is_stale |= has_worked;
         self.host.has_worked.fetch_or(has_worked, Relaxed);
         let node = self.host.place.id.get().to_string();
-        let states =
-            [("leading", leading), ("following", following), ("leaderless", leaderless), ("failed", failed)];
-        for (state, count) in states {
-            gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => state).set(count as f64);
+        // Looking at thousands of idle replicas would cost more than they do.
+        let seen = (self.host.catalog.version(), self.host.replicas().len());
+        if std::mem::replace(&mut self.seen, seen) != seen || has_worked || self.turn == 0 {
+            self.look_at_replicas(&node);
         }
-        gauge!(GROUPS_AWAKE, "node" => node.clone()).set(awake as f64);
+        gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => "failed").set(failed as f64);
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
         let is_full = self.host.default.is_full();
         self.host.is_disk_full.store(is_full, Relaxed);
@@ -83,6 +70,30 @@ impl Upkeep {
             let limit = self.host.options.max_log_bytes / if is_full { FULL_DIVISOR } else { 1 };
             self.compact(sizes, if is_damaged && self.turn == 0 { 0 } else { limit });
         }
+    }
+
+    fn look_at_replicas(&self, node: &str) {
+        let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
+        for replica in self.host.replicas().values() {
+            let shown = &replica.shown;
+            match shown.leader.load(Relaxed) {
+                0 => leaderless += 1,
+                _ if replica.leads() => leading += 1,
+                _ => following += 1,
+            }
+            awake += u32::from(!shown.is_asleep.load(Relaxed));
+            if replica.leads() && !replica.is_preferred.load(Relaxed) {
+                misplaced.push(replica.key);
+            }
+            if self.turn == 0 {
+                replica.feed.trim(if shown.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
+            }
+        }
+        *self.host.misplaced.lock().unwrap_or_else(PoisonError::into_inner) = misplaced;
+        for (state, count) in [("leading", leading), ("following", following), ("leaderless", leaderless)] {
+            gauge!(GROUP_REPLICAS, "node" => node.to_owned(), "state" => state).set(f64::from(count));
+        }
+        gauge!(GROUPS_AWAKE, "node" => node.to_owned()).set(f64::from(awake));
     }
 
     pub(super) async fn close(&mut self) {

@@ -127,6 +127,9 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
 
     let directory = data.path().join(survivor.to_string());
     in_directory(&directory, "127.0.0.1:0").recover().await.unwrap();
+    let without =
+        synod::Node::builder(&directory, List::default()).listen("127.0.0.1:0").start(Start::Existing);
+    assert!(without.await.unwrap_err().to_string().contains("add their kinds"));
     for length in [3, 4] {
         let node = alone(&directory).await;
         all_grow_to(&open(&node, 2).await, length).await;
