@@ -163,6 +163,7 @@ where
         self.service.workers = Some(service.clone());
         self.service.snapshot_workers = Some(snapshots.clone());
         self.snapshots.work_on(snapshots);
+        self.intake.pipelining = Some(service.pipelining());
         self
     }
 

@@ -8,6 +8,7 @@ use core::future::poll_fn;
 use core::task::Poll;
 
 use crate::options::{COST_BYTES, Options};
+use crate::pipelining::Pipelining;
 use crate::waiting::Proposals;
 
 /// How many bytes are proposed between two receipts. With a slow disk, a store would otherwise fill up, and its leader couldn't send
@@ -21,6 +22,8 @@ pub(crate) struct Intake {
     /// Whether the last answers went to several callers.
     has_many_callers: bool,
     gathering: Gathering,
+    /// If the driver is one of many.
+    pub(crate) pipelining: Option<Pipelining>,
 }
 
 /// How far the driver is in yielding before the next step.
@@ -68,7 +71,8 @@ impl Intake {
         proposals: &Proposals,
     ) -> impl FnMut(usize) -> bool + use<'a> {
         let free = options.max_proposals_in_flight.saturating_sub(proposals.in_flight());
-        let most = if self.unsynced < BYTES_PER_SYNC { options.max_batch.min(free) } else { 0 };
+        let is_allowed = self.pipelining.as_mut().is_none_or(|it| it.allows_step(proposals.in_flight()));
+        let most = if is_allowed && self.unsynced < BYTES_PER_SYNC { options.max_batch.min(free) } else { 0 };
         let window = options.max_bytes_in_flight.saturating_sub(proposals.bytes_in_flight());
         let (mut count, mut bytes, max_bytes) = (0, 0usize, options.max_batch_bytes);
         let is_alone = proposals.in_flight() == 0 && !self.has_many_callers;

@@ -14,6 +14,7 @@ mod gate;
 mod handle;
 mod intake;
 mod options;
+mod pipelining;
 mod queue;
 mod request;
 pub mod saving;

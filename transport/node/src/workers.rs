@@ -4,11 +4,13 @@ use core::fmt;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::error::NodeError;
+use crate::pipelining::Pipelining;
 
 /// How long a task waits for the next job. Tokio starts another thread if the one of a task that has just ended isn't idle yet.
 const LINGER: Duration = Duration::from_millis(10);
@@ -20,6 +22,9 @@ type Job = Box<dyn FnOnce() + Send>;
 ///
 /// Jobs wait in one queue, oldest first, which at most `threads` of tokio's blocking tasks drain. A driver has one job at a time, so a slow service occupies
 /// one thread, and a panic fails only its own driver. The waiting job of a dropped driver doesn't run. A task ends after 10 ms without a job.
+///
+/// While 32 or more drivers of a pool have proposals in flight, each waits for its last step before the next, unless it has 256 proposals in flight. That
+/// makes larger batches, and adds up to one round trip.
 #[derive(Clone)]
 pub struct Workers(Arc<Pool>);
 
@@ -27,6 +32,8 @@ struct Pool {
     threads: usize,
     queue: Mutex<Queue>,
     submitted: Condvar,
+    /// How many drivers have proposals in flight.
+    busy: Arc<AtomicUsize>,
 }
 
 /// Invariant: there are no jobs without a task.
@@ -44,7 +51,16 @@ struct Task(Option<Arc<Pool>>);
 impl Workers {
     /// Creates a pool of at most this many threads. Zero counts as one.
     pub fn new(threads: usize) -> Self {
-        Self(Arc::new(Pool { threads: threads.max(1), queue: Mutex::default(), submitted: Condvar::new() }))
+        Self(Arc::new(Pool {
+            threads: threads.max(1),
+            queue: Mutex::default(),
+            submitted: Condvar::new(),
+            busy: Arc::default(),
+        }))
+    }
+
+    pub(crate) fn pipelining(&self) -> Pipelining {
+        Pipelining::new(Arc::clone(&self.0.busy))
     }
 
     /// Queues a job. It is dropped without running if the runtime shuts down.
