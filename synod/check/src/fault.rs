@@ -39,9 +39,8 @@ synod_plant::faults! {
 
     /// Loses the locks and registers when a snapshot is restored.
     SnapshotWithoutBuiltins = "snapshot-without-builtins" breaks "nothing is lost"
-        edit("builtin::restore", "section.map(decode).transpose()", "Ok(None)")
-        edit("builtin::restore_streaming", "*self = state;", "*self = Self { locks: LockTable::default(), registers: CowMap::default() };
-            drop::<Self>(state);");
+        edit("builtin::replace", "*self = Self { catalog, mirror: self.mirror.take(), ..state };",
+            "*self = Self { catalog, mirror: self.mirror.take(), ..Self::default() };");
 
     /// A holder believes in its lease for three times its TTL.
     LongLease = "long-lease" breaks "a lock has one holder"
@@ -143,4 +142,33 @@ synod_plant::faults! {
     /// A disk that was full once counts as full until a restart.
     StayFull = "stay-full" breaks "writes resume without a restart"
         edit("node::upkeep::full::measure", "available < needed", "(was_full || available < needed)");
+
+    /// Answers a linearizable query to a group from the replica's own state.
+    StaleGroupQuery = "stale-group-query" breaks "reads are linearizable"
+        edit("node::groups::serve::request", "Consistency::Linearizable", "Consistency::Stale");
+
+    /// A node that restarts runs the replicas in its last snapshot of the catalog.
+    StartFromOldCatalog = "start-from-old-catalog" breaks "an erased replica never runs again"
+        edit("node::groups::keeper::register", "host.default.catch_up().await.is_ok()", "true");
+
+    /// The id of the newest group becomes free when that is deleted.
+    ReuseGroupId = "reuse-group-id" breaks "a deleted group is never revived"
+        edit("groups::catalog::apply", "self.names.remove(&record.definition.name);",
+            "self.names.remove(&record.definition.name); self.last_id -= u64::from(group == self.last_id);");
+
+    /// Stops a replica, and keeps its stores.
+    NeverErase = "never-erase" breaks "nothing is left of a deleted group"
+        edit("node::groups::keeper::follow_group", "self.unused.insert(key);", "");
+
+    /// Overlooks the stores of groups that were deleted while the node was down.
+    KeepOrphans = "keep-orphans" breaks "nothing is left of a deleted group"
+        edit("node::groups::keeper::run", "self.factory.stores.keys()", "Vec::<u64>::new()");
+
+    /// The catalog drops a leaving replica before its group has removed it.
+    DropLeavingEarly = "drop-leaving-early" breaks "a group survives the failure of one node"
+        edit("groups::catalog::add", "self.last_member = member;", "self.last_member = member; self.replicas.retain(Assignment::stays);");
+
+    /// A node that has lost its shared log is the same host as before.
+    KeepHostId = "keep-host-id" breaks "a replica never votes on what it has lost"
+        edit("node::groups::disk::claim", "self.environment.random().map_err(|_| StartError::Random)?", "self.place.id.get()");
 }

@@ -115,6 +115,15 @@ impl Events {
         self.report.clone()
     }
 
+    /// Adds what another history has counted.
+    pub(crate) fn absorb(&mut self, other: Report) {
+        other
+            .counters
+            .into_iter()
+            .for_each(|(name, count)| *self.report.counters.entry(name).or_default() += count);
+        self.report.digest = self.report.digest.rotate_left(1) ^ other.digest;
+    }
+
     /// Compares everything with the final content.
     pub(crate) fn check(&self, ledger: &[u64]) -> Result<(), String> {
         let positions: BTreeMap<u64, usize> = ledger.iter().copied().zip(1..).collect();

@@ -4,6 +4,7 @@ mod accidents;
 mod disks;
 mod episodes;
 mod fault;
+mod groups;
 mod history;
 mod ledger;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
@@ -32,12 +33,29 @@ pub struct Report {
 /// # Errors
 /// The first violation.
 pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
+    block_on(seed, fault, episodes::simulate(seed))
+}
+
+/// Runs one simulation with groups.
+///
+/// # Errors
+/// The first violation.
+pub fn run_groups(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
+    let gauges = groups::Gauges::default();
+    metrics::with_local_recorder(&gauges, || block_on(seed, fault, groups::simulate(seed, gauges.clone())))
+}
+
+fn block_on(
+    seed: u64,
+    fault: Option<Fault>,
+    simulation: impl Future<Output = Result<Report, String>>,
+) -> Result<Report, String> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true);
     #[cfg(tokio_unstable)]
     runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let runtime = runtime.build().map_err(|error| error.to_string())?;
-    synod_plant::with(fault.map(|fault| fault as u32), || runtime.block_on(episodes::simulate(seed)))
+    synod_plant::with(fault.map(|fault| fault as u32), || runtime.block_on(simulation))
 }
 
 /// The counter of each kind of episode. As many seeds in a row begin with all of them.
@@ -45,8 +63,22 @@ pub fn episodes() -> impl Iterator<Item = &'static str> {
     Episode::ALL.into_iter().map(Episode::name)
 }
 
+/// The same for the simulation with groups.
+pub fn group_episodes() -> impl Iterator<Item = &'static str> {
+    groups::Episode::ALL.into_iter().map(groups::Episode::name)
+}
+
+/// Whether only the simulation with groups can find this fault.
+pub fn needs_groups(fault: Fault) -> bool {
+    groups::Episode::revealing(fault).is_some()
+}
+
 /// The first of these seeds that reveals a fault, and the violation. To save time, it tries only runs that begin with a promising episode.
 pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> {
+    if let Some(episode) = groups::Episode::revealing(fault) {
+        let mut seeds = seeds.filter(|seed| groups::Episode::first_of(*seed) == episode);
+        return seeds.find_map(|seed| Some((seed, run_groups(seed, Some(fault)).err()?)));
+    }
     let episode = match fault {
         Fault::ProposalNotDone | Fault::BrokenNotDone | Fault::UpdateAgain => Episode::LostResponses,
         Fault::TrustSilence | Fault::NeverAvoid | Fault::SilentWatch => Episode::Isolation,

@@ -1,18 +1,27 @@
 //! `cargo xtask sim node`.
 
 use std::collections::BTreeMap;
+use std::num::NonZero;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
 
 use clap::Parser;
 use indicatif::ProgressBar;
-use synod_node_check::{Fault, find, run};
+use synod_node_check::{Fault, Report, find, needs_groups, run, run_groups};
+use tokio::time::Instant;
+use tracing_subscriber::fmt::format::Writer;
 
 /// Simulates real nodes under crashes, partitions, and lost, damaged and full disks.
 #[derive(Parser)]
 #[command(name = "cargo xtask sim node")]
 struct Flags {
+    /// Simulate many groups, which are created, moved and deleted. With --faults: plant only their faults.
+    #[arg(long)]
+    groups: bool,
+    /// How many threads run seeds. Default: one for each core.
+    #[arg(long)]
+    jobs: Option<NonZero<usize>>,
     /// How many seeds to run.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
@@ -27,6 +36,12 @@ struct Flags {
     only: Vec<Fault>,
 }
 
+impl Flags {
+    fn run(&self, seed: u64) -> Result<Report, String> {
+        if self.groups { run_groups(seed, None) } else { run(seed, None) }
+    }
+}
+
 fn fault(name: &str) -> Result<Fault, &'static str> {
     Fault::ALL.iter().copied().find(|fault| fault.name() == name).ok_or("src/fault.rs has no such fault")
 }
@@ -35,17 +50,28 @@ fn main() -> ExitCode {
     let flags = Flags::parse();
     let holds = match flags.seed {
         Some(seed) => {
-            tracing_subscriber::fmt().without_time().with_max_level(tracing::Level::DEBUG).init();
-            run(seed, None)
+            let timer: fn(&mut Writer<'_>) -> std::fmt::Result = simulated_time;
+            tracing_subscriber::fmt().with_timer(timer).with_max_level(tracing::Level::DEBUG).init();
+            flags
+                .run(seed)
                 .inspect(|report| println!("{report:#?}"))
                 .inspect_err(|violation| println!("{violation}"))
                 .is_ok()
         }
         None if !flags.only.is_empty() => plant(&flags.only, flags.seeds),
-        None if flags.faults => plant(Fault::ALL, flags.seeds),
-        None => sweep(flags.seeds),
+        None if flags.faults => {
+            let faults = Fault::ALL.iter().copied().filter(|fault| !flags.groups || needs_groups(*fault));
+            plant(&faults.collect::<Vec<_>>(), flags.seeds)
+        }
+        None => sweep(&flags),
     };
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// The seconds since the first message.
+fn simulated_time(out: &mut Writer<'_>) -> std::fmt::Result {
+    static ORIGIN: OnceLock<Instant> = OnceLock::new();
+    write!(out, "{:7.3}", ORIGIN.get_or_init(Instant::now).elapsed().as_secs_f64())
 }
 
 fn plant(faults: &[Fault], seeds: u64) -> bool {
@@ -62,17 +88,18 @@ fn plant(faults: &[Fault], seeds: u64) -> bool {
     found == faults.len()
 }
 
-fn sweep(seeds: u64) -> bool {
+fn sweep(flags: &Flags) -> bool {
+    let (seeds, mode) = (flags.seeds, if flags.groups { " --groups" } else { "" });
     let (next, progress) = (AtomicU64::new(0), ProgressBar::new(seeds));
     let totals = Mutex::new(BTreeMap::from([("violations", 0)]));
     let work = || {
         for seed in
             std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < seeds)
         {
-            let counters = run(seed, None).map_or_else(
+            let counters = flags.run(seed).map_or_else(
                 |violation| {
                     progress.suspend(|| {
-                        println!("{violation}; repeat it with: cargo xtask sim node --seed {seed}");
+                        println!("{violation}; repeat it with: cargo xtask sim node{mode} --seed {seed}");
                     });
                     BTreeMap::from([("violations", 1)])
                 },
@@ -83,7 +110,7 @@ fn sweep(seeds: u64) -> bool {
             progress.inc(1);
         }
     };
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = flags.jobs.or(std::thread::available_parallelism().ok()).map_or(1, usize::from);
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     progress.finish_and_clear();
     let totals = totals.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);

@@ -59,11 +59,11 @@ impl Process {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.as_ref().ok().cloned()
     }
 
-    fn replace(&self, state: Option<Result<LedgerNode, StartError>>) {
+    pub(crate) fn replace(&self, state: Option<Result<LedgerNode, StartError>>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 
-    fn take_error(&self) -> Option<StartError> {
+    pub(crate) fn take_error(&self) -> Option<StartError> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take_if(|state| state.is_err())?.err()
     }
 }
@@ -216,7 +216,7 @@ impl World {
     }
 }
 
-fn address(number: u32) -> SocketAddr {
+pub(crate) fn address(number: u32) -> SocketAddr {
     (Ipv4Addr::from_bits(127 << 24 | number), 7000).into()
 }
 

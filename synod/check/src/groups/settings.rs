@@ -1,0 +1,58 @@
+//! The options of a run, which all its nodes share.
+
+use std::time::Duration;
+
+use synod_transport::rng::Rng;
+
+use crate::history::History;
+use crate::planted::{NodeOptions, Protocol};
+use crate::world::ELECTION_TIMEOUT;
+
+pub(super) const REPLACE_AFTER: Duration = ELECTION_TIMEOUT.saturating_mul(5);
+/// Almost the longest that is allowed, because heartbeats take much of a run's time.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(160);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Settings {
+    /// Of the default group.
+    protocol: Protocol,
+    has_leases: bool,
+    max_log_bytes: Option<u64>,
+    has_frequent_snapshots: bool,
+    has_single_moves: bool,
+}
+
+impl Settings {
+    pub(super) fn choose(rng: &mut Rng, history: &History) -> Self {
+        let settings = Self {
+            protocol: if rng.below(2) == 0 { Protocol::Raft } else { Protocol::Paxos },
+            has_leases: rng.below(2) == 0,
+            max_log_bytes: (rng.below(3) == 0).then(|| rng.between(1, 300)),
+            has_frequent_snapshots: rng.below(3) == 0,
+            has_single_moves: rng.below(4) == 0,
+        };
+        tracing::info!(?settings);
+        if settings.has_leases {
+            history.lock().count("runs with leases");
+        }
+        if settings.max_log_bytes.is_some() {
+            history.lock().count("runs with short logs");
+        }
+        settings
+    }
+
+    pub(super) fn apply(self, options: &mut NodeOptions, votes: bool) {
+        (options.protocol, options.votes) = (self.protocol, votes);
+        options.consensus.election_timeout = ELECTION_TIMEOUT;
+        options.consensus.heartbeat_interval = HEARTBEAT_INTERVAL;
+        options.consensus.lease_drift_ppm = self.has_leases.then_some(1000);
+        options.groups.replace_after = REPLACE_AFTER;
+        options.groups.max_log_bytes = self.max_log_bytes.unwrap_or(options.groups.max_log_bytes);
+        if self.has_frequent_snapshots {
+            (options.consensus.keep_entries, options.driver.snapshot_after_commands) = (2, 10);
+        }
+        if self.has_single_moves {
+            options.groups.max_moves = 1;
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! What must hold some time after the faults have ended.
+
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
+
+use tokio::time::{Instant, sleep};
+
+use super::cluster::Cluster;
+use super::stores::replicas;
+use super::tenants::Tenants;
+use crate::planted::groups::{GroupInfo, ReplicaState};
+use crate::world::{ELECTION_TIMEOUT, RECOVERY, VOTERS};
+
+/// Ends all faults. Then all moves finish, the nodes have exactly the replicas in the catalog, and every group serves.
+pub(super) async fn settle(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
+    let ids = cluster.recover().await?;
+    eventually(async || {
+        // Waiting would hide the cause.
+        if cluster.history.lock().verdict().and(tenants.verdict()).is_err() {
+            return Ok(());
+        }
+        let groups = cluster.groups().list().await.map_err(|error| format!("no list of groups: {error}"))?;
+        check_catalog(&groups, tenants, &ids)?;
+        (0..).zip(&ids).try_for_each(|(at, id)| check_host(cluster, at, *id, &groups))?;
+        check_nodes(cluster, &ids).await
+    })
+    .await?;
+    cluster.history.lock().verdict().and(tenants.verdict())?;
+    cluster.damaged.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    tenants.serve(1).await
+}
+
+/// Each group is led by the replica that the catalog prefers.
+pub(super) async fn await_preferred_leaders(cluster: &Cluster) -> Result<(), String> {
+    let groups = cluster.groups();
+    eventually(async || {
+        for group in groups.list().await.map_err(|error| error.to_string())? {
+            let leader = groups.leader(&group.name).await.map_err(|error| error.to_string())?;
+            if !group.replicas.iter().any(|it| it.is_preferred_leader && it.node == Some(leader)) {
+                return Err(format!("node {leader} leads {group:?}"));
+            }
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the last error if the time is up.
+pub(super) async fn eventually(mut check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+    let deadline = Instant::now() + RECOVERY;
+    loop {
+        match check().await {
+            Err(why) if Instant::now() < deadline => tracing::debug!("waiting: {why}"),
+            outcome => return outcome,
+        }
+        sleep(ELECTION_TIMEOUT / 2).await;
+    }
+}
+
+fn check_catalog(groups: &[GroupInfo], tenants: &Tenants, ids: &[u64]) -> Result<(), String> {
+    let listed: BTreeSet<_> = groups.iter().map(|it| (it.id, it.name.as_str())).collect();
+    let expected: BTreeSet<_> = tenants.live().map(|it| (it.group.id, it.group.name)).collect();
+    if listed != expected {
+        return Err(format!("the groups are {listed:?} instead of {expected:?}"));
+    }
+    for group in groups {
+        let active = group.replicas.iter().filter(|it| it.state == ReplicaState::Active);
+        let nodes: BTreeSet<_> = active.filter_map(|it| it.node).filter(|it| ids.contains(it)).collect();
+        if [nodes.len(), group.replicas.len()] != [usize::from(group.wanted_replicas); 2] {
+            return Err(format!("the nodes are {ids:?}, and a group doesn't settle: {group:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_host(cluster: &mut Cluster, at: usize, id: u64, groups: &[GroupInfo]) -> Result<(), String> {
+    let own = groups.iter().filter(|group| group.replicas.iter().any(|it| it.node == Some(id)));
+    let (own, stores) = (BTreeSet::from_iter(own.map(|it| it.id)), replicas(&cluster.host(at).storage));
+    let stored: Vec<_> = stores.keys().map(|key| key.group()).collect();
+    if !stored.iter().eq(&own) {
+        return Err(format!("host {at} stores the groups {stored:?} instead of {own:?}"));
+    }
+    if stores.values().any(crate::planted::MemoryStorage::is_damaged) {
+        return Err(format!("host {at} still has a damaged replica"));
+    }
+    let running = cluster.gauges.count(id, &["leading", "following", "leaderless"]);
+    if running != Some(own.len() as f64) || cluster.gauges.failing().contains(&id) {
+        return Err(format!("host {at} runs {running:?} replicas for the groups {own:?}, or one has failed"));
+    }
+    Ok(())
+}
+
+/// All nodes are members, take replicas, and have about as many.
+async fn check_nodes(cluster: &Cluster, ids: &[u64]) -> Result<(), String> {
+    let nodes = cluster.groups().nodes().await.map_err(|error| format!("no list of nodes: {error}"))?;
+    let is_even = nodes.iter().all(|one| nodes.iter().all(|other| one.replicas <= other.replicas + 1));
+    let are_ready = nodes.iter().all(|it| ids.contains(&it.id) && it.is_up && !it.is_draining);
+    if nodes.len() != ids.len() || !are_ready || !is_even {
+        return Err(format!("the nodes are {ids:?}, but the catalog has {nodes:?}"));
+    }
+    let admin = cluster.operator.admin().with_timeout(RECOVERY);
+    let overview = admin.overview().await.map_err(|error| format!("no overview: {error}"))?;
+    let members: BTreeSet<_> = overview.members.iter().map(|it| (it.id, it.votes)).collect();
+    if members != (0..).zip(ids).map(|(at, id)| (*id, at < VOTERS)).collect() {
+        return Err(format!("the members are {members:?} instead of {ids:?}"));
+    }
+    // This changes nothing, and returns once the configuration is committed.
+    admin.add(overview.leader).await.map_err(|error| format!("the members don't settle: {error}"))
+}

@@ -1,0 +1,73 @@
+//! The application of each group: a ledger that also records what it applies. A deleted group can't be read, so that record is its final content.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use synod_service::{App, Queries, Query};
+
+use crate::ledger::{Content, Length};
+
+pub(super) const KIND: &str = "shard";
+
+thread_local! {
+    /// By group. A run has one thread, and a field wouldn't survive the restore of a snapshot.
+    static APPLIED: RefCell<BTreeMap<u64, Result<Vec<u64>, String>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Shard(Vec<u64>);
+
+impl App for Shard {
+    /// The id of the group that it is meant for, and a number that no other command to that group has.
+    type Command = (u64, u64);
+    /// The new length.
+    type Reply = usize;
+
+    fn apply(&mut self, (group, write): (u64, u64), _index: u64) -> usize {
+        self.0.push(write);
+        APPLIED.with_borrow_mut(|all| {
+            let applied = all.entry(group).or_insert(Ok(Vec::new()));
+            let Ok(longest) = applied else { return };
+            if longest.len() + 1 == self.0.len() {
+                longest.push(write);
+            }
+            if !longest.starts_with(&self.0) {
+                *applied = Err(format!("one replica has {:?}, and another {longest:?}", self.0));
+            }
+        });
+        self.0.len()
+    }
+
+    fn queries(queries: &mut Queries<Self>) {
+        queries.add::<Length>().add::<Content>();
+    }
+}
+
+impl Query<Shard> for Length {
+    const NAME: &str = "length";
+    type Reply = usize;
+
+    fn run(self, shard: &Shard) -> usize {
+        shard.0.len()
+    }
+}
+
+impl Query<Shard> for Content {
+    const NAME: &str = "content";
+    type Reply = Vec<u64>;
+
+    fn run(self, shard: &Shard) -> Vec<u64> {
+        shard.0.clone()
+    }
+}
+
+/// The longest content that any replica of a group has had. It is an error if they disagree, or if the group didn't begin empty.
+pub(super) fn applied(group: u64) -> Result<Vec<u64>, String> {
+    APPLIED.with_borrow(|all| all.get(&group).cloned().unwrap_or(Ok(Vec::new())))
+}
+
+/// Begins a run.
+pub(super) fn forget() {
+    APPLIED.with_borrow_mut(BTreeMap::clear);
+}
