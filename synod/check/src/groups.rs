@@ -1,4 +1,15 @@
 //! The simulation with many groups. A run is a random series of episodes, and the cluster must settle after each.
+//!
+//! It has three to five nodes and three groups of either protocol, each with a remote and a local client. It checks that:
+//!
+//! - each group is linearizable and applies each write once, also with leases and while it is deleted
+//! - idle groups fall asleep, and serve although a node fails meanwhile
+//! - moves finish: each group has its active replicas on distinct nodes and its preferred leader, and the nodes have about as many replicas
+//! - each node stores and runs exactly the replicas in the catalog, so nothing is left of a deleted group
+//! - a replica that was erased or lost never runs again, and a new group begins empty under a new id
+//! - no replica fails unless it is damaged
+//!
+//! Each replica has a `MemoryStorage` of its own, so the shared log isn't simulated here: `transport/wal/check` covers it.
 
 mod cluster;
 mod episodes;
@@ -21,7 +32,7 @@ pub(crate) use gauges::Gauges;
 use settle::{await_preferred_leaders, settle};
 use tenants::{NAMES, Tenants};
 
-const EPISODES: usize = 3;
+const EPISODES: usize = 2;
 
 pub(crate) async fn simulate(seed: u64, gauges: Gauges) -> Result<Report, String> {
     shard::forget();

@@ -63,11 +63,6 @@ pub fn episodes() -> impl Iterator<Item = &'static str> {
     Episode::ALL.into_iter().map(Episode::name)
 }
 
-/// The same for the simulation with groups.
-pub fn group_episodes() -> impl Iterator<Item = &'static str> {
-    groups::Episode::ALL.into_iter().map(groups::Episode::name)
-}
-
 /// Whether only the simulation with groups can find this fault.
 pub fn needs_groups(fault: Fault) -> bool {
     groups::Episode::revealing(fault).is_some()

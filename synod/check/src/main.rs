@@ -25,8 +25,11 @@ struct Flags {
     /// How many seeds to run.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
+    /// The first of them.
+    #[arg(long, default_value_t = 0, conflicts_with = "faults")]
+    from: u64,
     /// Run only this seed, and print what the nodes log.
-    #[arg(long, conflicts_with_all = ["seeds", "faults"])]
+    #[arg(long, conflicts_with_all = ["seeds", "from", "faults"])]
     seed: Option<u64>,
     /// Plant each fault in turn, and show the first seed that reveals it.
     #[arg(long)]
@@ -90,11 +93,11 @@ fn plant(faults: &[Fault], seeds: u64) -> bool {
 
 fn sweep(flags: &Flags) -> bool {
     let (seeds, mode) = (flags.seeds, if flags.groups { " --groups" } else { "" });
-    let (next, progress) = (AtomicU64::new(0), ProgressBar::new(seeds));
+    let (next, progress) = (AtomicU64::new(flags.from), ProgressBar::new(seeds));
     let totals = Mutex::new(BTreeMap::from([("violations", 0)]));
     let work = || {
-        for seed in
-            std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < seeds)
+        for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
+            .take_while(|seed| *seed < flags.from.saturating_add(seeds))
         {
             let counters = flags.run(seed).map_or_else(
                 |violation| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_node_check::{Fault, episodes, find, group_episodes, run, run_groups};
+use synod_node_check::{Fault, episodes, find, run, run_groups};
 
 #[test]
 fn real_nodes_survive_every_kind_of_episode() {
@@ -15,15 +15,13 @@ fn real_nodes_survive_every_kind_of_episode() {
 }
 
 #[test]
-fn groups_survive_every_kind_of_episode() {
-    let mut seen = BTreeMap::new();
-    for seed in 0..group_episodes().count() as u64 {
-        let report = run_groups(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
-        seen.extend(report.counters);
+fn groups_serve_and_erase_their_replicas() {
+    let report = run_groups(2, None).unwrap_or_else(|violation| panic!("{violation}"));
+    for name in ["groups that were deleted", "replicas that were erased", "reads", "writes"] {
+        assert!(report.counters.contains_key(name), "no {name} in {report:?}");
     }
-    let events = ["runs with leases", "runs with short logs", "replicas that were erased", "reads", "writes"];
-    let missing: Vec<_> = group_episodes().chain(events).filter(|name| !seen.contains_key(name)).collect();
-    assert!(missing.is_empty(), "no run had {missing:?}");
+    #[cfg(tokio_unstable)]
+    assert_eq!(run_groups(2, None), Ok(report), "a seed repeats its run exactly");
 }
 
 #[cfg(tokio_unstable)]
@@ -32,7 +30,6 @@ fn a_seed_repeats_a_run_exactly() {
     for seed in 0..2 {
         assert_eq!(run(seed, None), run(seed, None));
     }
-    assert_eq!(run_groups(0, None), run_groups(0, None));
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) enum Episode {
 }
 
 impl Episode {
-    pub(crate) const ALL: [Self; 11] = [
+    const ALL: [Self; 11] = [
         Self::Chaos,
         Self::Sleep,
         Self::Churn,
@@ -61,7 +61,7 @@ impl Episode {
         }
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Chaos => "episodes of crashes, partitions and slow disks",
             Self::Sleep => "episodes in which a node fails while all groups sleep",

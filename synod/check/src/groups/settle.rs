@@ -20,6 +20,7 @@ pub(super) async fn settle(cluster: &mut Cluster, tenants: &mut Tenants) -> Resu
             return Ok(());
         }
         let groups = cluster.groups().list().await.map_err(|error| format!("no list of groups: {error}"))?;
+        tenants.delete_strays(&groups).await?;
         check_catalog(&groups, tenants, &ids)?;
         (0..).zip(&ids).try_for_each(|(at, id)| check_host(cluster, at, *id, &groups))?;
         check_nodes(cluster, &ids).await
@@ -93,6 +94,10 @@ fn check_host(cluster: &mut Cluster, at: usize, id: u64, groups: &[GroupInfo]) -
 /// All nodes are members, take replicas, and have about as many.
 async fn check_nodes(cluster: &Cluster, ids: &[u64]) -> Result<(), String> {
     let nodes = cluster.groups().nodes().await.map_err(|error| format!("no list of nodes: {error}"))?;
+    for node in nodes.iter().filter(|it| it.is_draining) {
+        cluster.history.lock().count("drains that a late request has begun again");
+        cluster.groups().undrain(node.id).await.map_err(|error| error.to_string())?;
+    }
     let is_even = nodes.iter().all(|one| nodes.iter().all(|other| one.replicas <= other.replicas + 1));
     let are_ready = nodes.iter().all(|it| ids.contains(&it.id) && it.is_up && !it.is_draining);
     if nodes.len() != ids.len() || !are_ready || !is_even {

@@ -7,13 +7,14 @@ use synod_service::{CallError, Client};
 use synod_transport::rng::Rng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, Entrances, seeds};
 use super::shard::{KIND, Shard, applied};
 use super::users::{Group, User};
 use crate::history::History;
 use crate::ledger::Content;
-use crate::planted::groups::{GroupError, GroupSpec, Groups};
+use crate::planted::groups::{GroupError, GroupInfo, GroupSpec, Groups};
 use crate::planted::{Protocol, Remote};
 use crate::world::RECOVERY;
 
@@ -109,6 +110,15 @@ impl Tenants {
         }
     }
 
+    /// A late duplicate of a request creates a group with a new id, if its name is free again.
+    pub(super) async fn delete_strays(&self, groups: &[GroupInfo]) -> Result<(), String> {
+        for stray in groups.iter().filter(|group| self.all.iter().all(|it| it.group.id != group.id)) {
+            self.history.lock().count("groups that a late request has created");
+            self.operator.delete(&stray.name).await.map_err(|error| format!("{stray:?} stays: {error}"))?;
+        }
+        Ok(())
+    }
+
     /// Replaces the groups that wouldn't survive the loss of a disk.
     pub(super) async fn make_redundant(&mut self) -> Result<(), String> {
         let names: Vec<_> = self.live().filter(|it| it.replicas < 3).map(|it| it.group.name).collect();
@@ -167,13 +177,17 @@ impl Tenants {
     }
 
     async fn request(&self, name: &str, spec: GroupSpec) -> Result<u64, String> {
-        let deadline = tokio::time::Instant::now() + RECOVERY;
+        let deadline = Instant::now() + RECOVERY;
         loop {
             match self.operator.create(name, spec.clone()).await {
                 Ok(info) => return Ok(info.id),
                 // Nodes are down or draining.
-                Err(GroupError::TooFewNodes { .. }) if tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(RECOVERY / 100).await;
+                Err(GroupError::TooFewNodes { .. }) if Instant::now() < deadline => {
+                    sleep(RECOVERY / 100).await;
+                }
+                Err(GroupError::Exists(_)) if Instant::now() < deadline => {
+                    self.delete_strays(&self.operator.list().await.map_err(|error| error.to_string())?)
+                        .await?;
                 }
                 Err(error) => return Err(format!("the group {name:?} can't be created: {error}")),
             }
