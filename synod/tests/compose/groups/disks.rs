@@ -1,7 +1,9 @@
 //! Groups in real data directories.
 
 use std::fs;
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use synod::groups::GroupSpec;
 use synod::{Client, NodeBuilder, Start};
@@ -41,10 +43,10 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-fn flip_byte(file: &Path, offset: usize) {
-    let mut bytes = fs::read(file).unwrap();
-    bytes[offset] ^= 0xff;
-    fs::write(file, bytes).unwrap();
+fn flip_byte(path: &Path, offset: u64) {
+    let (mut file, mut byte) = (fs::File::options().read(true).write(true).open(path).unwrap(), [0]);
+    file.seek(SeekFrom::Start(offset)).and_then(|_| file.read_exact(&mut byte)).unwrap();
+    file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(&[!byte[0]])).unwrap();
 }
 
 #[tokio::test]
@@ -132,4 +134,58 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
         assert!(lost.to_string().contains("no data of the group"), "{lost}");
         node.stop().await;
     }
+}
+
+#[tokio::test]
+async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
+    let data = tempfile::tempdir().unwrap();
+    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.disk.scrub_interval = Duration::ZERO);
+    let node = node.start(Start::Found).await.unwrap();
+    let clients = create(&node.groups(), 2).await;
+    let segment = files(&data.path().join("groups-log")).remove(0);
+    flip_byte(&segment, 200);
+    eventually(async || !segment.exists()).await;
+    all_grow_to(&clients, 2).await;
+    node.stop().await;
+
+    assert_eq!(files(&data.path().join("damaged/1/groups-log")).len(), 1);
+    let node = alone(data.path()).await;
+    all_grow_to(&open(&node, 2).await, 3).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_old_copy_of_the_shared_log_never_votes() {
+    let data = tempfile::tempdir().unwrap();
+    let (mut nodes, log, copy) =
+        (three(data.path(), u64::MAX).await, data.path().join("2/groups-log"), data.path().join("copy"));
+    let groups = nodes[0].groups();
+    let clients = create(&groups, 1).await;
+    fs::create_dir(&copy).unwrap();
+    for file in files(&log) {
+        fs::copy(&file, copy.join(file.file_name().unwrap())).unwrap();
+    }
+    // Only the generations of the three logs change the catalog now.
+    let (before, mut length) = (nodes[0].status().committed, 1);
+    eventually(async || {
+        length += 1;
+        all_grow_to(&clients, length).await;
+        nodes[0].status().committed >= before + 6
+    })
+    .await;
+    let old = nodes.pop().unwrap();
+    old.stop().await;
+    fs::remove_dir_all(&log).and_then(|()| fs::rename(&copy, &log)).unwrap();
+
+    let start = || in_directory(&data.path().join("2"), old.address()).start(Start::Existing);
+    let reason = soon(start().await.unwrap().stopped()).await.unwrap();
+    assert!(reason.contains("`groups-log` is older"), "{reason}");
+    let _new = start().await.unwrap();
+    assert!(data.path().join("2/damaged/1/groups-log").exists());
+    // Until the node has registered its new log, the catalog still lists the old replica as active.
+    let registered = nodes[0].status().committed;
+    eventually(async || nodes[0].status().committed >= registered + 2).await;
+    settled_on(&groups, |_| true).await;
+    nodes[1].stop().await;
+    all_grow_to(&clients, length + 1).await;
 }
