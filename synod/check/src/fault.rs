@@ -149,7 +149,7 @@ synod_plant::faults! {
 
     /// A node that restarts runs the replicas in its last snapshot of the catalog.
     StartFromOldCatalog = "start-from-old-catalog" breaks "an erased replica never runs again"
-        edit("node::groups::keeper::register", "self.host.default.catch_up().await.is_ok()", "true");
+        edit("node::groups::registration::register", "host.default.catch_up().await.is_ok()", "true");
 
     /// The id of the newest group becomes free when that is deleted.
     ReuseGroupId = "reuse-group-id" breaks "a deleted group is never revived"
