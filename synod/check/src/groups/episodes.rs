@@ -168,7 +168,8 @@ async fn miss_deletion(cluster: &mut Cluster, tenants: &mut Tenants, at: usize) 
     cluster.snapshot(at).await;
     fail(cluster, at);
     tenants.delete(name).await?;
-    let is_created_early = cluster.pick(2) == 0;
+    // The node may count as lost by now, and then it takes no replica.
+    let is_created_early = cluster.pick(2) == 0 && cluster.size > VOTERS;
     if is_created_early {
         tenants.create(name).await?;
     }
