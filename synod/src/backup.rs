@@ -11,8 +11,11 @@
 mod client;
 pub(crate) mod error;
 pub(crate) mod file;
+mod groups;
 pub(crate) mod message;
+pub(crate) mod parallel;
 pub(crate) mod server;
+mod transfer;
 
 pub use crate::node::directory::inspect::{DirectoryInfo, Inspection, inspect};
 pub use crate::node::directory::restore::restore;
