@@ -1,23 +1,35 @@
 //! `cargo xtask sim node`.
 
 use std::collections::BTreeMap;
+use std::num::NonZero;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
 
 use clap::Parser;
 use indicatif::ProgressBar;
-use synod_node_check::{Fault, find, run};
+use synod_node_check::{Fault, Report, find, needs_groups, run, run_groups};
+use tokio::time::Instant;
+use tracing_subscriber::fmt::format::Writer;
 
 /// Simulates real nodes under crashes, partitions, and lost, damaged and full disks.
 #[derive(Parser)]
 #[command(name = "cargo xtask sim node")]
 struct Flags {
+    /// Simulate many groups, which are created, moved and deleted. With --faults: plant only their faults.
+    #[arg(long)]
+    groups: bool,
+    /// How many threads run seeds. Default: one for each core.
+    #[arg(long)]
+    jobs: Option<NonZero<usize>>,
     /// How many seeds to run.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
+    /// The first of them.
+    #[arg(long, default_value_t = 0, conflicts_with = "faults")]
+    from: u64,
     /// Run only this seed, and print what the nodes log.
-    #[arg(long, conflicts_with_all = ["seeds", "faults"])]
+    #[arg(long, conflicts_with_all = ["seeds", "from", "faults"])]
     seed: Option<u64>,
     /// Plant each fault in turn, and show the first seed that reveals it.
     #[arg(long)]
@@ -25,6 +37,12 @@ struct Flags {
     /// Plant only the faults with these names.
     #[arg(long, requires = "faults", value_delimiter = ',', value_parser = fault)]
     only: Vec<Fault>,
+}
+
+impl Flags {
+    fn run(&self, seed: u64) -> Result<Report, String> {
+        if self.groups { run_groups(seed, None) } else { run(seed, None) }
+    }
 }
 
 fn fault(name: &str) -> Result<Fault, &'static str> {
@@ -35,17 +53,28 @@ fn main() -> ExitCode {
     let flags = Flags::parse();
     let holds = match flags.seed {
         Some(seed) => {
-            tracing_subscriber::fmt().without_time().with_max_level(tracing::Level::DEBUG).init();
-            run(seed, None)
+            let timer: fn(&mut Writer<'_>) -> std::fmt::Result = simulated_time;
+            tracing_subscriber::fmt().with_timer(timer).with_max_level(tracing::Level::DEBUG).init();
+            flags
+                .run(seed)
                 .inspect(|report| println!("{report:#?}"))
                 .inspect_err(|violation| println!("{violation}"))
                 .is_ok()
         }
         None if !flags.only.is_empty() => plant(&flags.only, flags.seeds),
-        None if flags.faults => plant(Fault::ALL, flags.seeds),
-        None => sweep(flags.seeds),
+        None if flags.faults => {
+            let faults = Fault::ALL.iter().copied().filter(|fault| !flags.groups || needs_groups(*fault));
+            plant(&faults.collect::<Vec<_>>(), flags.seeds)
+        }
+        None => sweep(&flags),
     };
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// The seconds since the first message.
+fn simulated_time(out: &mut Writer<'_>) -> std::fmt::Result {
+    static ORIGIN: OnceLock<Instant> = OnceLock::new();
+    write!(out, "{:7.3}", ORIGIN.get_or_init(Instant::now).elapsed().as_secs_f64())
 }
 
 fn plant(faults: &[Fault], seeds: u64) -> bool {
@@ -62,17 +91,18 @@ fn plant(faults: &[Fault], seeds: u64) -> bool {
     found == faults.len()
 }
 
-fn sweep(seeds: u64) -> bool {
-    let (next, progress) = (AtomicU64::new(0), ProgressBar::new(seeds));
+fn sweep(flags: &Flags) -> bool {
+    let (seeds, mode) = (flags.seeds, if flags.groups { " --groups" } else { "" });
+    let (next, progress) = (AtomicU64::new(flags.from), ProgressBar::new(seeds));
     let totals = Mutex::new(BTreeMap::from([("violations", 0)]));
     let work = || {
-        for seed in
-            std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < seeds)
+        for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
+            .take_while(|seed| *seed < flags.from.saturating_add(seeds))
         {
-            let counters = run(seed, None).map_or_else(
+            let counters = flags.run(seed).map_or_else(
                 |violation| {
                     progress.suspend(|| {
-                        println!("{violation}; repeat it with: cargo xtask sim node --seed {seed}");
+                        println!("{violation}; repeat it with: cargo xtask sim node{mode} --seed {seed}");
                     });
                     BTreeMap::from([("violations", 1)])
                 },
@@ -83,7 +113,7 @@ fn sweep(seeds: u64) -> bool {
             progress.inc(1);
         }
     };
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = flags.jobs.or(std::thread::available_parallelism().ok()).map_or(1, usize::from);
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     progress.finish_and_clear();
     let totals = totals.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_node_check::{Fault, episodes, find, run};
+use synod_node_check::{Fault, episodes, find, run, run_groups};
 
 #[test]
 fn real_nodes_survive_every_kind_of_episode() {
@@ -12,6 +12,16 @@ fn real_nodes_survive_every_kind_of_episode() {
     }
     let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
     assert!(missing.is_empty(), "no run had {missing:?}");
+}
+
+#[test]
+fn groups_serve_and_erase_their_replicas() {
+    let report = run_groups(2, None).unwrap_or_else(|violation| panic!("{violation}"));
+    for name in ["groups that were deleted", "replicas that were erased", "reads", "writes"] {
+        assert!(report.counters.contains_key(name), "no {name} in {report:?}");
+    }
+    #[cfg(tokio_unstable)]
+    assert_eq!(run_groups(2, None), Ok(report), "a seed repeats its run exactly");
 }
 
 #[cfg(tokio_unstable)]
