@@ -1,15 +1,13 @@
 //! Checks a run: is the history linearizable, does every acknowledged write exist, and do all nodes agree?
 
-use std::time::Duration;
-
-use synod_kv::client::Client;
+use anyhow::Context as _;
 use synod_rig::history::lost_writes;
 use synod_rig::stage::Stage;
 use synod_sim::linear::{Answer, Failure, Kind, Operation, check};
 
 use super::calls::Call;
 use super::cluster::Cluster;
-use super::workload::{key_name, text};
+use super::workload::{Client, Key, key_name, read, read_stale, text};
 use super::{Args, Run, faults};
 
 /// The value of a key at the end.
@@ -29,12 +27,17 @@ pub(super) struct Findings {
     pub(super) lost: Vec<String>,
     /// Keys whose values differ between nodes.
     pub(super) differing: Vec<String>,
+    /// Replicas and leaders of groups that aren't where they belong.
+    pub(super) misplaced: Vec<String>,
 }
 
 impl Findings {
     /// Whether nothing is wrong.
     pub(super) fn is_empty(&self) -> bool {
-        self.offence.is_none() && self.lost.is_empty() && self.differing.is_empty()
+        self.offence.is_none()
+            && self.lost.is_empty()
+            && self.differing.is_empty()
+            && self.misplaced.is_empty()
     }
 }
 
@@ -47,29 +50,54 @@ pub(super) async fn read_everything(
     calls: &mut Vec<Call>,
 ) -> anyhow::Result<Vec<End>> {
     faults::level(cluster).await?;
-    let clients: Vec<_> =
-        cluster.addresses().into_iter().map(|node| Client::new([node], Duration::from_secs(10))).collect();
+    let clients: Vec<_> = cluster.addresses().into_iter().map(|node| synod::connect([node])).collect();
     let mut ends = Vec::new();
     for key in (0..usize::try_from(args.keys)?).map(key_name) {
         let mut value = None;
         for (id, client) in (args.clients..).zip(&clients) {
-            let invoke = stage.nanos();
-            value = client.get(&key).await?.as_ref().map(text);
-            let ended = stage.nanos();
-            let (key, result) = (key.clone(), Answer::Value(value.clone()));
-            let complete = Some(ended);
-            let operation = Operation { client: id, key, kind: Kind::Get, invoke, complete, result };
-            calls.push(Call { operation, ended, refused: false });
+            value = read_last(id, client, &key, stage, calls).await?;
         }
         ends.push(End { key, value, nodes: Vec::new() });
     }
     faults::level(cluster).await?;
     for end in &mut ends {
         for client in &clients {
-            end.nodes.push(client.get_stale(&end.key).await?.as_ref().map(text));
+            end.nodes.push(read_stale(client, &end.key).await?.as_ref().map(text));
         }
     }
     Ok(ends)
+}
+
+/// Reads these keys of further groups. The reads become part of the history.
+pub(super) async fn read_groups(
+    id: u64,
+    keys: Vec<Key>,
+    stage: &Stage,
+    calls: &mut Vec<Call>,
+) -> anyhow::Result<Vec<End>> {
+    let mut ends = Vec::new();
+    for Key { name, client, .. } in keys {
+        let value = read_last(id, &client, &name, stage, calls).await?;
+        ends.push(End { key: name, value, nodes: Vec::new() });
+    }
+    Ok(ends)
+}
+
+async fn read_last(
+    id: u64,
+    client: &Client,
+    key: &str,
+    stage: &Stage,
+    calls: &mut Vec<Call>,
+) -> anyhow::Result<Option<String>> {
+    let invoke = stage.nanos();
+    let value =
+        read(client, key).await.with_context(|| format!("the last read of {key}"))?.as_ref().map(text);
+    let ended = stage.nanos();
+    let (key, result) = (key.to_owned(), Answer::Value(value.clone()));
+    let operation = Operation { client: id, key, kind: Kind::Get, invoke, complete: Some(ended), result };
+    calls.push(Call { operation, ended, refused: false });
+    Ok(value)
 }
 
 /// Checks a run.
@@ -79,5 +107,5 @@ pub(super) fn check_run(run: &Run, ends: &[End]) -> Findings {
     let differs = |end: &&End| end.nodes.iter().any(|value| *value != end.value);
     let describe = |end: &End| format!("{}: {:?}, by node {:?}", end.key, end.value, end.nodes);
     let differing = ends.iter().filter(differs).map(describe).collect();
-    Findings { offence: check(&run.history).err(), lost, differing }
+    Findings { offence: check(&run.history).err(), lost, differing, misplaced: Vec::new() }
 }

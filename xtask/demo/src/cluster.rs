@@ -10,6 +10,7 @@ use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use synod::Protocol;
 
+use super::processes::Role;
 use super::traces;
 
 /// The server's program, and where a run leaves its files.
@@ -24,6 +25,12 @@ impl Files {
         let server = std::env::current_exe()?;
         let target = server.ancestors().nth(2).context("programs are in a folder of the target folder")?;
         Ok(Self { folder: target.join("demo"), server })
+    }
+
+    /// Removes the data directories of the nodes.
+    pub(super) fn remove_data(&self) -> anyhow::Result<()> {
+        let data = self.folder.join("data");
+        fs::remove_dir_all(&data).with_context(|| format!("removing {}", data.display()))
     }
 }
 
@@ -55,6 +62,7 @@ pub(super) fn remove_own(folder: &Path) -> std::io::Result<()> {
 /// Nodes on loopback, numbered from 0. Their ids are one higher.
 pub(super) struct Cluster {
     server: PathBuf,
+    role: Role,
     protocol: Protocol,
     folder: PathBuf,
     trace: PathBuf,
@@ -69,12 +77,13 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts the first node with an empty data folder. Others join later.
-    pub(super) fn start(files: &Files, protocol: Protocol, trace: &Path) -> anyhow::Result<Self> {
+    pub(super) fn start(files: &Files, role: Role, protocol: Protocol, trace: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(&files.folder)?;
         clear(&files.folder).context("cannot remove the files of the previous run")?;
         traces::clear(trace)?;
         let mut cluster = Self {
             server: files.server.clone(),
+            role,
             protocol,
             folder: files.folder.clone(),
             trace: trace.to_owned(),
@@ -129,7 +138,7 @@ impl Cluster {
             OpenOptions::new().create(true).append(true).open(self.folder.join(format!("{name}.log")))?;
         let mut command = Command::new(&self.server);
         let address = self.addresses.get(node).with_context(|| format!("there is no {name}"))?;
-        command.args(["--role", "kv-node", "--engine", &self.protocol.to_string(), "--"]);
+        command.args(["--role", &self.role.name()?, "--engine", &self.protocol.to_string(), "--"]);
         command.arg(self.folder.join("data").join(&name)).arg(address.to_string());
         let start = self.starts.get_mut(node).with_context(|| format!("there is no {name}"))?;
         *start += 1;

@@ -2,12 +2,13 @@
 //!
 //! In reading order: `cluster` runs the processes, `workload` is the clients, `calls` records what they did, `faults`
 //! kills and pauses processes meanwhile, `audit` checks the history, `report` prints it, and `traces` reads what the
-//! processes recorded. `locks` is a scenario of its own, and so is `registers`.
+//! processes recorded. `locks`, `registers` and `groups` are scenarios of their own.
 
 mod audit;
 mod calls;
 mod cluster;
 mod faults;
+mod groups;
 mod locks;
 mod node;
 mod page;
@@ -17,10 +18,10 @@ mod report;
 mod traces;
 mod workload;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::Parser;
 use rustix::process::Signal;
 use synod::Protocol;
@@ -37,10 +38,11 @@ use processes::Role;
 #[derive(Parser)]
 #[command(name = "cargo xtask demo", bin_name = "cargo xtask demo")]
 struct Args {
-    /// How long the clients run, in seconds.
+    /// How long the clients run, in seconds. With groups, they run at least until all changes are done.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(5..=40))]
     seconds: u64,
-    /// Number of nodes.
+    /// Number of nodes. With groups, the default is 5.
+    #[arg(default_value_if("scenario", "groups", "5"))]
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=7))]
     nodes: u64,
     /// What happens to the nodes.
@@ -52,7 +54,8 @@ struct Args {
     /// Number of concurrent clients.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=64))]
     clients: u64,
-    /// Number of keys they share.
+    /// Number of keys they share. With groups, it is for each, and the default is 2.
+    #[arg(default_value_if("scenario", "groups", "2"))]
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1000))]
     keys: u64,
     /// Seed for the random requests of the clients.
@@ -107,6 +110,8 @@ enum Scenario {
     RollingReplace,
     /// Processes append to a file, and only one of them has the lock. They are paused or killed, and so is the leader of the lock service.
     Locks,
+    /// 64 groups of both protocols. Nodes are killed, one is added, and one is drained and removed.
+    Groups,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -163,8 +168,8 @@ async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<(
         (Role::RegisterNode, [folder, number, port, nodes @ ..]) => {
             registers::serve(folder, number.parse()?, port, nodes).await
         }
-        (Role::KvNode, [data, address, trace, seeds @ ..]) => {
-            node::serve(engine, data, address, trace, seeds).await
+        (Role::KvNode | Role::GroupNode, [data, address, trace, seeds @ ..]) => {
+            node::serve(engine, role, data, address, trace, seeds).await
         }
         _ => bail!("arguments are missing"),
     }
@@ -179,12 +184,15 @@ async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {
         return locks::show(&files.folder.join("locks"), args).await;
     }
     let folder = args.trace.clone().unwrap_or_else(|| files.folder.join("trace"));
-    let mut cluster = Cluster::start(files, args.engine.protocol(), &folder)?;
+    if args.scenario == Scenario::Groups {
+        return groups::show(args, files, &folder).await;
+    }
+    let mut cluster = Cluster::start(files, Role::KvNode, args.engine.protocol(), &folder)?;
     let stage = Stage::new(Duration::from_secs(args.seconds));
     workload::build(&mut cluster, usize::try_from(args.nodes)?).await?;
     stage.say(format_args!("started {} nodes; their files are in {}", args.nodes, files.folder.display()));
 
-    let clients = workload::Clients::start(args, &cluster, &stage)?;
+    let clients = workload::Clients::start(args, &cluster, &[], &stage).await?;
     let played = match args.scenario {
         Scenario::Faults => faults::play(&mut cluster, &stage).await?,
         _ => faults::replace_all(&mut cluster, &stage).await?,
@@ -202,10 +210,10 @@ async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {
     report::write_history(&files.folder.join("history.ndjson"), &run)?;
     let judged = Instant::now();
     let findings = audit::check_run(&run, &ends);
-    report::print(&run, &findings, judged.elapsed(), &files.folder);
+    report::print(&run, &findings, &report::failovers(&run), judged.elapsed(), &files.folder);
     traces::read_all(&folder, cluster.killed())?;
     if !args.keep {
-        remove_data(&files.folder)?;
+        files.remove_data()?;
     }
     if let Some(nothing) = report::vacuous(&run) {
         println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args));
@@ -220,9 +228,4 @@ async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {
     println!("To repeat the run: {}", page::command(args));
     page::draw(args, &folder, &findings, &args.html.clone().map_or_else(|| xtask::page_path("demo"), Ok)?)?;
     Ok(Verdict::Broken)
-}
-
-fn remove_data(folder: &Path) -> anyhow::Result<()> {
-    let data = folder.join("data");
-    std::fs::remove_dir_all(&data).with_context(|| format!("removing {}", data.display()))
 }

@@ -7,9 +7,15 @@ use synod::{Node, Protocol, Start};
 use synod_kv::service::KeyValue;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::processes::Role;
+
+/// The kind of all further groups.
+pub(super) const KIND: &str = "key-value";
+
 /// Runs until SIGTERM. Without seeds, the node bootstraps the cluster.
 pub(super) async fn serve(
     protocol: Protocol,
+    role: Role,
     data: &str,
     address: &str,
     trace: &str,
@@ -24,6 +30,7 @@ pub(super) async fn serve(
         options.driver.fast_service = true;
         options.trace = Some(trace.into());
     });
+    let builder = if role == Role::GroupNode { builder.group_kind(KIND, KeyValue::default) } else { builder };
     let node = tokio::select! {
         node = builder.start(if seeds.is_empty() { Start::Found } else { Start::join(seeds) }) => node?,
         _ = terminate.recv() => return Ok(()),

@@ -17,6 +17,7 @@ pub(super) fn command(args: &Args) -> String {
     };
     let scenario = match args.scenario {
         Scenario::RollingReplace => " --scenario rolling-replace",
+        Scenario::Groups => " --scenario groups",
         _ => "",
     };
     let engine = match args.engine {

@@ -18,6 +18,15 @@ pub(super) enum Role {
     RegisterNode,
     /// It is a node of the key-value service.
     KvNode,
+    /// The same, with further groups.
+    GroupNode,
+}
+
+impl Role {
+    /// As on the command line.
+    pub(super) fn name(self) -> anyhow::Result<String> {
+        Ok(clap::ValueEnum::to_possible_value(&self).context("a role without a name")?.get_name().to_owned())
+    }
 }
 
 /// Processes with the same role. They end with this one.
@@ -46,8 +55,7 @@ impl Processes {
         let (role, args) = self.commands.get(number).context("there is no such process")?;
         let log = std::fs::File::create(self.folder.join(format!("{role:?}-{}.log", number + 1)))?;
         let mut command = Command::new(std::env::current_exe()?);
-        let role = clap::ValueEnum::to_possible_value(role).context("a role without a name")?;
-        command.args(["--engine", &self.engine.to_string(), "--role", role.get_name(), "--"]).args(args);
+        command.args(["--engine", &self.engine.to_string(), "--role", &role.name()?, "--"]).args(args);
         Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?)
     }
 

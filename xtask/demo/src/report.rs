@@ -11,6 +11,10 @@ use synod_sim::linear::{Kind, Operation};
 
 use super::Run;
 use super::audit::Findings;
+use super::faults::Failure;
+
+/// A name and a value in the summary.
+pub(super) type Row = (&'static str, String);
 
 /// Writes each operation and each failure as a line of JSON.
 pub(super) fn write_history(path: &Path, run: &Run) -> anyhow::Result<()> {
@@ -25,9 +29,10 @@ pub(super) fn write_history(path: &Path, run: &Run) -> anyhow::Result<()> {
     Ok(out.flush()?)
 }
 
-/// Prints what is wrong, then the summary.
-pub(super) fn print(run: &Run, findings: &Findings, checking: Duration, folder: &Path) {
-    for (what, lines) in [("lost write", &findings.lost), ("nodes differ", &findings.differing)] {
+/// Prints what is wrong, then the summary with the scenario's own rows.
+pub(super) fn print(run: &Run, findings: &Findings, rows: &[Row], checking: Duration, folder: &Path) {
+    let Findings { lost, differing, misplaced, .. } = findings;
+    for (what, lines) in [("lost write", lost), ("nodes differ", differing), ("placement", misplaced)] {
         for line in lines {
             println!("{what}: {line}");
         }
@@ -48,13 +53,19 @@ pub(super) fn print(run: &Run, findings: &Findings, checking: Duration, folder: 
     row("operations per second", per_second(run));
     row("write p50 / p99", percentiles(known(false)));
     row("read p50 / p99", percentiles(known(true)));
-    for failure in &run.failures {
-        row("failover", format!("{} (node {} {})", failover(run, failure.at), failure.node + 1, failure.how));
+    for (name, value) in rows {
+        row(name, value.clone());
     }
     row("lost writes", findings.lost.len().to_string());
     let verdict = if findings.is_empty() { "linearizable, nothing lost" } else { "VIOLATED" };
     row("verdict", format!("{verdict} (checked in {:.2} s)", checking.as_secs_f64()));
     row("history", folder.join("history.ndjson").display().to_string());
+}
+
+/// A row for each failure of the only leader.
+pub(super) fn failovers(run: &Run) -> Vec<Row> {
+    let describe = |it: &Failure| format!("{} (node {} {})", failover(run, it.at), it.node + 1, it.how);
+    run.failures.iter().map(|failure| ("failover", describe(failure))).collect()
 }
 
 fn per_second(run: &Run) -> String {

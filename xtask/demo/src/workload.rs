@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use synod::{Admin, CallError};
-use synod_kv::client::{Client, ClientError};
-use synod_kv::service::{Expect, Version, Versioned};
+use synod::{Admin, CallError, Remote};
+use synod_kv::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
 use synod_rig::stage::Stage;
 use synod_sim::linear::{Answer, Kind, Operation};
 use synod_transport::rng::Rng;
@@ -17,6 +16,18 @@ use tokio::time::sleep;
 use super::calls::Call;
 use super::cluster::Cluster;
 use super::{Args, Plant};
+
+pub(super) type Client = synod::Client<KeyValue>;
+
+/// A key, as one client knows it.
+pub(super) struct Key {
+    /// It begins with the name of its group, so that one history can have all groups.
+    pub(super) name: String,
+    /// Of its group.
+    pub(super) client: Client,
+    /// The last known value.
+    seen: Option<(String, Version)>,
+}
 
 /// Most clients wait longer than any failover takes. Every third gives up early, so that some outcomes stay unknown.
 fn patience(client: u64) -> Duration {
@@ -30,8 +41,10 @@ pub(super) async fn build(cluster: &mut Cluster, count: usize) -> anyhow::Result
         let added = Admin::connect(cluster.addresses()).add(node as u64 + 1).await;
         added.with_context(|| format!("node {} can't join", node + 1))?;
     }
-    let mut client = Client::new(cluster.addresses(), Duration::from_secs(10));
-    client.put("ready", "yes", Expect::Anything).await.context("the cluster does not accept writes")?;
+    let client = synod::connect(cluster.addresses());
+    write(&client, "ready", Some("yes"), Expect::Anything)
+        .await
+        .context("the cluster does not accept writes")?;
     Ok(())
 }
 
@@ -41,28 +54,27 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// Starts them all.
-    pub(super) fn start(args: &Args, cluster: &Cluster, stage: &Stage) -> anyhow::Result<Self> {
+    /// Starts them all. They use these groups, or the default group if there are none.
+    pub(super) async fn start(
+        args: &Args,
+        cluster: &Cluster,
+        groups: &[String],
+        stage: &Stage,
+    ) -> anyhow::Result<Self> {
         let done = Arc::new(AtomicU64::new(0));
-        let mut rng = Rng::new(args.seed);
-        let mut tasks = JoinSet::new();
+        let (mut rng, mut tasks) = (Rng::new(args.seed), JoinSet::new());
         for id in 0..args.clients {
+            let nodes = cluster.addresses().into_iter().filter(|_| groups.is_empty());
             let worker = Worker {
                 id,
-                client: Client::new(cluster.addresses(), patience(id)),
-                single: cluster
-                    .addresses()
-                    .into_iter()
-                    .map(|node| Client::new([node], patience(id)))
-                    .collect(),
+                single: nodes.map(|node| synod::connect([node]).with_timeout(patience(id))).collect(),
                 stage: stage.clone(),
                 rng: rng.fork(id),
                 plant: args.plant,
-                seen: vec![None; usize::try_from(args.keys)?],
                 written: 0,
                 calls: Vec::new(),
             };
-            tasks.spawn(worker.run(Arc::clone(&done)));
+            tasks.spawn(worker.run(keys(args, cluster, groups, patience(id)).await?, Arc::clone(&done)));
         }
         Ok(Self { tasks })
     }
@@ -77,6 +89,26 @@ impl Clients {
     }
 }
 
+/// All keys of these groups, or of the default group if there are none, with a new session in each group.
+pub(super) async fn keys(
+    args: &Args,
+    cluster: &Cluster,
+    groups: &[String],
+    timeout: Duration,
+) -> anyhow::Result<Vec<Key>> {
+    let (remote, mut keys) = (Remote::connect(cluster.addresses()), Vec::new());
+    let mut clients = Vec::from_iter(groups.is_empty().then(|| (String::new(), remote.client())));
+    for group in groups {
+        clients.push((format!("{group}/"), remote.groups().open(group).await?));
+    }
+    for (prefix, client) in clients {
+        let client = client.with_timeout(timeout);
+        let names = (0..usize::try_from(args.keys)?).map(|key| format!("{prefix}{}", key_name(key)));
+        keys.extend(names.map(|name| Key { name, client: client.clone(), seen: None }));
+    }
+    Ok(keys)
+}
+
 /// The name of a key.
 pub(super) fn key_name(key: usize) -> String {
     format!("key-{key:02}")
@@ -87,24 +119,45 @@ pub(super) fn text(found: &Versioned) -> String {
     String::from_utf8_lossy(&found.value).into_owned()
 }
 
+/// A linearizable read.
+pub(super) async fn read(client: &Client, key: &str) -> Result<Option<Versioned>, CallError> {
+    found(client.query(&Command::Read(key.to_owned().into())).await?)
+}
+
+/// The value may be outdated.
+pub(super) async fn read_stale(client: &Client, key: &str) -> Result<Option<Versioned>, CallError> {
+    found(client.query_stale(&Command::Read(key.to_owned().into())).await?)
+}
+
+fn found(reply: Reply) -> Result<Option<Versioned>, CallError> {
+    match reply {
+        Reply::Found(found) => Ok(found),
+        _ => Err(CallError::Reply),
+    }
+}
+
+/// Without a value, it deletes the key.
+async fn write(client: &Client, key: &str, value: Option<&str>, expect: Expect) -> Result<Reply, CallError> {
+    let value = value.map(|value| value.to_owned().into());
+    client.call(&Command::Write { key: key.to_owned().into(), value, expect }).await
+}
+
 struct Worker {
     id: u64,
-    client: Client,
-    /// One client for each node, to read outdated values.
+    /// One client for each node, to read outdated values from the default group.
     single: Vec<Client>,
     stage: Stage,
     rng: Rng,
     plant: Option<Plant>,
-    /// The last known value of each key.
-    seen: Vec<Option<(String, Version)>>,
     written: u64,
     calls: Vec<Call>,
 }
 
 impl Worker {
-    async fn run(mut self, done: Arc<AtomicU64>) -> anyhow::Result<Self> {
+    async fn run(mut self, mut keys: Vec<Key>, done: Arc<AtomicU64>) -> anyhow::Result<Self> {
         while !self.stage.is_over() {
-            let key = usize::try_from(self.rng.below(self.seen.len() as u64))?;
+            let at = usize::try_from(self.rng.below(keys.len() as u64))?;
+            let key = keys.get_mut(at).context("a key")?;
             match self.rng.below(100) {
                 0..45 => self.get(key).await?,
                 45..75 => {
@@ -123,70 +176,64 @@ impl Worker {
         Ok(self)
     }
 
-    async fn get(&mut self, key: usize) -> anyhow::Result<()> {
-        let name = key_name(key);
+    async fn get(&mut self, key: &mut Key) -> anyhow::Result<()> {
         let invoke = self.stage.nanos();
         let found = match self.plant {
             Some(Plant::StaleRead) => {
-                let node = usize::try_from(self.rng.below(self.single.len() as u64))?;
-                self.single.get(node).context("a node")?.get_stale(&name).await
+                let node = usize::try_from(self.rng.below(self.single.len().max(1) as u64))?;
+                read_stale(self.single.get(node).unwrap_or(&key.client), &key.name).await
             }
-            _ => self.client.get(&name).await,
+            _ => read(&key.client, &key.name).await,
         };
         let answer = found.map(|found| {
-            let value = found.as_ref().map(text);
-            self.know(key, found.map(|found| (text(&found), found.version)));
-            Answer::Value(value)
+            key.seen = found.as_ref().map(|found| (text(found), found.version));
+            Answer::Value(found.as_ref().map(text))
         });
-        self.note(name, Kind::Get, invoke, answer)
+        self.note(key.name.clone(), Kind::Get, invoke, answer)
     }
 
-    async fn put(&mut self, key: usize) -> anyhow::Result<()> {
-        let (name, value) = (key_name(key), self.new_value());
-        let invoke = self.stage.nanos();
-        let stored = self.client.put(&name, value.clone(), Expect::Anything).await;
-        let answer = stored.map(|version| {
-            self.know(key, Some((value.clone(), version)));
-            Answer::Done
-        });
-        self.note(name, Kind::Put(value), invoke, answer)
+    async fn put(&mut self, key: &mut Key) -> anyhow::Result<()> {
+        let (value, invoke) = (self.new_value(), self.stage.nanos());
+        let answer = match write(&key.client, &key.name, Some(&value), Expect::Anything).await {
+            Ok(Reply::Stored(version)) => {
+                key.seen = Some((value.clone(), version));
+                Ok(Answer::Done)
+            }
+            other => other.and(Err(CallError::Reply)),
+        };
+        self.note(key.name.clone(), Kind::Put(value), invoke, answer)
     }
 
     /// Compares versions, while the history has values. Both mean the same, because no value is written twice.
-    async fn compare_and_set(&mut self, key: usize) -> anyhow::Result<()> {
-        let (name, new) = (key_name(key), self.new_value());
-        let (expect, condition) = match self.seen.get(key).cloned().flatten() {
+    async fn compare_and_set(&mut self, key: &mut Key) -> anyhow::Result<()> {
+        let (expect, condition) = match key.seen.clone() {
             None => (None, Expect::Absent),
             Some((value, version)) => (Some(value), Expect::Version(version)),
         };
-        let invoke = self.stage.nanos();
-        let answer = match self.client.put(&name, new.clone(), condition).await {
-            Ok(version) => {
-                self.know(key, Some((new.clone(), version)));
+        let (new, invoke) = (self.new_value(), self.stage.nanos());
+        let answer = match write(&key.client, &key.name, Some(&new), condition).await {
+            Ok(Reply::Stored(version)) => {
+                key.seen = Some((new.clone(), version));
                 Ok(Answer::Swapped(true))
             }
-            Err(ClientError::Mismatch(_)) => Ok(Answer::Swapped(false)),
-            Err(error) => Err(error),
+            Ok(Reply::Mismatch(_)) => Ok(Answer::Swapped(false)),
+            other => other.and(Err(CallError::Reply)),
         };
         let missed = matches!(answer, Ok(Answer::Swapped(false)));
-        self.note(name, Kind::CompareAndSet { expect, new }, invoke, answer)?;
+        self.note(key.name.clone(), Kind::CompareAndSet { expect, new }, invoke, answer)?;
         if missed { self.get(key).await } else { Ok(()) }
     }
 
-    async fn delete(&mut self, key: usize) -> anyhow::Result<()> {
-        let name = key_name(key);
+    async fn delete(&mut self, key: &mut Key) -> anyhow::Result<()> {
         let invoke = self.stage.nanos();
-        let answer = self.client.delete(&name, Expect::Anything).await.map(|_| {
-            self.know(key, None);
-            Answer::Done
-        });
-        self.note(name, Kind::Delete, invoke, answer)
-    }
-
-    fn know(&mut self, key: usize, found: Option<(String, Version)>) {
-        if let Some(seen) = self.seen.get_mut(key) {
-            *seen = found;
-        }
+        let answer = match write(&key.client, &key.name, None, Expect::Anything).await {
+            Ok(Reply::Deleted(_)) => {
+                key.seen = None;
+                Ok(Answer::Done)
+            }
+            other => other.and(Err(CallError::Reply)),
+        };
+        self.note(key.name.clone(), Kind::Delete, invoke, answer)
     }
 
     fn new_value(&mut self) -> String {
@@ -200,13 +247,13 @@ impl Worker {
         key: String,
         kind: Kind,
         invoke: u64,
-        answer: Result<Answer, ClientError>,
+        answer: Result<Answer, CallError>,
     ) -> anyhow::Result<()> {
         let ended = self.stage.nanos();
         let (result, complete, refused) = match answer {
             Ok(answer) => (answer, Some(ended), false),
-            Err(ClientError::Call(CallError::Unknown(_))) => (Answer::Unknown, None, false),
-            Err(ClientError::Call(CallError::Unavailable(_))) => (Answer::Unknown, None, true),
+            Err(CallError::Unknown(_)) => (Answer::Unknown, None, false),
+            Err(CallError::Unavailable(_)) => (Answer::Unknown, None, true),
             Err(error) => return Err(error).with_context(|| format!("{kind:?} of {key}")),
         };
         let operation = Operation { client: self.id, key, kind, invoke, complete, result };

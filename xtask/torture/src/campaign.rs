@@ -2,7 +2,7 @@
 //!
 //! | Part | Files |
 //! |---|---|
-//! | load | `clients`, `locks`, `watches`, which write to the `journal` |
+//! | load | `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
 //! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, and `accidents` those that lose data or members |
 //! | result | `checks`, `report`, `plot` |
 
@@ -11,6 +11,7 @@ mod args;
 mod checks;
 mod clients;
 mod faults;
+mod groups;
 mod journal;
 mod kind;
 mod locks;
@@ -38,7 +39,7 @@ use crate::sandbox::{self, Output};
 use crate::{disk, link};
 pub(crate) use args::Args;
 use args::Plant;
-use journal::{Journal, Recorder};
+use journal::{Journal, Recorder, group_of};
 use scene::RECOVERY_TIMEOUT;
 
 /// Small, so that nodes often take and fetch snapshots.
@@ -66,7 +67,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 
     let mut rng = Rng::new(args.seed);
     let load = start_load(args, &cluster, &recorder, &mut rng)?;
-    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &mut rng)?;
+    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &groups::names(args), &mut rng)?;
     let span = stage.at();
     stage.call_off();
     while !load.iter().all(std::thread::JoinHandle::is_finished) {
@@ -83,7 +84,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     collect(&mut cluster, &mut journal)?;
     let begun = Instant::now();
-    let checks = checks::all(&journal, args.engine);
+    let checks = checks::all(&journal, args.engine, args.groups.is_some());
     let run = report::Run {
         args,
         span,
@@ -110,6 +111,7 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
         snapshot_after_commands: Some(SNAPSHOT_AFTER_COMMANDS),
         keep_entries: Some(KEEP_ENTRIES),
         makes_ids: true,
+        has_groups: args.groups.is_some(),
         drops_node_number: args.plant == Some(Plant::SharedNodeNumber),
         ..Options::default()
     };
@@ -134,8 +136,9 @@ fn start_load(
         cluster.remote(&seeds)
     };
     let (engine, plant) = (args.engine, args.plant);
+    let in_default = plant.filter(|_| args.groups.is_none());
     for id in 0..clients::COUNT {
-        let client = clients::Worker::new(id, &remote()?, engine, plant, recorder.clone(), rng.fork(id));
+        let client = clients::Worker::new(id, &remote()?, engine, in_default, recorder.clone(), rng.fork(id));
         threads.push(std::thread::spawn(move || client.run()));
     }
     if engine != Engine::Registers {
@@ -145,8 +148,26 @@ fn start_load(
         }
         for _ in 0..watches::COUNT {
             let (remote, recorder) = (remote()?, recorder.clone());
-            threads.push(std::thread::spawn(move || watches::run(&remote, plant, &recorder)));
+            threads
+                .push(std::thread::spawn(move || watches::run(remote.client(), None, in_default, &recorder)));
         }
+    }
+    if args.groups.is_some() {
+        let names = groups::names(args);
+        for id in clients::COUNT..2 * clients::COUNT {
+            let remote = remote()?;
+            let client = clients::Worker::new(id, &remote, engine, plant, recorder.clone(), rng.fork(id));
+            let client = client.in_groups(groups::open(&remote, &names)?);
+            threads.push(std::thread::spawn(move || client.run()));
+        }
+        // A watch keeps its group from being idle.
+        for (name, client) in groups::open(&remote()?, &Vec::from_iter((0..groups::BUSY).map(groups::name)))?
+        {
+            let recorder = recorder.clone();
+            threads.push(std::thread::spawn(move || watches::run(client, Some(&name), plant, &recorder)));
+        }
+        let (remote, recorder) = (remote()?, recorder.clone());
+        threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &remote, &recorder)));
     }
     Ok(threads)
 }
@@ -155,11 +176,17 @@ fn start_load(
 fn read_everything(cluster: &Cluster, stage: &Stage, journal: &mut Journal) -> Result<()> {
     cluster.formation()?;
     let keys = Vec::from_iter(BTreeSet::from_iter(journal.history.iter().map(|it| it.key.clone())));
+    let by_group = keys.chunk_by(|one, next| group_of(one) == group_of(next));
+    let chunks = Vec::from_iter(by_group.flat_map(|keys| keys.chunks(KEYS_PER_READ)));
     let mut reads = Vec::new();
-    for (client, host) in (clients::COUNT..).zip(&cluster.members) {
-        for keys in keys.chunks(KEYS_PER_READ) {
+    for (client, host) in (journal.last_writes.len() as u64..).zip(&cluster.members) {
+        for keys in &chunks {
+            let request = match keys.first().and_then(|key| group_of(key)) {
+                Some(group) => Request::ReadIn { group: group.to_owned(), keys: keys.to_vec() },
+                None => Request::Read(keys.to_vec()),
+            };
             let invoke = stage.nanos();
-            let values: Vec<Option<String>> = host.ask(&Request::Read(keys.to_vec()))?;
+            let values: Vec<Option<String>> = host.ask(&request)?;
             let complete = Some(stage.nanos());
             reads.extend(keys.iter().cloned().zip(values).map(|(key, value)| Operation {
                 client,

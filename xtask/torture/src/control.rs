@@ -39,9 +39,14 @@ pub(crate) struct Options {
     pub(crate) keep_entries: Option<u64>,
     /// Whether nodes make ids, and append them to [`IDS`].
     pub(crate) makes_ids: bool,
+    /// Whether nodes host further groups, of the kind [`KIND`].
+    pub(crate) has_groups: bool,
     /// A planted fault: all ids get the node number 0.
     pub(crate) drops_node_number: bool,
 }
+
+/// The kind of all further groups.
+pub(crate) const KIND: &str = "store";
 
 /// The file in a host's directory with one id per line.
 pub(crate) const IDS: &str = "ids.txt";
@@ -72,6 +77,12 @@ pub(crate) enum Request {
     Probe,
     /// The values of these keys, from linearizable reads of this node.
     Read(Vec<String>),
+    /// The same in a further group. A node that has a replica reads from that.
+    ReadIn { group: String, keys: Vec<String> },
+    /// A write and a linearizable read through this node in each of these groups.
+    ProbeGroups(Vec<String>),
+    /// The list of groups. It wakes none of them.
+    Groups,
     /// Puts a running node in the place of a member.
     Replace { old: u64, new: u64, address: SocketAddr },
 }
@@ -93,8 +104,8 @@ pub(crate) struct Status {
 
 pub(crate) fn ask<T: DeserializeOwned>(socket: &Path, request: &Request) -> Result<T> {
     let seconds = match request {
-        Request::Status | Request::Probe => 3,
-        Request::Replace { .. } | Request::Read(_) => 60,
+        Request::Status | Request::Probe | Request::ProbeGroups(_) | Request::Groups => 3,
+        Request::Replace { .. } | Request::Read(_) | Request::ReadIn { .. } => 60,
     };
     let mut stream = UnixStream::connect(socket).context("it isn't serving")?;
     stream.set_read_timeout(Some(Duration::from_secs(seconds)))?;

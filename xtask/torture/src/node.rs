@@ -14,19 +14,23 @@ use axum::routing::post;
 use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod::groups::Groups;
 use synod::{ChangeError, Consistency, Locks, Node, Protocol, Registers, Replica, Tls};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::app::{Command, EXECUTED, Store};
-use crate::control::{Engine, IDS, Request, Settings, Status};
+use crate::app::{Command, EXECUTED, Get, Sequence, Store};
+use crate::control::{Engine, IDS, KIND, Request, Settings, Status};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const ID_INTERVAL: Duration = Duration::from_millis(50);
 /// The shortest that a cluster allows, so that node numbers are soon reused.
 const ID_LEASE: Duration = Duration::from_secs(3);
+/// Small, so that even groups with few commands often take and fetch snapshots.
+const GROUP_LOG_BYTES: u64 = 32 << 10;
 const NODE_NUMBER_BITS: u64 = 0x3ff << 12;
 
 #[derive(Clone)]
@@ -69,6 +73,7 @@ async fn start_log(settings: &Settings, protocol: Protocol, tls: Option<Tls>) ->
     let own = &settings.options;
     let builder = Node::builder(settings.data.clone(), Store::default()).options(|options| {
         (options.protocol, options.tls) = (protocol, tls);
+        options.groups.max_log_bytes = GROUP_LOG_BYTES;
         let (consensus, driver) = (&mut options.consensus, &mut options.driver);
         consensus.election_timeout = own.election_timeout.unwrap_or(consensus.election_timeout);
         consensus.heartbeat_interval = own.heartbeat_interval.unwrap_or(consensus.heartbeat_interval);
@@ -76,6 +81,7 @@ async fn start_log(settings: &Settings, protocol: Protocol, tls: Option<Tls>) ->
         driver.snapshot_after_commands =
             own.snapshot_after_commands.unwrap_or(driver.snapshot_after_commands);
     });
+    let builder = if own.has_groups { builder.group_kind(KIND, Store::default) } else { builder };
     let node =
         builder.listen(settings.address).advertise(settings.address).bootstrap(&settings.peers).await?;
     if own.makes_ids {
@@ -113,6 +119,20 @@ async fn make_ids(locks: Locks, path: PathBuf, mask: u64) {
         tracing::info!("no ids for now: {error:#}");
         sleep(ID_LEASE / 3).await;
     }
+}
+
+async fn probe_groups(groups: &Groups, names: Vec<String>) -> Result<()> {
+    let mut probes = JoinSet::new();
+    for name in names {
+        let groups = groups.clone().with_timeout(PROBE_TIMEOUT);
+        let probe = async move |name: &str| {
+            let client = groups.open::<Store>(name).await?;
+            client.call(&Command::Nothing).await?;
+            anyhow::Ok(client.ask(&Sequence).await?)
+        };
+        probes.spawn(async move { probe(&name).await.context(name) });
+    }
+    probes.join_all().await.into_iter().try_for_each(|probed| probed.map(drop))
 }
 
 #[derive(Deserialize)]
@@ -165,6 +185,22 @@ impl Running {
                         .push(registers.get(key).await?.map(|it| String::from_utf8_lossy(&it).into_owned()));
                 }
                 json!(values)
+            }
+            (Request::ReadIn { group, keys }, Self::Log(node)) => {
+                let (client, mut values) = (node.groups().open::<Store>(&group).await?, Vec::new());
+                for key in keys {
+                    values.push(client.ask(&Get(key)).await?);
+                }
+                json!(values)
+            }
+            (Request::ProbeGroups(names), Self::Log(node)) => {
+                json!(probe_groups(&node.groups(), names).await?)
+            }
+            (Request::Groups, Self::Log(node)) => {
+                json!(node.groups().with_timeout(PROBE_TIMEOUT).list().await?)
+            }
+            (Request::ReadIn { .. } | Request::ProbeGroups(_) | Request::Groups, Self::Registers(..)) => {
+                bail!("registers have no groups")
             }
             (Request::Replace { old, new, .. }, Self::Log(node)) => {
                 json!(node.admin().with_timeout(Duration::from_secs(10)).replace(old, new).await?)

@@ -22,6 +22,10 @@ pub(crate) struct Args {
     /// Number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=7))]
     pub(super) nodes: u8,
+    /// Also use this many further groups, of both protocols. Two are busy, the others are mostly idle, and one more is created and deleted
+    /// again and again. Planted faults of reads, writes and watches are then only in these groups.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(4..=64), value_name = "N")]
+    pub(super) groups: Option<u8>,
     /// Only these kinds of faults [default: all].
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     faults: Vec<Kind>,
@@ -54,6 +58,7 @@ impl Args {
         let is_possible =
             self.engine != Engine::Registers || matches!(self.plant, None | Some(Plant::LostWrite));
         ensure!(is_possible, "registers have no stale reads, locks, watches or ids: plant lost-write");
+        ensure!(self.engine != Engine::Registers || self.groups.is_none(), "registers have no groups");
         Ok(())
     }
 
@@ -73,7 +78,8 @@ impl Args {
     /// Of the directory for its files.
     pub(super) fn name(&self) -> String {
         let plant = self.plant.map(|it| format!("-{}", name(&it))).unwrap_or_default();
-        format!("{}-{}{plant}", self.engine, self.seed)
+        let groups = if self.groups.is_some() { "-groups" } else { "" };
+        format!("{}{groups}-{}{plant}", self.engine, self.seed)
     }
 
     pub(super) fn command(&self) -> String {
@@ -81,6 +87,7 @@ impl Args {
         let mut command = format!(
             "cargo xtask torture --minutes {minutes} --seed {seed} --engine {engine} --nodes {nodes}"
         );
+        command.extend(self.groups.map(|count| format!(" --groups {count}")));
         for (flag, kinds) in [("faults", &self.faults), ("without", &self.without)] {
             if !kinds.is_empty() {
                 command += &format!(" --{flag} {}", Vec::from_iter(kinds.iter().map(name)).join(","));

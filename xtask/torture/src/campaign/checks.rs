@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_rig::history::lost_writes;
 use synod_sim::linear::{self, Answer, Kind};
 
-use super::journal::{Journal, Seen};
+use super::journal::{Journal, Log, Seen};
 use crate::control::Engine;
 
 pub(super) struct Check {
@@ -24,10 +24,14 @@ impl Check {
     }
 }
 
-pub(super) fn all(journal: &Journal, engine: Engine) -> Vec<Check> {
+pub(super) fn all(journal: &Journal, engine: Engine, has_groups: bool) -> Vec<Check> {
     let mut checks = vec![linearizable(journal), nothing_lost(journal)];
     if engine != Engine::Registers {
         checks.extend([locks(journal), watches(journal), ids(journal)]);
+    }
+    if has_groups {
+        let problems = journal.deletion_problems.clone();
+        checks.push(Check::new("deletions final", journal.deletions, "groups created and deleted", problems));
     }
     checks.push(Check::new("nodes healthy", journal.recoveries, "times", journal.node_problems.clone()));
     checks
@@ -65,7 +69,19 @@ fn locks(journal: &Journal) -> Check {
 }
 
 fn watches(journal: &Journal) -> Check {
-    let (mut problems, mut count, mut reads) = (Vec::new(), 0, 0);
+    let mut problems = Vec::new();
+    for (group, log) in &journal.logs {
+        let prefix = group.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+        problems.extend(disorder(log).iter().map(|problem| format!("{prefix}{problem}")));
+    }
+    let seen = || journal.logs.values().flat_map(|log| &log.watches).flatten();
+    let changes = seen().filter(|it| matches!(it, Seen::Change { .. })).count();
+    let reads = seen().filter(|it| matches!(it, Seen::State(_))).count();
+    Check::new("watches gapless", changes, &format!("changes, after {reads} reads of the state"), problems)
+}
+
+fn disorder(log: &Log) -> Vec<String> {
+    let mut problems = Vec::new();
     // Writers and watchers must agree on the value of each command, and no value is in two commands.
     let (mut values, mut sequences) = (BTreeMap::new(), BTreeMap::new());
     let mut note = |sequence: u64, value: Option<&String>, problems: &mut Vec<String>| {
@@ -78,8 +94,8 @@ fn watches(journal: &Journal) -> Check {
             problems.push(format!("{value:?} was executed as command {other} and as command {sequence}"));
         }
     };
-    journal.numbered.iter().for_each(|(sequence, value)| note(*sequence, Some(value), &mut problems));
-    for (watcher, seen) in journal.watches.iter().enumerate() {
+    log.numbered.iter().for_each(|(sequence, value)| note(*sequence, Some(value), &mut problems));
+    for (watcher, seen) in log.watches.iter().enumerate() {
         let (mut last_index, mut last) = (0, 0);
         for seen in seen {
             match seen {
@@ -88,7 +104,7 @@ fn watches(journal: &Journal) -> Check {
                         problems
                             .push(format!("watcher {watcher} read state {sequence} after command {last}"));
                     }
-                    (last, reads) = (*sequence, reads + 1);
+                    last = *sequence;
                 }
                 Seen::Change { index, sequence, value } => {
                     if *sequence != last + 1 || *index <= last_index {
@@ -97,13 +113,13 @@ fn watches(journal: &Journal) -> Check {
                         ));
                     }
                     note(*sequence, value.as_ref(), &mut problems);
-                    (last_index, last, count) = (*index, *sequence, count + 1);
+                    (last_index, last) = (*index, *sequence);
                 }
                 Seen::Failure(why) => problems.push(format!("watcher {watcher}: {why}")),
             }
         }
     }
-    Check::new("watches gapless", count, &format!("changes, after {reads} reads of the state"), problems)
+    problems
 }
 
 fn ids(journal: &Journal) -> Check {
@@ -124,14 +140,21 @@ mod tests {
         Seen::Change { index: sequence * 2, sequence, value: Some(value.to_owned()) }
     }
 
+    fn log(first: &str, second: &str) -> Log {
+        Log {
+            numbered: vec![(1, first.into()), (2, second.into())],
+            watches: vec![vec![Seen::State(0), change(1, first), change(2, second)]],
+        }
+    }
+
     fn good() -> Journal {
         Journal {
             history: linear::parse("0 put k a 1..2\n1 put k b 3..4").unwrap(),
             last_reads: linear::parse("4 get k 5..6 b").unwrap(),
-            numbered: vec![(1, "a".into()), (2, "b".into())],
+            logs: [(None, log("a", "b")), (Some("group-0".into()), log("x", "y"))].into(),
+            deletions: 1,
             tenures: vec![Tenure { token: 1, from: 1, until: 2 }, Tenure { token: 2, from: 4, until: 5 }],
             guarded: vec![(1, 1), (2, 2)],
-            watches: vec![vec![Seen::State(0), change(1, "a"), change(2, "b")]],
             ids: vec![(7, Host(1)), (8, Host(2))],
             recoveries: 1,
             ..Journal::default()
@@ -141,7 +164,11 @@ mod tests {
     fn failed(change: impl FnOnce(&mut Journal)) -> Vec<&'static str> {
         let mut journal = good();
         change(&mut journal);
-        all(&journal, Engine::Raft).iter().filter(|it| !it.problems.is_empty()).map(|it| it.name).collect()
+        all(&journal, Engine::Raft, true)
+            .iter()
+            .filter(|it| !it.problems.is_empty())
+            .map(|it| it.name)
+            .collect()
     }
 
     #[test]
@@ -159,6 +186,7 @@ mod tests {
         assert_eq!(failed(|it| it.tenures[1].token = 1), ["locks exclusive"]);
         assert_eq!(failed(|it| it.guarded.push((1, 2))), ["locks exclusive"]);
         assert_eq!(failed(|it| it.ids.push((7, Host(3)))), ["ids unique"]);
+        assert_eq!(failed(|it| it.deletion_problems.push("it is back".into())), ["deletions final"]);
         assert_eq!(failed(|it| it.node_problems.push("db-1 has ended".into())), ["nodes healthy"]);
     }
 
@@ -167,14 +195,16 @@ mod tests {
         for last in
             [change(4, "c"), change(2, "b"), change(3, "a"), Seen::State(1), Seen::Failure("stuck".into())]
         {
-            assert_eq!(failed(|it| it.watches[0].push(last)), ["watches gapless"]);
+            assert_eq!(failed(|it| it.log(None).watches[0].push(last)), ["watches gapless"]);
         }
-        assert_eq!(failed(|it| it.numbered[1].1 = "c".into()), ["watches gapless"]);
-        assert_eq!(failed(|it| it.watches[0].extend([Seen::State(8), change(9, "c")])), [""; 0]);
+        for group in [None, Some("group-0")] {
+            assert_eq!(failed(|it| it.log(group).numbered[1].1 = "c".into()), ["watches gapless"]);
+        }
+        assert_eq!(failed(|it| it.log(None).watches[0].extend([Seen::State(8), change(9, "c")])), [""; 0]);
     }
 
     #[test]
     fn an_empty_journal_proves_nothing() {
-        assert_eq!(failed(|it| *it = Journal::default()).len(), 6);
+        assert_eq!(failed(|it| *it = Journal::default()).len(), 7);
     }
 }

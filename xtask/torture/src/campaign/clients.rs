@@ -1,5 +1,6 @@
 //! Clients that read and write. They all begin on the same tick and use the same few keys, so a light load still has many conflicts.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,7 +10,8 @@ use synod_sim::linear::{Answer, Kind, Operation};
 use tokio::time::{sleep, timeout};
 
 use super::args::Plant;
-use super::journal::Recorder;
+use super::groups;
+use super::journal::{Recorder, group_of, reason};
 use crate::app::{Command, Get, Store};
 use crate::control::Engine;
 
@@ -23,6 +25,8 @@ const KEYS_PER_EPOCH: u64 = 2;
 pub(super) struct Worker {
     id: u64,
     backend: Backend,
+    /// If there are any, it uses these in place of the default group.
+    groups: BTreeMap<String, Client<Store>>,
     timeout: Duration,
     plant: Option<Plant>,
     recorder: Recorder,
@@ -58,7 +62,13 @@ impl Worker {
             Engine::Registers => Backend::Registers(remote.registers()),
             Engine::Raft | Engine::Paxos => Backend::Log(remote.client().with_timeout(timeout)),
         };
-        Self { id, backend, timeout, plant, recorder, rng, written: 0, seen: None }
+        recorder.journal().last_writes.insert(id, 0);
+        Self { id, backend, groups: BTreeMap::new(), timeout, plant, recorder, rng, written: 0, seen: None }
+    }
+
+    pub(super) fn in_groups(mut self, groups: BTreeMap<String, Client<Store>>) -> Self {
+        self.groups = groups.into_iter().map(|(name, it)| (name, it.with_timeout(self.timeout))).collect();
+        self
     }
 
     #[tokio::main(flavor = "current_thread")]
@@ -80,16 +90,24 @@ impl Worker {
             (format!("{}-{}", self.id, self.written), self.recorder.stage.nanos() / EPOCH_NANOS);
         let (choice, slot, earlier) =
             (self.rng.below(100), self.rng.below(KEYS_PER_EPOCH), self.rng.below(epoch + 1));
-        let key = format!("key-{epoch}-{slot}");
+        let group = self.prefix(epoch);
+        let key = format!("{group}key-{epoch}-{slot}");
         match (choice, self.seen.take()) {
             // Nothing overwrites these, so each loss shows.
-            (0..5, _) => (format!("once-{new}"), Kind::Put(new)),
-            (5..10, _) => (format!("key-{earlier}-{slot}"), Kind::Get),
+            (0..5, _) => (format!("{group}once-{new}"), Kind::Put(new)),
+            (5..10, _) => (format!("{group}key-{earlier}-{slot}"), Kind::Get),
             (10..14, _) => (key, Kind::Delete),
             (14..40, _) => (key, Kind::Put(new)),
             (40..65, Some((key, expect))) => (key, Kind::CompareAndSet { expect, new }),
             _ => (key, Kind::Get),
         }
+    }
+
+    /// Of the keys for this tick. The busy groups take turns with one of the others, which changes with the epoch.
+    fn prefix(&self, epoch: u64) -> String {
+        let Some(others) = (self.groups.len() as u64).checked_sub(groups::BUSY) else { return String::new() };
+        let turn = self.recorder.stage.nanos() / TICK_NANOS % (groups::BUSY + 1);
+        groups::name(if turn < groups::BUSY { turn } else { turn + epoch % others.max(1) }) + "/"
     }
 
     async fn perform(&mut self, key: String, kind: Kind) {
@@ -107,7 +125,7 @@ impl Worker {
         if let Answer::Value(value) = &result {
             self.seen = Some((key.clone(), value.clone()));
         }
-        if self.plant == Some(Plant::LostWrite) && key.starts_with("once-") {
+        if self.plant == Some(Plant::LostWrite) && key.contains("once-") {
             // It isn't recorded, and if it fails, a later one will do.
             drop(self.send(key.clone(), Kind::Delete).await);
         }
@@ -123,7 +141,10 @@ impl Worker {
 
     async fn send(&self, key: String, kind: Kind) -> Result<Answer, Failure> {
         match &self.backend {
-            Backend::Log(client) => Ok(self.to_log(client, key, kind).await?),
+            Backend::Log(default) => {
+                let client = group_of(&key).and_then(|name| self.groups.get(name)).unwrap_or(default);
+                Ok(self.to_log(client, key, kind).await?)
+            }
             Backend::Registers(client) => Ok(timeout(self.timeout, to_registers(client, key, kind))
                 .await
                 .map_err(|_| Failure::Unknown)??),
@@ -131,6 +152,7 @@ impl Worker {
     }
 
     async fn to_log(&self, client: &Client<Store>, key: String, kind: Kind) -> Result<Answer, CallError> {
+        let group = group_of(&key).map(str::to_owned);
         let command = match kind {
             Kind::Get if self.plant == Some(Plant::StaleRead) => {
                 return client.ask_stale(&Get(key)).await.map(Answer::Value);
@@ -143,6 +165,7 @@ impl Worker {
         let reply = client.call(&command).await?;
         self.recorder
             .journal()
+            .log(group.as_deref())
             .numbered
             .extend(command.value().map(|value| (reply.sequence, value.to_owned())));
         Ok(if matches!(command, Command::CompareAndSet { .. }) {
@@ -168,7 +191,7 @@ async fn to_registers(client: &RegisterClient, key: String, kind: Kind) -> Resul
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
-        if error.may_have_happened() { Self::Unknown } else { Self::refused(&error) }
+        if error.may_have_happened() { Self::Unknown } else { Self::Refused(reason(&error)) }
     }
 }
 
@@ -177,14 +200,7 @@ impl From<ChangeError> for Failure {
         if matches!(error, ChangeError::Unknown | ChangeError::Stopped) {
             Self::Unknown
         } else {
-            Self::refused(&error)
+            Self::Refused(reason(&error))
         }
-    }
-}
-
-impl Failure {
-    /// Leaves out the details, which differ each time.
-    fn refused(error: &impl ToString) -> Self {
-        Self::Refused(error.to_string().split([':', ',', ';']).next().unwrap_or_default().to_owned())
     }
 }

@@ -14,23 +14,35 @@ pub(super) struct Journal {
     pub(super) history: Vec<Operation>,
     /// Every key on every member, after the clients have stopped.
     pub(super) last_reads: Vec<Operation>,
-    /// When each client last got a write acknowledged.
+    /// When each client last got a write acknowledged. Zero before its first.
     pub(super) last_writes: BTreeMap<u64, u64>,
     /// How often each reason was given.
     pub(super) refusals: BTreeMap<String, usize>,
-    /// The sequence number of each acknowledged write, and its value.
-    pub(super) numbered: Vec<(u64, String)>,
+    /// The same for the attempts to create, use or delete a group that had to be repeated.
+    pub(super) retries: BTreeMap<String, usize>,
+    /// By the name of the group. The default group has none.
+    pub(super) logs: BTreeMap<Option<String>, Log>,
     pub(super) tenures: Vec<Tenure>,
     /// The token of each write that a holder got through, and the highest one before it.
     pub(super) guarded: Vec<(u64, u64)>,
     /// How many writes of former holders were refused.
     pub(super) fenced: usize,
-    /// What each watcher saw.
-    pub(super) watches: Vec<Vec<Seen>>,
     pub(super) ids: Vec<(u64, Host)>,
+    /// How many groups were created, used and deleted.
+    pub(super) deletions: usize,
+    pub(super) deletion_problems: Vec<String>,
     /// How often the cluster was found healthy.
     pub(super) recoveries: usize,
     pub(super) node_problems: Vec<String>,
+}
+
+/// What is known about the order of one group's commands.
+#[derive(Default)]
+pub(super) struct Log {
+    /// The sequence number of each acknowledged write, and its value.
+    pub(super) numbered: Vec<(u64, String)>,
+    /// What each watcher saw.
+    pub(super) watches: Vec<Vec<Seen>>,
 }
 
 /// A time during which a client's lease was valid.
@@ -54,11 +66,27 @@ pub(super) enum Seen {
     Failure(String),
 }
 
+/// The keys of a further group begin with its name and a slash, so that one history can have all groups.
+pub(super) fn group_of(key: &str) -> Option<&str> {
+    key.split_once('/').map(|(group, _)| group)
+}
+
+/// An error without its details, which differ each time.
+pub(super) fn reason(error: &impl ToString) -> String {
+    error.to_string().split([':', ',', ';']).next().unwrap_or_default().to_owned()
+}
+
 /// Shared by all threads of a run.
 #[derive(Clone)]
 pub(super) struct Recorder {
     pub(super) stage: Stage,
     journal: Arc<Mutex<Journal>>,
+}
+
+impl Journal {
+    pub(super) fn log(&mut self, group: Option<&str>) -> &mut Log {
+        self.logs.entry(group.map(Into::into)).or_default()
+    }
 }
 
 impl Recorder {

@@ -12,7 +12,7 @@ use super::args::name;
 use super::journal::Recorder;
 use super::kind::{Fault, Kind};
 use super::scene::{Heal, Injected, RECOVERY_TIMEOUT, Scene};
-use super::{accidents, clients, faults};
+use super::{accidents, faults, groups};
 use crate::cluster::{Cluster, Formation, leader};
 use crate::disk::pick;
 use crate::host::Host;
@@ -25,9 +25,10 @@ pub(super) fn run(
     cluster: &mut Cluster,
     recorder: &Recorder,
     kinds: &[Kind],
+    groups: &[String],
     rng: &mut Rng,
 ) -> Result<Vec<Fault>> {
-    let (mut nemesis, mut deck) = (Nemesis { cluster, recorder, faults: Vec::new() }, Vec::new());
+    let (mut nemesis, mut deck) = (Nemesis { cluster, recorder, groups, faults: Vec::new() }, Vec::new());
     while let Some(formation) = nemesis.recover()? {
         if recorder.stage.left().is_zero() {
             break;
@@ -47,6 +48,7 @@ pub(super) fn run(
 struct Nemesis<'a> {
     cluster: &'a mut Cluster,
     recorder: &'a Recorder,
+    groups: &'a [String],
     faults: Vec<Fault>,
 }
 
@@ -98,12 +100,15 @@ impl Nemesis<'_> {
 
     /// `None` if the cluster doesn't become healthy, or a client doesn't find back to it.
     fn recover(&mut self) -> Result<Option<Formation>> {
-        let (recorder, since) = (self.recorder, self.recorder.stage.nanos());
+        let (recorder, names, since) = (self.recorder, self.groups, self.recorder.stage.nanos());
         self.wait(CALM)?;
         let formation = self.cluster.within(RECOVERY_TIMEOUT, |cluster| {
-            let (formation, journal) = (cluster.formation()?, recorder.journal());
-            for client in 0..clients::COUNT {
-                ensure!(journal.last_writes.get(&client) > Some(&since), "client {client} can't write");
+            let formation = cluster.formation()?;
+            for (client, last) in &recorder.journal().last_writes {
+                ensure!(*last > since, "client {client} can't write");
+            }
+            if !names.is_empty() {
+                groups::ensure_healthy(cluster, &formation, names)?;
             }
             Ok(formation)
         })?;

@@ -13,7 +13,7 @@ use synod_sim::linear;
 
 use super::args::{Args, name};
 use super::checks::Check;
-use super::journal::Journal;
+use super::journal::{Journal, group_of};
 use super::kind::Fault;
 use super::plot;
 
@@ -83,8 +83,14 @@ impl Run<'_> {
         for (what, count) in [("writes", writes), ("reads", reads), ("unknown outcomes", unknown)] {
             println!("  {what:17}{count:7}");
         }
-        for (why, count) in &self.journal.refusals {
-            println!("  {:17}{count:7}   {why}", "refused");
+        let groups = self.journal.history.iter().filter_map(|it| group_of(&it.key));
+        if let Some(count) = self.args.groups {
+            println!("  {:17}{:7}", format!("in the {count} groups"), groups.count());
+        }
+        for (what, reasons) in [("refused", &self.journal.refusals), ("retried", &self.journal.retries)] {
+            for (why, count) in reasons {
+                println!("  {what:17}{count:7}   {why}");
+            }
         }
     }
 
@@ -101,8 +107,13 @@ impl Run<'_> {
     }
 }
 
-/// The intervals in which no client got a write acknowledged.
+/// The intervals in which the default group acknowledged no write, and those in which no other group did.
 fn outages(history: &[linear::Operation], span: Duration) -> Vec<(Duration, Duration)> {
+    let (default, others): (Vec<_>, Vec<_>) = history.iter().partition(|it| group_of(&it.key).is_none());
+    [gaps(&default, span), if others.is_empty() { Vec::new() } else { gaps(&others, span) }].concat()
+}
+
+fn gaps(history: &[&linear::Operation], span: Duration) -> Vec<(Duration, Duration)> {
     let writes = history.iter().filter(|it| it.kind != linear::Kind::Get).filter_map(|it| it.complete);
     let mut times = Vec::from_iter(writes.map(Duration::from_nanos).chain([Duration::ZERO, span]));
     times.sort_unstable();

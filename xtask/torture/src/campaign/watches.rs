@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use synod::{Remote, WatchError};
+use synod::{Client, WatchError};
 use tokio::time::{sleep, timeout};
 
 use super::args::Plant;
@@ -16,19 +16,32 @@ const PAUSE: Duration = Duration::from_millis(200);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::main(flavor = "current_thread")]
-pub(super) async fn run(remote: &Remote, plant: Option<Plant>, recorder: &Recorder) -> Result<()> {
-    let client = remote.client::<Store>().with_timeout(Duration::from_secs(3));
+pub(super) async fn run(
+    client: Client<Store>,
+    group: Option<&str>,
+    plant: Option<Plant>,
+    recorder: &Recorder,
+) -> Result<()> {
+    let client = client.with_timeout(Duration::from_secs(3));
     let (mut watch, mut seen, mut last, mut end) = (None, Vec::new(), 0, None);
     loop {
         if recorder.stage.is_over() {
-            let goal =
-                || recorder.journal().numbered.iter().map(|(sequence, _)| *sequence).max().unwrap_or(0);
+            let goal = || {
+                recorder
+                    .journal()
+                    .log(group)
+                    .numbered
+                    .iter()
+                    .map(|(sequence, _)| *sequence)
+                    .max()
+                    .unwrap_or(0)
+            };
             let (goal, deadline) = *end.get_or_insert_with(|| (goal(), Instant::now() + DRAIN_TIMEOUT));
             if last >= goal || Instant::now() > deadline {
                 seen.extend(
                     (last < goal).then(|| Seen::Failure(format!("it is stuck at command {last} of {goal}"))),
                 );
-                recorder.journal().watches.push(seen);
+                recorder.journal().log(group).watches.push(seen);
                 return Ok(());
             }
         }
