@@ -13,6 +13,7 @@ use synod::groups::{GroupSpec, Groups};
 use synod::{Protocol, Remote};
 use synod_rig::stage::Stage;
 use synod_sim::linear::{Kind, Operation};
+use tokio::task::JoinSet;
 use xtask::Verdict;
 
 use super::cluster::{Cluster, Files};
@@ -74,10 +75,14 @@ pub(super) async fn show(args: &Args, files: &Files, trace: &Path) -> anyhow::Re
 /// Returns their names.
 async fn create(groups: &Groups) -> anyhow::Result<Vec<String>> {
     let names: Vec<_> = (0..GROUPS).map(|group| format!("group-{group:02}")).collect();
-    for (name, protocol) in names.iter().zip([Protocol::Raft, Protocol::Paxos].into_iter().cycle()) {
-        let spec = GroupSpec::new(node::KIND).protocol(protocol);
-        groups.create(name, spec).await.with_context(|| format!("cannot create {name}"))?;
+    let mut creations = JoinSet::new();
+    for (name, protocol) in names.iter().cloned().zip([Protocol::Raft, Protocol::Paxos].into_iter().cycle()) {
+        let (groups, spec) = (groups.clone(), GroupSpec::new(node::KIND).protocol(protocol));
+        creations.spawn(async move {
+            groups.create(&name, spec).await.with_context(|| format!("cannot create {name}"))
+        });
     }
+    creations.join_all().await.into_iter().try_for_each(|created| created.map(drop))?;
     Ok(names)
 }
 

@@ -63,7 +63,12 @@ impl Clients {
     ) -> anyhow::Result<Self> {
         let done = Arc::new(AtomicU64::new(0));
         let (mut rng, mut tasks) = (Rng::new(args.seed), JoinSet::new());
+        // Before any of them runs, because their load would delay the others.
+        let mut all = Vec::new();
         for id in 0..args.clients {
+            all.push(keys(args, cluster, groups, patience(id)).await?);
+        }
+        for (id, keys) in (0..).zip(all) {
             let nodes = cluster.addresses().into_iter().filter(|_| groups.is_empty());
             let worker = Worker {
                 id,
@@ -74,7 +79,7 @@ impl Clients {
                 written: 0,
                 calls: Vec::new(),
             };
-            tasks.spawn(worker.run(keys(args, cluster, groups, patience(id)).await?, Arc::clone(&done)));
+            tasks.spawn(worker.run(keys, Arc::clone(&done)));
         }
         Ok(Self { tasks })
     }
@@ -98,8 +103,12 @@ pub(super) async fn keys(
 ) -> anyhow::Result<Vec<Key>> {
     let (remote, mut keys) = (Remote::connect(cluster.addresses()), Vec::new());
     let mut clients = Vec::from_iter(groups.is_empty().then(|| (String::new(), remote.client())));
-    for group in groups {
-        clients.push((format!("{group}/"), remote.groups().open(group).await?));
+    let open = |name: String| {
+        let groups = remote.groups();
+        tokio::spawn(async move { groups.open(&name).await.map(|client| (format!("{name}/"), client)) })
+    };
+    for opening in Vec::from_iter(groups.iter().cloned().map(open)) {
+        clients.push(opening.await??);
     }
     for (prefix, client) in clients {
         let client = client.with_timeout(timeout);

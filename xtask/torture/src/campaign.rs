@@ -48,6 +48,8 @@ const KEEP_ENTRIES: u64 = 100;
 /// How many keys one request of the last reads has.
 const KEYS_PER_READ: usize = 500;
 
+type Threads = Vec<std::thread::JoinHandle<Result<()>>>;
+
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
     args.check()?;
     let Some(directory) = sandbox::enter()? else {
@@ -124,17 +126,15 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
 }
 
 /// Each thread has a runtime of its own, and ends soon after the stage is called off.
-fn start_load(
-    args: &Args,
-    cluster: &Cluster,
-    recorder: &Recorder,
-    rng: &mut Rng,
-) -> Result<Vec<std::thread::JoinHandle<Result<()>>>> {
+fn start_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Threads> {
     let (mut seeds, mut threads) = (cluster.hosts(), Vec::new());
     let mut remote = || {
         seeds.rotate_left(1);
         cluster.remote(&seeds)
     };
+    if args.groups.is_some() {
+        threads = start_group_load(args, cluster, recorder, rng)?;
+    }
     let (engine, plant) = (args.engine, args.plant);
     let in_default = plant.filter(|_| args.groups.is_none());
     for id in 0..clients::COUNT {
@@ -152,23 +152,28 @@ fn start_load(
                 .push(std::thread::spawn(move || watches::run(remote.client(), None, in_default, &recorder)));
         }
     }
-    if args.groups.is_some() {
-        let names = groups::names(args);
-        for id in clients::COUNT..2 * clients::COUNT {
-            let remote = remote()?;
-            let client = clients::Worker::new(id, &remote, engine, plant, recorder.clone(), rng.fork(id));
-            let client = client.in_groups(groups::open(&remote, &names)?);
-            threads.push(std::thread::spawn(move || client.run()));
-        }
-        // A watch keeps its group from being idle.
-        for (name, client) in groups::open(&remote()?, &Vec::from_iter((0..groups::BUSY).map(groups::name)))?
-        {
-            let recorder = recorder.clone();
-            threads.push(std::thread::spawn(move || watches::run(client, Some(&name), plant, &recorder)));
-        }
-        let (remote, recorder) = (remote()?, recorder.clone());
-        threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &remote, &recorder)));
+    Ok(threads)
+}
+
+/// The same for the further groups. All are opened first, because load would delay that.
+fn start_group_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Threads> {
+    let (names, plant, mut workers) = (groups::names(args), args.plant, Vec::new());
+    for id in clients::COUNT..2 * clients::COUNT {
+        let remote = cluster.remote(&cluster.hosts())?;
+        let worker = clients::Worker::new(id, &remote, args.engine, plant, recorder.clone(), rng.fork(id));
+        workers.push(worker.in_groups(groups::open(&remote, &names)?));
     }
+    // A watch would keep the other groups from being idle.
+    let busy = Vec::from_iter((0..groups::BUSY).map(groups::name));
+    let remote = cluster.remote(&cluster.hosts())?;
+    let watched = groups::open(&remote, &busy)?;
+    let mut threads = Vec::from_iter(workers.into_iter().map(|it| std::thread::spawn(move || it.run())));
+    for (name, client) in watched {
+        let recorder = recorder.clone();
+        threads.push(std::thread::spawn(move || watches::run(client, Some(&name), plant, &recorder)));
+    }
+    let (remote, recorder) = (cluster.remote(&cluster.hosts())?, recorder.clone());
+    threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &remote, &recorder)));
     Ok(threads)
 }
 
