@@ -17,6 +17,7 @@ pub mod ids;
 pub mod itc;
 pub mod machine;
 pub mod messages;
+pub mod mux;
 pub mod paxos_machine;
 pub mod paxos_messages;
 pub mod registers;
@@ -26,6 +27,7 @@ mod tape;
 pub mod tcp;
 pub mod udp;
 pub mod wal;
+pub mod wal_shared;
 
 /// A function to fuzz.
 #[derive(Clone, Copy, Debug)]
@@ -76,12 +78,15 @@ pub const TARGETS: &[Target] = &[
     Target { name: "wal_recovery", run: wal::wal_recovery, seeds: wal::wal_recovery_seeds },
     Target { name: "wal_state", run: wal::wal_state, seeds: wal::wal_state_seeds },
     Target { name: "wal_snapshot", run: wal::wal_snapshot, seeds: wal::wal_snapshot_seeds },
+    Target { name: "wal_shared", run: wal_shared::wal_shared, seeds: wal_shared::wal_shared_seeds },
     Target { name: "tcp_hello", run: tcp::tcp_hello, seeds: tcp::tcp_hello_seeds },
     Target { name: "tcp_frames", run: tcp::tcp_frames, seeds: tcp::tcp_frames_seeds },
     Target { name: "rpc_frame", run: rpc::rpc_frame, seeds: rpc::rpc_frame_seeds },
     Target { name: "rpc_greeting", run: rpc::rpc_greeting, seeds: rpc::rpc_greeting_seeds },
     Target { name: "backup_file", run: backup::backup_file, seeds: backup::backup_file_seeds },
     Target { name: "udp_packet", run: udp::udp_packet, seeds: udp::udp_packet_seeds },
+    Target { name: "mux_packet", run: mux::mux_packet, seeds: mux::mux_packet_seeds },
+    Target { name: "mux_envelope", run: mux::mux_envelope, seeds: mux::mux_envelope_seeds },
     Target { name: "service_request", run: service::service_request, seeds: service::service_request_seeds },
     Target {
         name: "service_snapshot",
