@@ -84,6 +84,7 @@ impl App for Store {
 
     fn queries(queries: &mut Queries<Self>) {
         queries.add::<Get>();
+        queries.add::<GetAll>();
         queries.add::<Sequence>();
     }
 }
@@ -97,6 +98,18 @@ impl Query<Store> for Get {
 
     fn run(self, store: &Store) -> Option<String> {
         store.values.get(&self.0).cloned()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetAll(pub(crate) Vec<String>);
+
+impl Query<Store> for GetAll {
+    const NAME: &str = "get-all";
+    type Reply = Vec<Option<String>>;
+
+    fn run(self, store: &Store) -> Self::Reply {
+        self.0.iter().map(|key| store.values.get(key).cloned()).collect()
     }
 }
 

@@ -104,7 +104,8 @@ pub(crate) struct Status {
 
 pub(crate) fn ask<T: DeserializeOwned>(socket: &Path, request: &Request) -> Result<T> {
     let seconds = match request {
-        Request::Status | Request::Probe | Request::ProbeGroups(_) | Request::Groups => 3,
+        Request::Status | Request::Probe | Request::Groups => 3,
+        Request::ProbeGroups(_) => 20,
         Request::Replace { .. } | Request::Read(_) | Request::ReadIn { .. } => 60,
     };
     let mut stream = UnixStream::connect(socket).context("it isn't serving")?;

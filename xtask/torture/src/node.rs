@@ -22,10 +22,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::app::{Command, EXECUTED, Get, Sequence, Store};
+use crate::app::{Command, EXECUTED, GetAll, Sequence, Store};
 use crate::control::{Engine, IDS, KIND, Request, Settings, Status};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// For each of the three steps. All groups take them at once.
+const GROUP_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const ID_INTERVAL: Duration = Duration::from_millis(50);
 /// The shortest that a cluster allows, so that node numbers are soon reused.
 const ID_LEASE: Duration = Duration::from_secs(3);
@@ -124,7 +126,7 @@ async fn make_ids(locks: Locks, path: PathBuf, mask: u64) {
 async fn probe_groups(groups: &Groups, names: Vec<String>) -> Result<()> {
     let mut probes = JoinSet::new();
     for name in names {
-        let groups = groups.clone().with_timeout(PROBE_TIMEOUT);
+        let groups = groups.clone().with_timeout(GROUP_PROBE_TIMEOUT);
         let probe = async move |name: &str| {
             let client = groups.open::<Store>(name).await?;
             client.call(&Command::Nothing).await?;
@@ -187,11 +189,7 @@ impl Running {
                 json!(values)
             }
             (Request::ReadIn { group, keys }, Self::Log(node)) => {
-                let (client, mut values) = (node.groups().open::<Store>(&group).await?, Vec::new());
-                for key in keys {
-                    values.push(client.ask(&Get(key)).await?);
-                }
-                json!(values)
+                json!(node.groups().open::<Store>(&group).await?.ask(&GetAll(keys)).await?)
             }
             (Request::ProbeGroups(names), Self::Log(node)) => {
                 json!(probe_groups(&node.groups(), names).await?)
