@@ -62,7 +62,7 @@ pub(super) async fn show(args: &Args, files: &Files, trace: &Path) -> anyhow::Re
         files.remove_data()?;
     }
     let unused = (fewest == 0).then(|| "a group has acknowledged no write".to_owned());
-    match report::vacuous(&run).or(unused) {
+    match report::vacuous(&run).or(unused).filter(|_| findings.is_empty()) {
         Some(nothing) => {
             println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args))
         }

@@ -23,14 +23,17 @@ pub(super) async fn serve(
 ) -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let mut terminate = signal(SignalKind::terminate())?;
+    let has_groups = role == Role::GroupNode;
+    // Each busy group has heartbeats of its own, which are expensive in an unoptimised build.
+    let (election_ms, heartbeat_ms) = if has_groups { (1000, 250) } else { (500, 50) };
     let builder = Node::builder(data, KeyValue::default()).listen(address).options(|options| {
         options.protocol = protocol;
-        options.consensus.election_timeout = Duration::from_millis(500);
-        options.consensus.heartbeat_interval = Duration::from_millis(50);
+        options.consensus.election_timeout = Duration::from_millis(election_ms);
+        options.consensus.heartbeat_interval = Duration::from_millis(heartbeat_ms);
         options.driver.fast_service = true;
         options.trace = Some(trace.into());
     });
-    let builder = if role == Role::GroupNode { builder.group_kind(KIND, KeyValue::default) } else { builder };
+    let builder = if has_groups { builder.group_kind(KIND, KeyValue::default) } else { builder };
     let node = tokio::select! {
         node = builder.start(if seeds.is_empty() { Start::Found } else { Start::join(seeds) }) => node?,
         _ = terminate.recv() => return Ok(()),
