@@ -39,6 +39,7 @@ use crate::sandbox::{self, Output};
 use crate::{disk, link};
 pub(crate) use args::Args;
 use args::Plant;
+use groups::Opened;
 use journal::{Journal, Recorder, group_of};
 use scene::RECOVERY_TIMEOUT;
 
@@ -59,6 +60,8 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return Output::claim(&args.name())?.repeat_inside();
     };
     let mut cluster = start(args, &directory)?;
+    let names = groups::names(args);
+    let opened = args.groups.map(|_| Opened::create(&cluster, &names, clients::COUNT)).transpose()?;
     let recorder = Recorder::new(Stage::new(args.length()?));
     let stage = recorder.stage.clone();
     stage.say(format_args!(
@@ -68,8 +71,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     ));
 
     let mut rng = Rng::new(args.seed);
-    let load = start_load(args, &cluster, &recorder, &mut rng)?;
-    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &groups::names(args), &mut rng)?;
+    let mut load = start_load(args, &cluster, &recorder, &mut rng)?;
+    load.extend(opened.into_iter().flat_map(|it| start_group_load(args, it, &recorder, &mut rng)));
+    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &names, &mut rng)?;
     let span = stage.at();
     stage.call_off();
     while !load.iter().all(std::thread::JoinHandle::is_finished) {
@@ -132,9 +136,6 @@ fn start_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng
         seeds.rotate_left(1);
         cluster.remote(&seeds)
     };
-    if args.groups.is_some() {
-        threads = start_group_load(args, cluster, recorder, rng)?;
-    }
     let (engine, plant) = (args.engine, args.plant);
     let in_default = plant.filter(|_| args.groups.is_none());
     for id in 0..clients::COUNT {
@@ -155,26 +156,20 @@ fn start_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng
     Ok(threads)
 }
 
-/// The same for the further groups. All are opened first, because load would delay that.
-fn start_group_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Threads> {
-    let (names, plant, mut workers) = (groups::names(args), args.plant, Vec::new());
-    for id in clients::COUNT..2 * clients::COUNT {
-        let remote = cluster.remote(&cluster.hosts())?;
+/// The same for the further groups.
+fn start_group_load(args: &Args, opened: Opened, recorder: &Recorder, rng: &mut Rng) -> Threads {
+    let (Opened { workers, watched, churn }, plant, mut threads) = (opened, args.plant, Vec::new());
+    for (id, (remote, groups)) in (clients::COUNT..).zip(workers) {
         let worker = clients::Worker::new(id, &remote, args.engine, plant, recorder.clone(), rng.fork(id));
-        workers.push(worker.in_groups(groups::open(&remote, &names)?));
+        threads.push(std::thread::spawn(move || worker.in_groups(groups).run()));
     }
-    // A watch would keep the other groups from being idle.
-    let busy = Vec::from_iter((0..groups::BUSY).map(groups::name));
-    let remote = cluster.remote(&cluster.hosts())?;
-    let watched = groups::open(&remote, &busy)?;
-    let mut threads = Vec::from_iter(workers.into_iter().map(|it| std::thread::spawn(move || it.run())));
     for (name, client) in watched {
         let recorder = recorder.clone();
         threads.push(std::thread::spawn(move || watches::run(client, Some(&name), plant, &recorder)));
     }
-    let (remote, recorder) = (cluster.remote(&cluster.hosts())?, recorder.clone());
-    threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &remote, &recorder)));
-    Ok(threads)
+    let recorder = recorder.clone();
+    threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &churn, &recorder)));
+    threads
 }
 
 /// Reads every key on every member. These reads become part of the history.

@@ -1,6 +1,5 @@
 //! Clients that read and write. They all begin on the same tick and use the same few keys, so a light load still has many conflicts.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -26,7 +25,7 @@ pub(super) struct Worker {
     id: u64,
     backend: Backend,
     /// If there are any, it uses these in place of the default group.
-    groups: BTreeMap<String, Client<Store>>,
+    groups: groups::Clients,
     timeout: Duration,
     plant: Option<Plant>,
     recorder: Recorder,
@@ -63,10 +62,20 @@ impl Worker {
             Engine::Raft | Engine::Paxos => Backend::Log(remote.client().with_timeout(timeout)),
         };
         recorder.journal().last_writes.insert(id, 0);
-        Self { id, backend, groups: BTreeMap::new(), timeout, plant, recorder, rng, written: 0, seen: None }
+        Self {
+            id,
+            backend,
+            groups: groups::Clients::new(),
+            timeout,
+            plant,
+            recorder,
+            rng,
+            written: 0,
+            seen: None,
+        }
     }
 
-    pub(super) fn in_groups(mut self, groups: BTreeMap<String, Client<Store>>) -> Self {
+    pub(super) fn in_groups(mut self, groups: groups::Clients) -> Self {
         self.groups = groups.into_iter().map(|(name, it)| (name, it.with_timeout(self.timeout))).collect();
         self
     }

@@ -33,13 +33,46 @@ pub(super) fn names(args: &Args) -> Vec<String> {
     (0..args.groups.map_or(0, u64::from)).map(name).collect()
 }
 
-/// Creates those that don't exist yet.
-#[tokio::main(flavor = "current_thread")]
-pub(super) async fn open(remote: &Remote, names: &[String]) -> Result<BTreeMap<String, Client<Store>>> {
-    let (groups, mut clients) = (remote.groups(), BTreeMap::new());
-    for (number, name) in names.iter().enumerate() {
-        groups.create(name, spec(number)).await.with_context(|| format!("cannot create {name}"))?;
-        clients.insert(name.clone(), groups.open(name).await?);
+/// By the names of their groups.
+pub(super) type Clients = BTreeMap<String, Client<Store>>;
+
+/// What the load needs.
+pub(super) struct Opened {
+    /// Each has connections and sessions of its own.
+    pub(super) workers: Vec<(Remote, Clients)>,
+    /// Only the busy groups, because a watch would keep the others from being idle.
+    pub(super) watched: Clients,
+    pub(super) churn: Remote,
+}
+
+impl Opened {
+    /// Creates the groups first.
+    #[tokio::main(flavor = "current_thread")]
+    pub(super) async fn create(cluster: &Cluster, names: &[String], workers: u64) -> Result<Self> {
+        let connect = || cluster.remote(&cluster.hosts());
+        let churn = connect()?;
+        for (number, name) in names.iter().enumerate() {
+            churn
+                .groups()
+                .create(name, spec(number))
+                .await
+                .with_context(|| format!("cannot create {name}"))?;
+        }
+        let watched = open(&connect()?, &Vec::from_iter((0..BUSY).map(name))).await?;
+        let mut opened = Self { workers: Vec::new(), watched, churn };
+        for _ in 0..workers {
+            let remote = connect()?;
+            let clients = open(&remote, names).await?;
+            opened.workers.push((remote, clients));
+        }
+        Ok(opened)
+    }
+}
+
+async fn open(remote: &Remote, names: &[String]) -> Result<Clients> {
+    let mut clients = Clients::new();
+    for name in names {
+        clients.insert(name.clone(), remote.groups().open(name).await?);
     }
     Ok(clients)
 }
