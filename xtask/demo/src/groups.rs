@@ -64,7 +64,7 @@ pub(super) async fn show(args: &Args, files: &Files, trace: &Path) -> anyhow::Re
     let unused = (fewest == 0).then(|| "a group has acknowledged no write".to_owned());
     match report::vacuous(&run).or(unused).filter(|_| findings.is_empty()) {
         Some(nothing) => {
-            println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args))
+            println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args));
         }
         None if findings.is_empty() => return Ok(Verdict::Holds),
         None => println!("To repeat the run: {}", page::command(args)),
