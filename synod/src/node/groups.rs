@@ -8,6 +8,7 @@
 //!
 //! Each replica has a driver of its own. They share one transport through `synod-mux`, one log, and two pools of threads.
 
+mod backup;
 mod controller;
 mod default;
 mod disk;
@@ -66,8 +67,8 @@ const CREATIONS: usize = 1024;
 const KEEP_BYTES: u64 = 256 << 10;
 /// The periods of the tasks here are multiples and fractions of an election timeout in this range.
 const TIMEOUTS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
-/// The multiplexer is fair to the groups only as long as the queue below it is short.
-const QUEUE_BYTES: usize = 1 << 20;
+/// The multiplexer is fair to the groups only as long as the queue below it is short. But it must hold the votes of all groups at once.
+const QUEUE_BYTES: usize = 4 << 20;
 /// A node that was dropped closes its shared log a moment after its data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -126,6 +127,7 @@ impl Hosting {
             environment: opener.environment.clone(),
             kinds: self.kinds.keys().cloned().collect(),
             replicas: Default::default(),
+            misplaced: Default::default(),
             bytes_in_flight: 0.into(),
             is_disk_full: false.into(),
             has_worked: false.into(),
@@ -142,6 +144,7 @@ impl Hosting {
             driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
             workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
             environment: opener.environment.clone(),
+            any_step: Arc::default(),
         };
         let ((creations, requested), moving) =
             (tokio::sync::mpsc::channel(CREATIONS), steering::Moving::default());
@@ -166,16 +169,18 @@ impl Hosting {
                 opened => break opened?,
             }
         };
-        if let Some(catalog) = opener.earlier_catalog().cloned() {
-            let (stores, kinds, monitor) =
-                (opened.stores.clone(), self.kinds.clone(), opener.monitor.clone());
-            let kept = opener
-                .environment
-                .blocking(move || recovery::run(&stores, &catalog, &kinds, &monitor))
-                .await?;
-            let change =
-                Change::Recover { cluster: opener.place.cluster.0, host: opened.label.label.id, kept };
-            default.change(vec![change]).await.map_err(failed)?;
+        if let Some(mut catalog) = opener.earlier_catalog().cloned() {
+            let mut changes = backup::apply_tombstones(&opened.stores, &mut catalog);
+            let (stores, kinds, inner) = (opened.stores.clone(), self.kinds.clone(), Arc::clone(opener));
+            let recover =
+                move || recovery::run(&stores, &catalog, &kinds, &inner.monitor, &inner.environment);
+            let kept = opener.environment.blocking(recover).await?;
+            changes.push(Change::Recover {
+                cluster: opener.place.cluster.0,
+                host: opened.label.label.id,
+                kept,
+            });
+            default.change(changes).await.map_err(failed)?;
         }
         Ok(opened)
     }
