@@ -2,7 +2,7 @@
 //!
 //! | Part | Files |
 //! |---|---|
-//! | load | `clients`, `locks`, `watches`, which write to the `journal` |
+//! | load | `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
 //! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, and `accidents` those that lose data or members |
 //! | result | `checks`, `report`, `plot` |
 
@@ -11,6 +11,7 @@ mod args;
 mod checks;
 mod clients;
 mod faults;
+mod groups;
 mod journal;
 mod kind;
 mod locks;
@@ -38,7 +39,8 @@ use crate::sandbox::{self, Output};
 use crate::{disk, link};
 pub(crate) use args::Args;
 use args::Plant;
-use journal::{Journal, Recorder};
+use groups::Opened;
+use journal::{Journal, Recorder, group_of};
 use scene::RECOVERY_TIMEOUT;
 
 /// Small, so that nodes often take and fetch snapshots.
@@ -46,6 +48,8 @@ const SNAPSHOT_AFTER_COMMANDS: u64 = 400;
 const KEEP_ENTRIES: u64 = 100;
 /// How many keys one request of the last reads has.
 const KEYS_PER_READ: usize = 500;
+
+type Threads = Vec<std::thread::JoinHandle<Result<()>>>;
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
     args.check()?;
@@ -56,6 +60,8 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return Output::claim(&args.name())?.repeat_inside();
     };
     let mut cluster = start(args, &directory)?;
+    let names = groups::names(args);
+    let opened = args.groups.map(|_| Opened::create(&cluster, &names, clients::COUNT)).transpose()?;
     let recorder = Recorder::new(Stage::new(args.length()?));
     let stage = recorder.stage.clone();
     stage.say(format_args!(
@@ -65,8 +71,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     ));
 
     let mut rng = Rng::new(args.seed);
-    let load = start_load(args, &cluster, &recorder, &mut rng)?;
-    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &mut rng)?;
+    let mut load = start_load(args, &cluster, &recorder, &mut rng)?;
+    load.extend(opened.into_iter().flat_map(|it| start_group_load(args, it, &recorder, &mut rng)));
+    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &names, &mut rng)?;
     let span = stage.at();
     stage.call_off();
     while !load.iter().all(std::thread::JoinHandle::is_finished) {
@@ -83,7 +90,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     collect(&mut cluster, &mut journal)?;
     let begun = Instant::now();
-    let checks = checks::all(&journal, args.engine);
+    let checks = checks::all(&journal, args.engine, args.groups.is_some());
     let run = report::Run {
         args,
         span,
@@ -110,6 +117,7 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
         snapshot_after_commands: Some(SNAPSHOT_AFTER_COMMANDS),
         keep_entries: Some(KEEP_ENTRIES),
         makes_ids: true,
+        has_groups: args.groups.is_some(),
         drops_node_number: args.plant == Some(Plant::SharedNodeNumber),
         ..Options::default()
     };
@@ -122,20 +130,16 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
 }
 
 /// Each thread has a runtime of its own, and ends soon after the stage is called off.
-fn start_load(
-    args: &Args,
-    cluster: &Cluster,
-    recorder: &Recorder,
-    rng: &mut Rng,
-) -> Result<Vec<std::thread::JoinHandle<Result<()>>>> {
+fn start_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Threads> {
     let (mut seeds, mut threads) = (cluster.hosts(), Vec::new());
     let mut remote = || {
         seeds.rotate_left(1);
         cluster.remote(&seeds)
     };
     let (engine, plant) = (args.engine, args.plant);
+    let in_default = plant.filter(|_| args.groups.is_none());
     for id in 0..clients::COUNT {
-        let client = clients::Worker::new(id, &remote()?, engine, plant, recorder.clone(), rng.fork(id));
+        let client = clients::Worker::new(id, &remote()?, engine, in_default, recorder.clone(), rng.fork(id));
         threads.push(std::thread::spawn(move || client.run()));
     }
     if engine != Engine::Registers {
@@ -145,21 +149,44 @@ fn start_load(
         }
         for _ in 0..watches::COUNT {
             let (remote, recorder) = (remote()?, recorder.clone());
-            threads.push(std::thread::spawn(move || watches::run(&remote, plant, &recorder)));
+            threads
+                .push(std::thread::spawn(move || watches::run(remote.client(), None, in_default, &recorder)));
         }
     }
     Ok(threads)
+}
+
+/// The same for the further groups.
+fn start_group_load(args: &Args, opened: Opened, recorder: &Recorder, rng: &mut Rng) -> Threads {
+    let (Opened { workers, watched, churn }, plant, mut threads) = (opened, args.plant, Vec::new());
+    for (id, (remote, groups)) in (clients::COUNT..).zip(workers) {
+        let worker = clients::Worker::new(id, &remote, args.engine, plant, recorder.clone(), rng.fork(id));
+        threads.push(std::thread::spawn(move || worker.in_groups(groups).run()));
+    }
+    for (name, client) in watched {
+        let recorder = recorder.clone();
+        threads.push(std::thread::spawn(move || watches::run(client, Some(&name), plant, &recorder)));
+    }
+    let recorder = recorder.clone();
+    threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &churn, &recorder)));
+    threads
 }
 
 /// Reads every key on every member. These reads become part of the history.
 fn read_everything(cluster: &Cluster, stage: &Stage, journal: &mut Journal) -> Result<()> {
     cluster.formation()?;
     let keys = Vec::from_iter(BTreeSet::from_iter(journal.history.iter().map(|it| it.key.clone())));
+    let by_group = keys.chunk_by(|one, next| group_of(one) == group_of(next));
+    let chunks = Vec::from_iter(by_group.flat_map(|keys| keys.chunks(KEYS_PER_READ)));
     let mut reads = Vec::new();
-    for (client, host) in (clients::COUNT..).zip(&cluster.members) {
-        for keys in keys.chunks(KEYS_PER_READ) {
+    for (client, host) in (journal.last_writes.len() as u64..).zip(&cluster.members) {
+        for keys in &chunks {
+            let request = match keys.first().and_then(|key| group_of(key)) {
+                Some(group) => Request::ReadIn { group: group.to_owned(), keys: keys.to_vec() },
+                None => Request::Read(keys.to_vec()),
+            };
             let invoke = stage.nanos();
-            let values: Vec<Option<String>> = host.ask(&Request::Read(keys.to_vec()))?;
+            let values: Vec<Option<String>> = host.ask(&request)?;
             let complete = Some(stage.nanos());
             reads.extend(keys.iter().cloned().zip(values).map(|(key, value)| Operation {
                 client,
