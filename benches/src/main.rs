@@ -157,7 +157,7 @@ impl Name {
             }
             Self::Wal => {
                 "Log stores: each thread writes an entry, waits until it is durable, and repeats. In `log store`, one \
-                 thread\nkeeps `window` writes in flight, as a node does. CPU time of the process."
+                 thread\nkeeps `window` writes in flight, as a node does. In `shared log`, each group does. CPU time of the process."
             }
         }
     }

@@ -98,7 +98,7 @@ impl<H: ConfigurationHistory> Raft<H> {
     }
 
     /// Answers the reads of a round once a quorum has answered it.
-    fn confirm_reads(&mut self, effects: &mut EffectsOf<H>) {
+    pub(crate) fn confirm_reads(&mut self, effects: &mut EffectsOf<H>) {
         let State::Leader(leader) = &self.state else { return };
         let Some(ReadRound { round, index, count }) = leader.read_round else { return };
         if !self.is_quorum_with_self(leader.followers.answered(|answered| answered >= round)) {

@@ -85,6 +85,10 @@ impl<H: ConfigurationHistory> Raft<H> {
             self.send_heartbeats(effects);
             self.continue_change(effects);
             self.replicate(effects);
+            // The members that a round of reads waits for may have been removed, so no answer would end it.
+            if self.is_quorum_with_self(NodeSet::EMPTY) {
+                self.confirm_reads(effects);
+            }
         }
     }
 

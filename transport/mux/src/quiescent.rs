@@ -49,7 +49,8 @@ pub struct Quiescent<L: Machine, H> {
     effects: Effects<L::Message, L::News>,
     heartbeat_interval: Duration,
     election_timeout: Duration,
-    is_eager: bool,
+    /// Until when it campaigns without a timeout. Its first step sets the time.
+    eager_until: Instant,
     sleep: Option<Sleep>,
     /// On a leader: since when nothing has happened, and the state since then.
     quiet: Option<(Instant, Summary)>,
@@ -83,7 +84,7 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
             effects: Effects::default(),
             heartbeat_interval: config.heartbeat_interval,
             election_timeout: config.election_timeout,
-            is_eager: false,
+            eager_until: Instant::ZERO,
             sleep: None,
             quiet: None,
             answered: NodeSet::EMPTY,
@@ -94,11 +95,11 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
         }
     }
 
-    /// Until it has known a leader, this replica campaigns when it starts and whenever another one does. Use it on one replica of a new group, which then
+    /// This replica campaigns when it starts, and whenever another one does within the next election timeout, until it knows a leader. Use it on one replica of a new group, which then
     /// leads without waiting for an election timeout.
     #[must_use]
     pub fn eager(mut self) -> Self {
-        self.is_eager = true;
+        self.eager_until = Instant::MAX;
         self
     }
 
@@ -122,10 +123,12 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
             self.probe(now, out);
             return Ok(());
         }
+        // Later, it would answer each timeout of another replica with a campaign, and split the vote every time.
+        self.eager_until = self.eager_until.min(now.plus(self.election_timeout));
         let (is_first, is_due) = (self.announced_at.is_none(), now >= self.effects.wake_at);
         self.protocol.step(
             now,
-            if is_first { self.campaign_if_eager() } else { Input::Wake },
+            if is_first { self.campaign_if_eager(now) } else { Input::Wake },
             &mut self.effects,
         )?;
         if self.protocol.role() == Role::Leader {
@@ -172,7 +175,7 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
                 out.send(from, Envelope::WakeUp);
                 Input::Wake
             }
-            Envelope::WakeUp => self.campaign_if_eager(),
+            Envelope::WakeUp => self.campaign_if_eager(now),
             Envelope::Message(message) => input(message),
         };
         self.stir(now, Some(from), out);
@@ -244,7 +247,9 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
     fn finish<T>(&mut self, result: Result<T, Fatal>, out: &mut EffectsOf<L>) -> Result<T, Fatal> {
         self.failed = result.as_ref().err().copied();
         let leader = self.protocol.leader();
-        self.is_eager &= leader.is_none();
+        if leader.is_some() {
+            self.eager_until = Instant::ZERO;
+        }
         if leader.is_none_or(|leader| leader == self.protocol.id()) {
             self.remind_at = Instant::MAX;
         }
@@ -313,8 +318,8 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
         self.lagging().for_each(|peer| out.send(peer, Envelope::Sleep { term, last }));
     }
 
-    fn campaign_if_eager(&self) -> InputOf<'static, L> {
-        if self.is_eager && self.protocol.role() != Role::Candidate {
+    fn campaign_if_eager(&self, now: Instant) -> InputOf<'static, L> {
+        if now < self.eager_until && self.protocol.role() != Role::Candidate {
             Input::Command { tag: Tag::ZERO, command: Command::Campaign }
         } else {
             Input::Wake

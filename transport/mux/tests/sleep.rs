@@ -196,6 +196,17 @@ for_both! {
         assert_eq!(group.leaders(), [0]);
     }
 
+    fn an_eager_replica_stops_answering_with_campaigns_that_would_split_the_vote() {
+        let mut group = Group::empty(true);
+        group.start(0, true);
+        group.pass(1000);
+        group.sent.clear();
+        group.start(1, false);
+        assert!(!group.has_campaigned());
+        group.pass(5000);
+        assert_eq!(group.leaders().len(), 1);
+    }
+
     fn a_proposal_wakes_the_group_for_a_few_heartbeats() {
         let mut group = Group::asleep(false);
         let before = group.protocol(0).commit();
