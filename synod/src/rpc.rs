@@ -129,6 +129,7 @@ impl Cluster for Application {
                 let error = match &response {
                     Response::Busy(_) => WatchError::TooManyWatchers,
                     Response::Denied(_) => WatchError::Denied,
+                    Response::Removed(_) => WatchError::Deleted,
                     response if response.is_temporary() => WatchError::NoQuorum,
                     _ => WatchError::Unsupported,
                 };

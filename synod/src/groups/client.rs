@@ -46,10 +46,13 @@ impl Groups {
         self.ask(CatalogRequest::Create { name: name.to_owned(), spec: spec.into() }).await
     }
 
-    /// A client of a group, whose application must be `A`. It follows the group when its leader changes or its replicas move. Keep it and clone it,
-    /// because each has a session of its own.
+    /// A client of a group, with the usual calls, queries and watches. It follows the group when its leader changes or its replicas move. Each call of
+    /// this opens another session, so keep the client and clone it.
     ///
-    /// Once the group is deleted, calls are refused, even if there is a new group with that name.
+    /// Types have no names on the wire, so nothing checks that `A` is the application of the group's [kind](GroupInfo::kind). A command of another
+    /// type is refused only if that application can't read it.
+    ///
+    /// Once the group is deleted, calls are refused and watches end with [`WatchError::Deleted`](crate::WatchError::Deleted), even if there is a new group with that name.
     ///
     /// # Errors
     /// [`GroupError::NotFound`], and others.

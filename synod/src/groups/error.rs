@@ -16,7 +16,7 @@ pub enum GroupError {
     /// The nodes have no such [kind](crate::NodeBuilder::group_kind).
     #[error("the nodes have no kind of group {0:?}; add it with `NodeBuilder::group_kind`")]
     UnknownKind(String),
-    /// Too few nodes are up and not draining.
+    /// Too few nodes can take a replica: see [`GroupSpec::replicas`](super::GroupSpec::replicas).
     #[error("the group needs {wanted} nodes, and {available} are available")]
     TooFewNodes {
         /// The number of replicas.

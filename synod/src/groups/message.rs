@@ -30,7 +30,7 @@ pub(crate) enum CatalogRequest {
         id: u64,
     },
     Nodes,
-    /// To begin is done once the node has no replicas.
+    /// With `is_draining`, it is done once the node has no replicas.
     Drain {
         node: u64,
         is_draining: bool,
@@ -53,8 +53,8 @@ impl GroupSpec {
         Self { kind: kind.into(), protocol: None, replicas: None }
     }
 
-    /// Takes 1 to 9 replicas, and needs as many nodes. Default: three, but the group begins with fewer if the cluster is smaller, or one of three
-    /// nodes is lost or draining.
+    /// Takes 1 to 9 replicas, for good. It needs as many nodes that aren't draining or down for [`replace_after`](super::GroupOptions::replace_after),
+    /// and a majority of them must be up. Default: three, but if there are fewer such nodes, the group begins with a majority and grows later.
     #[must_use]
     pub fn replicas(self, count: u8) -> Self {
         Self { replicas: Some(count), ..self }

@@ -13,7 +13,7 @@ pub struct GroupOptions {
     pub threads: usize,
     /// How many threads write, read and receive snapshots. Default 2.
     pub snapshot_threads: usize,
-    /// How many bytes of requests may be in progress, at 1 KiB more for each. One group gets an eighth. Clients repeat further ones until their
+    /// How many bytes of requests may be in progress. A request counts as 1 KiB longer than it is. One group gets an eighth. Clients repeat further ones until their
     /// timeout. Default 64 MiB.
     pub max_bytes_in_flight: usize,
     /// Once all logs together are longer, the groups with the longest take a snapshot. Default 256 MiB.

@@ -103,6 +103,10 @@ impl<A: App> Services<A> {
         let is_valid = !matches!(request, Request::Replace { new, .. } if new == node || self.group.members().get(new.into()).is_none());
         if let Some(groups) = self.groups.as_ref().filter(|_| is_valid) {
             groups.before_removal(node).await?;
+            // A replacement may be the same node after a repair, with its groups intact.
+            if matches!(request, Request::Remove { .. }) {
+                groups.require_majorities_without(node)?;
+            }
         }
         Ok(self.group.request(request).await)
     }

@@ -68,4 +68,7 @@ pub enum WatchError {
     /// The nodes have reached their limit of watchers.
     #[error("the nodes have reached their limit of watchers")]
     TooManyWatchers,
+    /// The group that this client belongs to was deleted.
+    #[error("the group was deleted")]
+    Deleted,
 }

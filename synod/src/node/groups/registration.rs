@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::host::Host;
 use super::label::{Label, StoredLabel};
-use crate::groups::catalog::{Change, Offer};
+use crate::groups::catalog::{Catalog, Change, Offer};
 use crate::retry::Retry;
 
 /// After how many election timeouts the generation grows. A copy that is younger may go unnoticed.
@@ -23,6 +23,12 @@ pub(super) async fn register(host: &Host, stored: &mut StoredLabel) -> Result<()
             if host.catalog.read(|it| stored.label.is_outdated(it)) {
                 stored.replace(Label { id: 0, ..stored.label }).await.map_err(|error| error.to_string())?;
                 return Err(OUTDATED.to_owned());
+            }
+            // It would look healthy, and get replicas that it can't run.
+            if let Some(kind) = missing_kind(host) {
+                return Err(format!(
+                    "the cluster has groups of the kind {kind:?}; add it with `NodeBuilder::group_kind`"
+                ));
             }
             let Some(change) = registration(host) else { return Ok(()) };
             host.report(vec![change]).await;
@@ -59,6 +65,11 @@ pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
             tracing::debug!("the catalog doesn't answer");
         }
     }
+}
+
+fn missing_kind(host: &Host) -> Option<String> {
+    let catalog = host.catalog.read(Catalog::clone);
+    catalog.groups.values().map(|it| &it.definition.kind).find(|kind| !host.kinds.contains(kind)).cloned()
 }
 
 /// `None` if the catalog knows this node as it is.

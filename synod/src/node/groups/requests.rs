@@ -9,7 +9,7 @@ use super::controller::Creation;
 use super::host::{Host, reply};
 use crate::groups::catalog::{Assignment, Catalog, Change, Record};
 use crate::groups::message::CatalogRequest;
-use crate::groups::{GroupError, GroupInfo, GroupSpec, NodeInfo, ReplicaInfo};
+use crate::groups::{GroupError, GroupInfo, GroupSpec, NodeInfo, ReplicaInfo, ReplicaState};
 use crate::rpc::{Request, Response};
 
 /// How many groups one reply lists.
@@ -64,6 +64,26 @@ impl GroupServer {
         let has_replicas =
             self.host.catalog.read(|it| it.host_of(node).is_some_and(|(_, host)| host.all > 0));
         if has_replicas && self.host.is_up(node) { self.drain(node, true).await.map(drop) } else { Ok(()) }
+    }
+
+    /// A removed node never returns, so a group that needs it for a majority would be lost.
+    pub(in crate::node) fn require_majorities_without(&self, node: u64) -> Result<(), Response> {
+        let (catalog, members) = (self.host.catalog.read(Catalog::clone), self.host.default.members());
+        let needs_it = |record: &&Record| {
+            let voters = || record.replicas.iter().filter(|it| it.state != ReplicaState::Joining);
+            let nodes = || {
+                voters().filter_map(|it| catalog.node_of(it)).filter(|it| !members.is_retired((*it).into()))
+            };
+            let majority = voters().count() / 2 + 1;
+            nodes().count() >= majority && nodes().filter(|it| *it != node).count() < majority
+        };
+        let mut stranded = catalog.groups.values().filter(needs_it);
+        let Some(first) = stranded.next() else { return Ok(()) };
+        Err(Response::Refused(format!(
+            "the group {:?} and {} more need node {node} for a majority; start it so that it can be drained, or delete them",
+            first.definition.name,
+            stranded.count()
+        )))
     }
 
     async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {

@@ -54,7 +54,7 @@ impl Host {
         mut request: Bytes,
     ) -> Result<Response, Response> {
         // A replica that can't read an entry stops.
-        (replica.kind.validate)(&request).map_err(Response::Refused)?;
+        (replica.kind.validate)(&request).map_err(|why| self.unknown_command(replica.key.group(), why))?;
         if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.frees_space)(&request) {
             return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
         }
@@ -121,6 +121,15 @@ impl Host {
         }
     }
 
+    /// The client may have opened the group with another application.
+    fn unknown_command(&self, group: u64, why: String) -> Response {
+        let kind = self.catalog.read(|it| Some(it.groups.get(&group)?.definition.kind.clone()));
+        Response::Refused(match kind {
+            Some(kind) => format!("{why}; the group has the kind {kind:?}"),
+            None => why,
+        })
+    }
+
     fn to_leader(&self, own: Key, leader: Option<NodeId>) -> Response {
         let node = self.catalog.read(|catalog| {
             let member = u16::try_from(leader?.get()).ok()?;
@@ -141,7 +150,7 @@ impl Host {
                 }
                 Some(record) => record,
                 None if group <= catalog.last_id => {
-                    return Err(Response::Refused("the group was deleted".to_owned()));
+                    return Err(Response::Removed("the group was deleted".to_owned()));
                 }
                 None => return Err(Response::NotDone("this node hasn't heard of the group yet".to_owned())),
             };

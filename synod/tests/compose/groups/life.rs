@@ -92,6 +92,7 @@ async fn a_deleted_group_stays_away_and_its_name_begins_afresh() {
     }
     all_grow_to(&new, 2).await;
     for client in old {
+        assert_eq!(client.watch(0).next().await.err(), Some(synod::WatchError::Deleted));
         assert_eq!(client.call(&1).await, Err(CallError::Refused("the group was deleted".into())));
     }
 }
@@ -182,4 +183,9 @@ async fn a_new_kind_waits_until_all_nodes_have_it() {
     assert!(matches!(&early, GroupError::Unavailable(why) if why.contains("node 3 has no kind")), "{early}");
     cluster.restart(2).await.unwrap();
     groups.create("a", "new").await.unwrap();
+
+    STARTS.store(2, Ordering::Relaxed);
+    cluster.restart(2).await.unwrap();
+    let reason = soon(cluster.node(2).stopped()).await.unwrap();
+    assert!(reason.contains("groups of the kind \"new\""), "{reason}");
 }

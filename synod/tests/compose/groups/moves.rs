@@ -160,3 +160,18 @@ async fn a_node_with_a_full_disk_gives_up_its_leaderships() {
     cluster.storage(2).set_full(false);
     evenly_led(&groups, 6, &[1, 2, 3]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_node_is_not_removed_while_a_group_needs_it() {
+    let mut cluster = cluster(3).await;
+    let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin());
+    let clients = create(&groups, 1).await;
+    let alone = groups.create("alone", synod::groups::GroupSpec::new("list").replicas(1)).await.unwrap();
+    let node = alone.replicas[0].node.unwrap();
+    cluster.crash(usize::try_from(node).unwrap() - 1);
+    let refused = admin.remove(node).await.unwrap_err();
+    assert!(refused.to_string().contains("the group \"alone\" and 0 more need node"), "{refused}");
+    groups.delete("alone").await.unwrap();
+    admin.remove(node).await.unwrap();
+    all_grow_to(&clients, 2).await;
+}
