@@ -94,6 +94,7 @@ scripts!(
     one_way_partition,
     paused_leader,
     read_on_a_follower,
+    read_outlives_the_other_members,
     read_without_a_leader,
     reads_share_a_round,
     restart_from_a_snapshot,

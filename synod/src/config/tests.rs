@@ -230,7 +230,8 @@ fn no_error_quotes_a_misplaced_secret() {
         format!("listen = 'a.example:{SECRET}'"),
         format!("tls = {{ cert = '{SECRET}', key = '{SECRET}', ca = '{SECRET}' }}"),
     ];
-    files.extend(KEYS.iter().filter(|key| **key != "data").map(|key| format!("{key} = '{SECRET}'")));
+    let takes_any_text = |key: &str| ["data", "groups.zone"].contains(&key);
+    files.extend(KEYS.iter().filter(|key| !takes_any_text(key)).map(|key| format!("{key} = '{SECRET}'")));
     for file in files {
         let error =
             load(&file, &[]).and_then(|config| config.tls().map_err(|it| it.to_string())).unwrap_err();

@@ -74,7 +74,8 @@ impl Goal {
                     leaves_itself: true,
                 }))
             }
-            (Some(new), Some(_)) if has_successor && is_in(now.caught_up, new) => Some(Step::Transfer(None)),
+            // Even before its replacement has caught up: that may be on the same node, which can't send to itself.
+            (Some(_), Some(_)) if has_successor => Some(Step::Transfer(None)),
             (Some(new), _) => Some(Step::Change(Change::Promote(new))),
             (None, Some(old)) if old == now.leader => Some(Step::Transfer(preferred)),
             (None, Some(old)) => Some(Step::Change(Change::Demote(old))),
