@@ -64,7 +64,7 @@ impl<A: App> Rpc for Services<A> {
                 Some(groups) => Box::pin(groups.catalog(*request)).await,
                 None => Err(Response::Refused(NO_GROUPS.to_owned())),
             },
-            request @ (Request::Remove { id } | Request::Replace { old: id, .. }) => {
+            Request::Remove { id } | Request::Replace { old: id, .. } => {
                 Box::pin(self.remove(id, request)).await
             }
             Request::CanMigrate => {
