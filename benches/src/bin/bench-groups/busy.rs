@@ -101,8 +101,8 @@ where
     F: Future<Output = Result<()>> + Send + 'static,
 {
     let (done, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::<Result<()>>::new());
-    for target in targets.iter().cycle().take(CALLERS).cloned() {
-        let done = Arc::clone(&done);
+    for target in targets.iter().cycle().take(CALLERS) {
+        let (done, target) = (Arc::clone(&done), target.clone());
         callers.spawn(async move {
             loop {
                 call(target.clone()).await?;
