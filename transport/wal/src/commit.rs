@@ -213,8 +213,8 @@ impl<G: Gathering> CommitQueue<G> {
         self.work.notify_all();
     }
 
-    /// The sync thread: writes groups until the store closes or fails.
-    pub(crate) fn write_until_closed(&self) {
+    /// The sync thread: writes groups until the store closes or fails. It calls `pause` after each, without the lock.
+    pub(crate) fn write_until_closed(&self, pause: impl Fn()) {
         let mut state = self.lock();
         while state.failed.is_none() {
             if let Some(group) = state.start_group() {
@@ -222,6 +222,7 @@ impl<G: Gathering> CommitQueue<G> {
                 if self.write_group(group).is_err() {
                     break; // everyone learns it from `failed`
                 }
+                pause();
                 state = self.lock();
             } else if state.is_closing {
                 break;

@@ -50,10 +50,12 @@ mod regions;
 mod replay;
 mod rewrite;
 mod state;
+mod takers;
 
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 
 use synod_transport::ids::{LogIndex, WriteId};
@@ -68,14 +70,18 @@ use crate::recover::Recovery;
 use crate::scrub::Scrubber;
 use crate::space::SpaceWait;
 use crate::store::SyncWork;
-use groups::Key;
+use groups::{Group, Key};
 use hub::Hub;
+use state::State;
 
 /// No batch is accepted while this many bytes wait for the disk. With one more batch, they still fit into a record of a segment.
 const MAX_WAITING: usize = 448 << 20;
 
 /// The logs of many groups in one directory. Batches that wait at the same time share one write and one sync, whichever groups they belong
 /// to. A clone is another handle to the same log. The [module](self) describes the design and the format.
+///
+/// After a sync for several groups, the next one starts once they, or 256 of them, have taken their receipts, and at the latest after
+/// 4 ms. Busy groups therefore share fewer and larger syncs.
 ///
 /// The [`Options`] apply to all groups together. Besides the window and the cache, the log keeps a few hundred bytes in memory for each group,
 /// 24 for each live entry, and 24 for each entry and batch on disk.
@@ -91,7 +97,8 @@ struct Owner {
 ///
 /// The groups that write share the window equally, and those that find it full get their turn in order. After [`LogStore::has_room`] has
 /// returned false, the waker of [`LogStore::poll_durable`] is woken when it is worth asking again. After it has returned true, the group may
-/// submit a whole window, and at least 1 MiB, whatever the others do, unless 448 MiB are waiting for the disk.
+/// submit a whole window, and at least 1 MiB, whatever the others do, unless 448 MiB are waiting for the disk. That answer stands
+/// until the next batch or poll.
 #[derive(Debug)]
 pub struct GroupLog {
     shared: SharedLog,
@@ -100,6 +107,8 @@ pub struct GroupLog {
     inherited: u64,
     submitted: WriteId,
     reported: u64,
+    /// The last answer of `has_room`, until the next batch or poll. A driver asks before each kind of input.
+    had_room: AtomicBool,
 }
 
 impl SharedLog {
@@ -159,7 +168,14 @@ impl SharedLog {
     /// [`StoreError::Misuse`] if this id is open already, or [`StoreError::Fatal`].
     pub fn log(&self, id: u64) -> Result<GroupLog, StoreError> {
         let (key, inherited) = self.hub().lock().state.open(id)?;
-        Ok(GroupLog { shared: self.clone(), key, inherited, submitted: WriteId::ZERO, reported: 0 })
+        Ok(GroupLog {
+            shared: self.clone(),
+            key,
+            inherited,
+            submitted: WriteId::ZERO,
+            reported: 0,
+            had_room: false.into(),
+        })
     }
 
     /// Removes the log of a group, if there is one. This never waits for the disk: the removal is durable before any batch that is submitted
@@ -222,6 +238,7 @@ impl Drop for GroupLog {
         let waker = self.shared.hub().lock().state.close(self.key);
         // It may own a task that owns another `GroupLog`, so the lock must be free.
         drop(waker);
+        self.shared.hub().taken.notify_one();
     }
 }
 
@@ -239,10 +256,14 @@ impl LogStore for GroupLog {
 
     fn has_room(&self) -> bool {
         let hub = self.shared.hub();
-        hub.lock().state.has_room(&hub.engine, self.key, self.inherited)
+        let has_room =
+            self.had_room.load(Relaxed) || hub.lock().state.has_room(&hub.engine, self.key, self.inherited);
+        self.had_room.store(has_room, Relaxed);
+        has_room
     }
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
+        self.had_room = false.into();
         let (hub, next) = (self.shared.hub(), self.submitted.next());
         hub.write(|locked| {
             locked.state.check_alive()?;
@@ -256,21 +277,27 @@ impl LogStore for GroupLog {
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
+        self.had_room = false.into();
         let mut locked = self.shared.hub().lock();
         locked.state.check_alive()?;
-        let flow = &mut locked.state.groups.get(self.key)?.flow;
-        let durable = flow.durable.saturating_sub(self.inherited);
-        if durable > self.reported {
-            self.reported = durable;
-            return Poll::Ready(Ok(Receipt::attest(WriteId::new(durable))));
-        }
-        let (replaced, has_missed_room) = flow.register(cx.waker());
+        let State { groups, takers, .. } = &mut locked.state;
+        let Group { flow, taker, .. } = groups.get(self.key)?;
+        let (durable, was_last) = (flow.durable.saturating_sub(self.inherited), takers.arrive(taker));
+        let is_new = durable > self.reported;
+        let (replaced, has_missed_room) = if is_new { (None, false) } else { flow.register(cx.waker()) };
         drop(locked);
         drop(replaced);
+        if was_last {
+            self.shared.hub().taken.notify_one();
+        }
         if has_missed_room {
             cx.waker().wake_by_ref();
         }
-        Poll::Pending
+        if !is_new {
+            return Poll::Pending;
+        }
+        self.reported = durable;
+        Poll::Ready(Ok(Receipt::attest(WriteId::new(durable))))
     }
 
     fn read(

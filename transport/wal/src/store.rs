@@ -60,7 +60,7 @@ impl WalStore {
         spawn: impl FnOnce(SyncWork),
     ) -> Result<(Self, Recovery), WalError> {
         let (engine, recovery) = Engine::open(files, dir, options)?;
-        spawn(sync_work(&engine));
+        spawn(sync_work(&engine, || ()));
         Ok((Self { engine, submitted: WriteId::ZERO, reported: 0 }, recovery))
     }
 
@@ -100,10 +100,10 @@ impl Drop for WalStore {
     }
 }
 
-/// The work of a log's sync thread.
-pub(crate) fn sync_work(engine: &Arc<Engine>) -> SyncWork {
+/// The work of a log's sync thread, which calls `pause` after each sync.
+pub(crate) fn sync_work(engine: &Arc<Engine>, pause: impl Fn() + Send + 'static) -> SyncWork {
     let thread = SyncThread(Arc::clone(engine));
-    Box::new(move || thread.0.queue.write_until_closed())
+    Box::new(move || thread.0.queue.write_until_closed(pause))
 }
 
 /// Notices the end of the sync thread, even if it never ran.

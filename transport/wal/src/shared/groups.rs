@@ -6,12 +6,14 @@ use synod_transport::store::StoreError;
 
 use super::contents::Contents;
 use super::flow::Flow;
+use super::takers::Taker;
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) id: u64,
     pub(super) contents: Contents,
     pub(super) flow: Flow,
+    pub(super) taker: Taker,
     pub(super) is_open: bool,
 }
 

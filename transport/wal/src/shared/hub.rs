@@ -14,6 +14,7 @@ use super::contents::Slot;
 use super::groups::Key;
 use super::rewrite::{Chunk, Rewriter};
 use super::state::State;
+use super::takers::LONGEST_PAUSE;
 use crate::engine::Engine;
 use crate::options::Options;
 use crate::store::{SyncWork, sync_work};
@@ -23,6 +24,8 @@ pub(crate) struct Hub {
     locked: Mutex<Locked>,
     /// Notified when there is space to reclaim, and when the log closes.
     work: Condvar,
+    /// Notified when the groups have taken the receipts of the last sync.
+    pub(super) taken: Condvar,
 }
 
 pub(super) struct Locked {
@@ -34,7 +37,7 @@ pub(super) struct Locked {
 impl Hub {
     pub(super) fn start(engine: Arc<Engine>, state: State, options: &Options) -> Arc<Self> {
         let locked = Mutex::new(Locked { state, rewriter: Rewriter::new(options), is_closed: false });
-        let hub = Arc::new(Self { engine, locked, work: Condvar::new() });
+        let hub = Arc::new(Self { engine, locked, work: Condvar::new(), taken: Condvar::new() });
         Arc::new(Receipts { hub: Arc::downgrade(&hub), reported: AtomicU64::new(0) }).wake();
         hub
     }
@@ -154,6 +157,12 @@ impl Hub {
         written.unwrap_or_else(|error| self.fail(error));
     }
 
+    /// Lets the groups of the last sync run before the next one starts.
+    fn wait_for_takers(&self) {
+        let is_early = |it: &mut Locked| it.state.takers.are_expected();
+        drop(self.taken.wait_timeout_while(self.lock(), LONGEST_PAUSE, is_early));
+    }
+
     /// Returns false once the log is closed.
     fn wait_for_work(&self) -> bool {
         let is_idle = |it: &mut Locked| !it.is_closed && !it.rewriter.has_work(&it.state, &self.engine);
@@ -193,7 +202,9 @@ impl Wake for Receipts {
 
 /// The work of the sync thread and of the one that reclaims space.
 pub(super) fn works(hub: &Arc<Hub>) -> [SyncWork; 2] {
-    let (sync, syncing) = (sync_work(&hub.engine), FailOnDrop(Arc::clone(hub), "the sync thread has ended"));
+    let pausing = Arc::clone(hub);
+    let sync = sync_work(&hub.engine, move || pausing.wait_for_takers());
+    let syncing = FailOnDrop(Arc::clone(hub), "the sync thread has ended");
     let reclaiming = FailOnDrop(Arc::clone(hub), "the thread that reclaims space has ended");
     let sync = move || {
         sync();

@@ -13,6 +13,7 @@ use super::flow::Window;
 use super::groups::{Groups, Key};
 use super::record::{RECORD_COST, entry_cost};
 use super::regions::Regions;
+use super::takers::Takers;
 use crate::engine::Engine;
 use crate::format::{MAX_NUMBER, RECORD_MAX};
 
@@ -30,6 +31,7 @@ pub(super) struct State {
     pub(super) groups: Groups,
     pub(super) regions: Regions,
     pub(super) window: Window,
+    pub(super) takers: Takers,
     pending: VecDeque<Pending>,
     /// The numbers of the newest batch in the underlying log, and of the newest durable one.
     pub(super) submitted: u64,
@@ -48,6 +50,7 @@ impl State {
             groups,
             regions,
             window: Window::new(window_bytes),
+            takers: Takers::default(),
             pending: VecDeque::new(),
             submitted: 0,
             durable: 0,
@@ -77,6 +80,7 @@ impl State {
     pub(super) fn close(&mut self, key: Key) -> Option<Waker> {
         let group = self.groups.get(key).ok()?;
         group.is_open = false;
+        self.takers.arrive(&mut group.taker);
         let waker = group.flow.waker.take();
         self.groups.remove_if_unused(key);
         waker
@@ -187,9 +191,13 @@ impl State {
         self.durable = self.durable.max(durable);
         let count = self.pending.partition_point(|write| write.number <= durable);
         let mut writers = Vec::new();
+        self.takers.begin_sync();
         for Pending { key, bytes, .. } in self.pending.drain(..count) {
             let Ok(group) = self.groups.get(key) else { continue };
             self.window.finish(&mut group.flow, bytes);
+            if group.is_open {
+                self.takers.expect(&mut group.taker);
+            }
             writers.extend(group.flow.waker.take());
             self.groups.remove_if_unused(key);
         }

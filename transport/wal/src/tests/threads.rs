@@ -102,7 +102,7 @@ impl Queue for CommitQueue<Batches> {
         self.poll(reported, waker)
     }
     fn write_until_closed(&self) {
-        self.write_until_closed();
+        self.write_until_closed(|| ());
     }
     fn sync_thread_ended(&self) {
         self.sync_thread_ended();
