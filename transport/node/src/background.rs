@@ -7,12 +7,13 @@ use core::future::{Future, poll_fn};
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 
 use crate::error::NodeError;
-use crate::workers::{Workers, spawn};
+use crate::workers::{Untaken, Workers, spawn};
 
 /// Something that works on a blocking task.
 pub(crate) trait Work: Send + 'static {
@@ -129,21 +130,22 @@ impl<W: Work> Background<W> {
 /// A job on a blocking task of its own, or in a pool.
 enum Task<T> {
     Own(JoinHandle<T>),
-    Pooled(oneshot::Receiver<Result<T, NodeError>>),
+    Pooled(oneshot::Receiver<(Result<T, NodeError>, Arc<Untaken>)>),
 }
 
 impl<T: Send + 'static> Task<T> {
     fn start(workers: Option<&Workers>, job: impl FnOnce() -> T + Send + 'static) -> Result<Self, NodeError> {
         let Some(workers) = workers else { return spawn(job).map(Self::Own) };
         let (sender, receiver) = oneshot::channel();
-        workers.submit(Box::new(move || {
+        workers.submit(Box::new(move |untaken| {
             // Nobody waits for the job of a dropped driver, but the shutdown of the runtime would.
             if sender.is_closed() {
                 return;
             }
             let outcome = catch_unwind(AssertUnwindSafe(job));
+            let outcome = outcome.map_err(|panic| NodeError::Panicked(panic_text(&*panic).into()));
             // The driver may have gone meanwhile.
-            let _ = sender.send(outcome.map_err(|panic| NodeError::Panicked(panic_text(&*panic).into())));
+            let _ = sender.send((outcome, untaken()));
         }))?;
         Ok(Self::Pooled(receiver))
     }
@@ -151,9 +153,9 @@ impl<T: Send + 'static> Task<T> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, NodeError>> {
         match self {
             Self::Own(task) => Pin::new(task).poll(cx).map_err(|error| failure(&error)),
-            Self::Pooled(job) => {
-                Pin::new(job).poll(cx).map(|it| it.unwrap_or(Err(NodeError::RuntimeShutdown)))
-            }
+            Self::Pooled(job) => Pin::new(job)
+                .poll(cx)
+                .map(|it| it.map_or(Err(NodeError::RuntimeShutdown), |(outcome, _)| outcome)),
         }
     }
 }
@@ -189,6 +191,22 @@ mod tests {
         drop(Task::start(Some(&workers), move || report.send(())).unwrap());
         drop(release);
         assert_eq!(reported.recv(), Err(RecvError));
+    }
+
+    #[tokio::test]
+    async fn jobs_run_in_parallel_even_if_an_earlier_result_is_never_taken() {
+        let workers = Workers::new(3);
+        let Task::Pooled(untaken) = Task::start(Some(&workers), || ()).unwrap() else { unreachable!() };
+        while untaken.is_empty() {
+            std::thread::yield_now();
+        }
+        let barrier = Arc::new(std::sync::Barrier::new(3));
+        let start = |barrier: Arc<std::sync::Barrier>| Task::start(Some(&workers), move || barrier.wait());
+        let mut leaders = 0;
+        for mut task in [(); 3].map(|()| start(Arc::clone(&barrier)).unwrap()) {
+            leaders += usize::from(poll_fn(|cx| task.poll(cx)).await.unwrap().is_leader());
+        }
+        assert_eq!(leaders, 1);
     }
 
     #[test]

@@ -1,27 +1,33 @@
 //! A limit on the threads that many drivers use together.
+//!
+//! Most jobs take less time than waking a thread. So only one thread is woken at a time, and it wakes the next if jobs are left. While drivers
+//! haven't taken the results of earlier jobs, the runtime is behind, and new jobs gather until they have.
 
 use core::fmt;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::error::NodeError;
 use crate::pipelining::Pipelining;
 
-/// How long a task waits for the next job. Tokio starts another thread if the one of a task that has just ended isn't idle yet.
+/// How long a task waits for the next job, and so the longest that jobs gather. Tokio starts another thread if the one of a task that has just
+/// ended isn't idle yet.
 const LINGER: Duration = Duration::from_millis(10);
 
-type Job = Box<dyn FnOnce() + Send>;
+/// The job calls its argument once it has a result, and keeps what that returns with the result.
+type Job = Box<dyn FnOnce(&dyn Fn() -> Arc<Untaken>) + Send>;
 
 /// Bounds the threads that any number of drivers use for their services or snapshot stores: see [`Driver::with_workers`](crate::Driver::with_workers).
 /// It's cheap to clone.
 ///
 /// Jobs wait in one queue, oldest first, which at most `threads` of tokio's blocking tasks drain. A driver has one job at a time, so a slow service occupies
 /// one thread, and a panic fails only its own driver. The waiting job of a dropped driver doesn't run. A task ends after 10 ms without a job.
+/// While the runtime is too busy to take earlier results, jobs gather for up to that long.
 ///
 /// While 32 or more drivers of a pool have proposals in flight, each waits for its last step before the next, unless it has 256 proposals in flight. That
 /// makes larger batches, and adds up to one round trip.
@@ -43,7 +49,13 @@ struct Queue {
     tasks: usize,
     /// How many of them wait for a job.
     idle: usize,
+    /// Whether a task was woken or spawned, and hasn't looked at the jobs yet.
+    is_waking: bool,
+    untaken: Weak<Untaken>,
 }
+
+/// Lives as long as a result waits for its driver.
+pub(crate) struct Untaken(Arc<Pool>);
 
 /// One of the pool's tasks. It is counted until it finds no job, or is dropped without having run.
 struct Task(Option<Arc<Pool>>);
@@ -67,40 +79,87 @@ impl Workers {
     pub(crate) fn submit(&self, job: Job) -> Result<(), NodeError> {
         let mut queue = lock(&self.0.queue);
         queue.jobs.push_back(job);
-        if queue.jobs.len() <= queue.idle {
-            drop(queue);
-            self.0.submitted.notify_one();
+        if queue.idle > 0 && queue.untaken.strong_count() > 0 {
             return Ok(());
         }
-        if queue.tasks == self.0.threads {
+        self.0.wake(queue)
+    }
+}
+
+impl Pool {
+    /// Makes sure that a task is on its way to the jobs, unless all are working.
+    fn wake(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) -> Result<(), NodeError> {
+        if queue.idle > 0 {
+            self.notify(queue);
+            return Ok(());
+        }
+        if queue.jobs.is_empty() || queue.is_waking || queue.tasks == self.threads {
             return Ok(());
         }
         queue.tasks += 1;
+        queue.is_waking = true;
         drop(queue);
         // Tokio keeps a task for which it can't start a thread, so this must be able to take it back.
-        let task = Arc::new(Mutex::new(Task(Some(Arc::clone(&self.0)))));
+        let task = Arc::new(Mutex::new(Task(Some(Arc::clone(self)))));
         let claim = |task: &Mutex<Task>| Task(lock(task).0.take());
         let shared = Arc::clone(&task);
         spawn(move || claim(&shared).run()).map(drop).inspect_err(|_| drop(claim(&task)))
+    }
+
+    /// Like [`wake`](Self::wake), but only an idle task.
+    fn notify(&self, mut queue: MutexGuard<'_, Queue>) {
+        if queue.idle > 0 && !queue.jobs.is_empty() && !core::mem::replace(&mut queue.is_waking, true) {
+            drop(queue);
+            self.submitted.notify_one();
+        }
+    }
+
+    /// Waits for a job. Without one, the task isn't counted any more.
+    fn next_job(self: &Arc<Self>) -> Option<Job> {
+        let mut queue = lock(&self.queue);
+        if queue.jobs.is_empty() {
+            queue.idle += 1;
+            let is_early = |it: &mut Queue| {
+                it.is_waking = false;
+                it.jobs.is_empty()
+            };
+            let waited = self.submitted.wait_timeout_while(queue, LINGER, is_early);
+            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            queue.idle -= 1;
+            // A result that is never taken must not delay jobs again and again.
+            queue.untaken = Weak::new();
+        }
+        let Some(job) = queue.jobs.pop_front() else {
+            queue.tasks -= 1;
+            return None;
+        };
+        if let Err(error) = self.wake(queue) {
+            tracing::warn!(%error, "jobs wait for the threads that a pool already has");
+        }
+        Some(job)
+    }
+
+    fn untaken(self: &Arc<Self>) -> Arc<Untaken> {
+        let mut queue = lock(&self.queue);
+        let untaken = queue.untaken.upgrade().unwrap_or_else(|| Arc::new(Untaken(Arc::clone(self))));
+        queue.untaken = Arc::downgrade(&untaken);
+        untaken
+    }
+}
+
+impl Drop for Untaken {
+    fn drop(&mut self) {
+        self.0.notify(lock(&self.0.queue));
     }
 }
 
 impl Task {
     fn run(mut self) {
         let Some(pool) = self.0.take() else { return };
-        loop {
-            let mut queue = lock(&pool.queue);
-            queue.idle += 1;
-            let waited = pool.submitted.wait_timeout_while(queue, LINGER, |it| it.jobs.is_empty());
-            let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
-            queue.idle -= 1;
-            let Some(job) = queue.jobs.pop_front() else {
-                queue.tasks -= 1;
-                return;
-            };
-            drop(queue);
+        lock(&pool.queue).is_waking = false;
+        while let Some(job) = pool.next_job() {
             // A job reports its own panics. This one comes from dropping the service of a driver that has gone.
-            if catch_unwind(AssertUnwindSafe(job)).is_err() {
+            if catch_unwind(AssertUnwindSafe(|| job(&|| pool.untaken()))).is_err() {
                 tracing::error!("the service has panicked while it was dropped");
             }
         }
@@ -112,6 +171,7 @@ impl Drop for Task {
         let Some(pool) = self.0.take() else { return };
         let mut queue = lock(&pool.queue);
         queue.tasks -= 1;
+        queue.is_waking = false;
         let stranded = if queue.tasks == 0 { core::mem::take(&mut queue.jobs) } else { VecDeque::new() };
         drop(queue);
         drop(stranded);
@@ -149,7 +209,7 @@ mod tests {
         let (_entered, workers) = (handle.enter(), Workers::new(1));
         for _ in 0..2 {
             let (sender, receiver) = channel();
-            workers.submit(Box::new(move || sender.send(()).unwrap())).unwrap();
+            workers.submit(Box::new(move |_| sender.send(()).unwrap())).unwrap();
             assert_eq!(receiver.try_recv(), Err(TryRecvError::Disconnected));
         }
     }
