@@ -295,8 +295,8 @@ impl<V: Send + 'static> Launched<V> {
         let (group, environment) = (Arc::clone(&self.group), self.environment.clone());
         self.lifecycle.spawn(peers::store(Arc::clone(&group), self.record.clone()));
         let router = Router::new(Arc::clone(&self.ports.network), Vec::new(), Some(group.place.cluster));
-        Upkeep { group, monitor, retention, options: self.options.disk, environment }
-            .spawn(&self.lifecycle, router);
+        let (options, started) = (self.options.disk, tokio::time::Instant::now());
+        Upkeep { group, monitor, retention, options, environment, started }.spawn(&self.lifecycle, router);
     }
 }
 

@@ -84,17 +84,22 @@ pub(super) async fn stay_introduced(peers: Peers, period: Duration) {
     }
 }
 
+/// Each request changes the status, so a busy node only samples it. An idle one rarely needs a timer.
+const CHANGES_PER_PAUSE: u32 = 16;
+
 /// Logs who leads.
 pub(super) async fn log_leaders<V>(group: Arc<Group<V>>) {
-    let (mut known, own) = (None, group.place.id);
-    loop {
-        let current = group.status.borrow().clone();
+    let (mut known, own, mut status) = (None, group.place.id, group.status.clone());
+    for turn in (0..CHANGES_PER_PAUSE).cycle() {
+        let current = status.borrow_and_update().clone();
         if let Some(leader) = current.leader.filter(|leader| known != Some((*leader, current.term))) {
             tracing::info!(node = %own, term = %current.term, "node {leader} is the leader");
             known = Some((leader, current.term));
         }
-        // The status changes with every command, so waiting for that would cost a wake-up each.
-        sleep(group.election_timeout / 20).await;
+        let Ok(()) = status.changed().await else { return };
+        if turn == 0 {
+            sleep(group.election_timeout / 20).await;
+        }
     }
 }
 

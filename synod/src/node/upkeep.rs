@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_node::SnapshotError;
+use tokio::time::{Instant, sleep};
 
 use super::group::Group;
 use super::lifecycle::Lifecycle;
@@ -29,6 +30,7 @@ pub(super) struct Upkeep<V> {
     pub(super) retention: Retention,
     pub(super) options: DiskOptions,
     pub(super) environment: Environment,
+    pub(super) started: Instant,
 }
 
 /// How many entries the protocol keeps behind a snapshot.
@@ -72,9 +74,15 @@ impl<V> Upkeep<V> {
         let taken = self.group.handle.snapshot().await;
         drop(hold);
         // The protocol hears of the snapshot after its caller.
-        tokio::time::sleep(TICK).await;
+        sleep(TICK).await;
         self.retention.current.store(*configured, Ordering::Relaxed);
         taken.map(drop)
+    }
+
+    /// Waits for the next tick. All loops get the same ones, because waking the runtime costs more than their work.
+    async fn tick(&self) {
+        let past = self.started.elapsed().as_nanos() % TICK.as_nanos();
+        sleep(TICK.saturating_sub(Duration::from_nanos(u64::try_from(past).unwrap_or(0)))).await;
     }
 
     /// Asks the stores something, on a blocking thread.

@@ -11,6 +11,8 @@ use crate::storage::{GroupStores, Location};
 
 /// The most bytes that one step reads. No replica starts meanwhile.
 const MAX_STEP_BYTES: u64 = 16 << 20;
+/// A larger buffer would come from the kernel each time, which costs more than the checksums.
+const READ_BYTES: usize = 256 << 10;
 
 pub(super) struct Scrub {
     options: DiskOptions,
@@ -34,7 +36,7 @@ impl Scrub {
         let (location, known) = (self.location.clone(), self.known.clone());
         let step = move || {
             while left > 0 {
-                match scrubber.step(usize::try_from(left).unwrap_or(usize::MAX)) {
+                match scrubber.step(usize::try_from(left).unwrap_or(usize::MAX).min(READ_BYTES)) {
                     Ok(Some(read)) => left = left.saturating_sub(read.max(1)),
                     Ok(None) => break,
                     Err(error) => {

@@ -8,7 +8,7 @@ use synod_wal::Damage;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{TICK, Upkeep};
+use super::Upkeep;
 use crate::node::metrics::names::{SCRUB_BYTES, SCRUB_PASSES};
 use crate::storage::Monitor;
 
@@ -78,7 +78,7 @@ pub(super) async fn mend<V>(upkeep: &Upkeep<V>) {
             None => progress = (applied, Instant::now()),
         }
         if known.is_empty() {
-            sleep(TICK).await;
+            upkeep.tick().await;
             continue;
         }
         if let Err(error) = upkeep.compact().await {

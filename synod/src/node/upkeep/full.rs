@@ -49,7 +49,7 @@ pub(super) async fn measure<V>(upkeep: &Upkeep<V>) {
         group.space.note(group.store.0, is_full);
         group.space.set_limit(limit(group, upkeep.monitor.is_stalled()));
         gauges.set(f64::from(is_full), incidents as f64);
-        sleep(TICK).await;
+        upkeep.tick().await;
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn measure<V>(upkeep: &Upkeep<V>) {
 pub(super) async fn hand_over<V>(upkeep: &Upkeep<V>, router: &Router) {
     let group = &upkeep.group;
     loop {
-        sleep(TICK).await;
+        upkeep.tick().await;
         let members = group.members();
         let is_member = |store| store == group.store.0 || members.iter().any(|(_, it)| it.store.0 == store);
         if !group.space.retain(is_member) {
@@ -81,7 +81,7 @@ pub(super) async fn hand_over<V>(upkeep: &Upkeep<V>, router: &Router) {
 pub(super) async fn reclaim<V>(upkeep: &Upkeep<V>) {
     let (group, mut compacted) = (&upkeep.group, None);
     loop {
-        sleep(TICK).await;
+        upkeep.tick().await;
         let applied = Some(group.status.borrow().applied_index);
         if !group.space.is_full(group.store.0) || applied == compacted {
             continue;
