@@ -58,11 +58,21 @@ impl Environment {
         if self.is_simulated() {
             return work();
         }
-        match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        let (sender, output) = tokio::sync::oneshot::channel();
+        // The caller may have gone.
+        run_blocking(Box::new(move || drop(sender.send(work())))).await;
+        match output.await {
             Ok(output) => output,
-            Err(Ok(panic)) => std::panic::resume_unwind(panic),
             // The runtime is shutting down, and is about to drop the caller.
-            Err(Err(_)) => std::future::pending().await,
+            Err(_) => std::future::pending().await,
         }
+    }
+}
+
+/// Passes a panic on. It isn't generic, because tokio's code for each type of task takes long to compile.
+async fn run_blocking(work: Box<dyn FnOnce() + Send>) {
+    let ended = tokio::task::spawn_blocking(work).await;
+    if let Err(Ok(panic)) = ended.map_err(tokio::task::JoinError::try_into_panic) {
+        std::panic::resume_unwind(panic);
     }
 }

@@ -29,6 +29,7 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use synod_mux::Multiplexer;
 use synod_node::Workers;
 use synod_service::{App, Replica};
@@ -106,8 +107,16 @@ impl Hosting {
             max_snapshot_bytes: options.max_snapshot_bytes,
             environment: node.environment.clone(),
         };
-        Box::pin(self.launch(Context { default: log, lifecycle, ports, tcp, options }, Arc::new(opener)))
-            .await
+        self.launch_boxed(Context { default: log, lifecycle, ports, tcp, options }, opener).await
+    }
+
+    /// A future is compiled where it is boxed. Here that happens once, and not in every program.
+    fn launch_boxed(
+        self,
+        node: Context<'_>,
+        opener: Opener,
+    ) -> BoxFuture<'_, Result<GroupServer, StartError>> {
+        Box::pin(self.launch(node, Arc::new(opener)))
     }
 
     async fn launch(self, node: Context<'_>, opener: Arc<Opener>) -> Result<GroupServer, StartError> {

@@ -272,7 +272,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         ));
         launched.look_after_disk(disk);
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
-        tokio::spawn(async move {
+        let supervise: BoxFuture<'static, ()> = Box::pin(async move {
             for task in [driver, notes] {
                 if task.await.is_err_and(|error| error.is_panic()) {
                     tracing::error!("a task of the node has panicked");
@@ -286,6 +286,7 @@ impl<V: Service + Send + 'static> Launch<V> {
             record.close().await;
             drop(supervisor);
         });
+        tokio::spawn(supervise);
         launched
     }
 }

@@ -8,6 +8,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -57,13 +58,24 @@ impl Lifecycle {
 
     /// Runs a task until the shutdown.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let shutdown = self.shutdown.clone();
-        self.spawn_graceful(async move { shutdown.run_until_cancelled(task).await.unwrap_or_default() });
+        self.spawn_boxed(Box::pin(task), true);
     }
 
     /// Runs a task that ends by itself soon after the shutdown.
     pub(super) fn spawn_graceful(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(self.graceful.track_future(task));
+        self.spawn_boxed(Box::pin(task), false);
+    }
+
+    /// Without the box, every program would compile tokio's code for each task and application again.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>, is_cancelled: bool) {
+        let shutdown = is_cancelled.then(|| self.shutdown.clone());
+        let task = self.graceful.track_future(async move {
+            match shutdown {
+                Some(shutdown) => shutdown.run_until_cancelled(task).await.unwrap_or_default(),
+                None => task.await,
+            }
+        });
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
     }
 
     pub(super) async fn drain(&self) {

@@ -57,7 +57,7 @@ impl<A: App> Rpc for Services<A> {
                 (Some(groups), Request::Backup(it)) => {
                     Box::pin(groups.backup(&self.backups, group, it)).await
                 }
-                (Some(groups), request) => Ok(Box::pin(groups.request(group, request)).await),
+                (Some(groups), request) => Ok(groups.request(group, request).await),
                 (None, _) => Err(Response::NotDone(NO_GROUPS.to_owned())),
             },
             Request::Catalog(request) => match &self.groups {

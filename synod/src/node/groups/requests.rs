@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
 use super::controller::Creation;
@@ -22,8 +23,8 @@ pub(in crate::node) struct GroupServer {
 }
 
 impl GroupServer {
-    pub(in crate::node) async fn request(&self, group: u64, request: Request) -> Response {
-        self.host.request(group, request).await
+    pub(in crate::node) fn request(&self, group: u64, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(self.host.request(group, request))
     }
 
     pub(in crate::node) async fn catalog(&self, request: CatalogRequest) -> Result<Response, Response> {
