@@ -94,7 +94,7 @@ async fn clients(nodes: &[Node<Replica<Counter>>], count: u64) -> Result<Vec<Cli
     try_join_all((0..count).map(open)).await
 }
 
-/// The callers take the targets in turn. The first third of the time is a warm-up.
+/// The callers take the targets in turn. The warm-up takes as long again, because the buffers of many groups fill slowly.
 async fn measure<T, F>(targets: &[T], call: fn(T) -> F, time: Duration) -> Result<Round>
 where
     T: Clone + Send + 'static,
@@ -110,7 +110,7 @@ where
             }
         });
     }
-    tokio::time::sleep(time / 2).await;
+    tokio::time::sleep(time).await;
     let (begun, before, cpu) = (Instant::now(), done.load(Relaxed), process_cpu_ns());
     if let Ok(ended) = tokio::time::timeout(time, callers.join_next()).await {
         bail!("a caller has failed: {ended:?}");

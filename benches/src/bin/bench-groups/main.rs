@@ -44,11 +44,12 @@ fn main() -> Result<()> {
     }
     let (is_quick, mut out) = (args.effort.quick, std::io::stdout());
     if args.only != Some(Part::Busy) {
-        let (groups, seconds) = if is_quick { (100, 1) } else { (10_000, 20) };
+        // Long enough for one pass of the scrub and the pause after it.
+        let (groups, seconds) = if is_quick { (100, 1) } else { (10_000, 75) };
         write_all(&app::runtime()?.block_on(idle::run(groups, Duration::from_secs(seconds)))?, &mut out)?;
     }
     if args.only != Some(Part::Idle) {
-        let (rounds, millis) = if is_quick { (1, 200) } else { (args.rounds, 3000) };
+        let (rounds, millis) = if is_quick { (1, 200) } else { (args.rounds, 5000) };
         write_all(&busy::run(&args.rows, rounds, Duration::from_millis(millis))?, &mut out)?;
     }
     Ok(())
