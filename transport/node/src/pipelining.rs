@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// From this many busy drivers on, there is work for the cores and the disk while one of them waits.
-const MANY_DRIVERS: usize = 32;
+const MANY_DRIVERS: usize = 16;
 /// With this many proposals in flight, steps are large enough.
 const MANY_PROPOSALS: usize = 256;
 

@@ -29,7 +29,7 @@ type Job = Box<dyn FnOnce(&dyn Fn() -> Arc<Untaken>) + Send>;
 /// one thread, and a panic fails only its own driver. The waiting job of a dropped driver doesn't run. A task ends after 10 ms without a job.
 /// While the runtime is too busy to take earlier results, jobs gather for up to that long.
 ///
-/// While 32 or more drivers of a pool have proposals in flight, each waits for its last step before the next, unless it has 256 proposals in flight. That
+/// While 16 or more drivers of a pool have proposals in flight, each waits for its last step before the next, unless it has 256 proposals in flight. That
 /// makes larger batches, and adds up to one round trip.
 #[derive(Clone)]
 pub struct Workers(Arc<Pool>);
