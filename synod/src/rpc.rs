@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use synod_service::internal::Connection as Session;
 use synod_service::{Answer, Ask, Cluster, WatchError};
 use synod_transport::time::Instant;
@@ -37,8 +38,8 @@ pub(crate) trait Rpc: Send + Sync {
     async fn request(&self, request: Request) -> Response;
 
     /// Like [`request`](Self::request), but to this node or any, and it follows no redirect.
-    async fn request_via(&self, _node: Option<&Target>, request: Request) -> Response {
-        self.request(request).await
+    fn request_via<'a>(&'a self, _node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
+        self.request(request)
     }
 
     /// See [`Cluster::enter`].

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use synod_node::Service;
 
 use super::group::Group;
@@ -73,6 +74,20 @@ struct Local<V> {
 }
 
 impl<V> Local<V> {
+    async fn send_to(&self, node: &Target, request: Request) -> Response {
+        let response = self.router.request_to(node, request).await;
+        let own = || {
+            self.group.changes.locate(self.group.place.id).map(|(at, name)| Target::new(at, name.as_deref()))
+        };
+        match response.target() {
+            // The next attempt needs no connection.
+            Some(next) if Some(&next) == own().as_ref() => {
+                Response::NotDone("the leader has changed".to_owned())
+            }
+            _ => response,
+        }
+    }
+
     async fn forward(&self, leader: SocketAddr, request: Request) -> Response {
         match self.router.request_at(leader, request).await {
             // This node will hear of the new leader, too.
@@ -113,18 +128,10 @@ impl<V: Service + 'static> Rpc for Local<V> {
         }
     }
 
-    async fn request_via(&self, node: Option<&Target>, request: Request) -> Response {
-        let Some(node) = node else { return self.handler.request(request).await };
-        let response = self.router.request_to(node, request).await;
-        let own = || {
-            self.group.changes.locate(self.group.place.id).map(|(at, name)| Target::new(at, name.as_deref()))
-        };
-        match response.target() {
-            // The next attempt needs no connection.
-            Some(next) if Some(&next) == own().as_ref() => {
-                Response::NotDone("the leader has changed".to_owned())
-            }
-            _ => response,
+    fn request_via<'a>(&'a self, node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
+        match node {
+            None => self.handler.request(request),
+            Some(node) => Box::pin(self.send_to(node, request)),
         }
     }
 

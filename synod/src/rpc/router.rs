@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_tcp::{Network, split_addresses};
 use synod_transport::ids::ClusterId;
@@ -121,6 +122,23 @@ impl Router {
         Err(Response::Refused(conflict))
     }
 
+    /// See [`Rpc::request_via`].
+    async fn request_once(&self, node: Option<&Target>, request: Request) -> Response {
+        let Some(target) = node.cloned().or_else(|| lock(&self.known).next(true)) else { return no_node() };
+        let response = self.send(&target, request).await.unwrap_or_else(|it| self.not_sent(&target, it));
+        match response {
+            Response::NotDone(_) | Response::InDoubt(_) if node.is_none() => lock(&self.known).avoid(&target),
+            Response::Done(_) if node.is_none() => {
+                lock(&self.known).preferred.get_or_insert_with(|| target.clone());
+            }
+            _ => {}
+        }
+        match self.leader_in(&response, &target) {
+            Some(Target::Address(address)) => Response::Redirect(address),
+            _ => response,
+        }
+    }
+
     /// Where this response of `from` redirects to.
     fn leader_in(&self, response: &Response, from: &Target) -> Option<Target> {
         let (address, leader) = match response {
@@ -200,20 +218,8 @@ impl Router {
 
 #[async_trait]
 impl Rpc for Router {
-    async fn request_via(&self, node: Option<&Target>, request: Request) -> Response {
-        let Some(target) = node.cloned().or_else(|| lock(&self.known).next(true)) else { return no_node() };
-        let response = self.send(&target, request).await.unwrap_or_else(|it| self.not_sent(&target, it));
-        match response {
-            Response::NotDone(_) | Response::InDoubt(_) if node.is_none() => lock(&self.known).avoid(&target),
-            Response::Done(_) if node.is_none() => {
-                lock(&self.known).preferred.get_or_insert_with(|| target.clone());
-            }
-            _ => {}
-        }
-        match self.leader_in(&response, &target) {
-            Some(Target::Address(address)) => Response::Redirect(address),
-            _ => response,
-        }
+    fn request_via<'a>(&'a self, node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
+        Box::pin(self.request_once(node, request))
     }
 
     async fn request(&self, request: Request) -> Response {
