@@ -196,7 +196,7 @@ impl State {
             let Ok(group) = self.groups.get(key) else { continue };
             self.window.finish(&mut group.flow, bytes);
             if group.is_open {
-                self.takers.expect(&mut group.taker);
+                self.takers.wait_for(&mut group.taker);
             }
             writers.extend(group.flow.waker.take());
             self.groups.remove_if_unused(key);

@@ -30,7 +30,7 @@ impl Takers {
         *self = Self { sync: self.sync + 1, ..Self::default() };
     }
 
-    pub(super) fn expect(&mut self, taker: &mut Taker) {
+    pub(super) fn wait_for(&mut self, taker: &mut Taker) {
         if taker.0.replace(self.sync) != Some(self.sync) {
             self.all += 1;
             self.late += 1;
@@ -58,10 +58,10 @@ mod tests {
     fn only_the_last_of_several_groups_ends_the_pause() {
         let (mut takers, [mut first, mut second]) = <(Takers, [Taker; 2])>::default();
         takers.begin_sync();
-        takers.expect(&mut first);
-        takers.expect(&mut first);
+        takers.wait_for(&mut first);
+        takers.wait_for(&mut first);
         assert!(!takers.are_expected(), "two batches of one group");
-        takers.expect(&mut second);
+        takers.wait_for(&mut second);
         assert_eq!([takers.arrive(&mut first), takers.arrive(&mut first)], [false; 2]);
         assert!(takers.are_expected() && takers.arrive(&mut second) && !takers.are_expected());
     }
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_crowd_is_not_awaited_to_the_last() {
         let (mut takers, mut crowd) = (Takers::default(), [const { Taker(None) }; 2 * ENOUGH]);
-        crowd.iter_mut().for_each(|taker| takers.expect(taker));
+        crowd.iter_mut().for_each(|taker| takers.wait_for(taker));
         assert_eq!(crowd.iter_mut().position(|taker| takers.arrive(taker)), Some(ENOUGH - 1));
     }
 
@@ -77,10 +77,10 @@ mod tests {
     fn a_group_that_never_polls_delays_only_the_sync_after_its_own() {
         let (mut takers, [mut silent, mut first, mut second]) = <(Takers, [Taker; 3])>::default();
         takers.begin_sync();
-        takers.expect(&mut silent);
+        takers.wait_for(&mut silent);
         takers.begin_sync();
-        takers.expect(&mut first);
-        takers.expect(&mut second);
+        takers.wait_for(&mut first);
+        takers.wait_for(&mut second);
         let ends = [&mut silent, &mut first, &mut second].map(|taker| takers.arrive(taker));
         assert_eq!(ends, [false, false, true]);
     }
