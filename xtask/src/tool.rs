@@ -33,8 +33,7 @@ impl Tool {
         cargo.args(["--bin", self.package]);
         if xtask::shares_features() {
             // Examples enable the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
-            // Only tidy uses a library both in macros and at run time. Without it, cargo builds another copy of all macros and their users.
-            cargo.args(["--workspace", "--examples", "--bin", "synod-tidy"]);
+            cargo.args(["--workspace", "--examples"]);
         } else {
             cargo.args(["--package", self.package]);
         }
