@@ -28,32 +28,14 @@ mod rules;
 pub use fault::Fault;
 pub use planted::*;
 
+/// Each rule's name and its check.
+pub fn rules() -> impl Iterator<Item = (&'static str, fn() -> Result<(), String>)> {
+    rules::rules()
+}
+
 /// Runs the rule that the fault breaks, on a copy in which the fault is active. Returns the counterexample, or `None` if the
 /// rule holds, so the fault was not found.
 pub fn find(fault: Fault) -> Option<String> {
     let (_, rule) = rules::rules().find(|(name, _)| *name == fault.breaks())?;
     fault.during(rule).err()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::{Fault, find, rules};
-
-    #[test]
-    fn every_rule_holds_without_a_fault() {
-        for (name, rule) in rules::rules() {
-            assert_eq!(rule(), Ok(()), "{name}");
-        }
-    }
-
-    #[test]
-    fn every_planted_fault_breaks_its_rule() {
-        let missed: Vec<_> = Fault::ALL.iter().filter(|fault| find(**fault).is_none()).collect();
-        assert!(missed.is_empty(), "these faults break no rule: {missed:?}");
-        let broken: BTreeSet<_> = Fault::ALL.iter().map(|fault| fault.breaks()).collect();
-        let unbroken: Vec<_> = rules::rules().filter(|(name, _)| !broken.contains(name)).collect();
-        assert!(unbroken.is_empty(), "no planted fault breaks {unbroken:?}");
-    }
 }

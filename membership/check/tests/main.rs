@@ -1,7 +1,25 @@
-//! The exploration of configuration changes finds nothing, and finds every guard that is switched off.
+//! The rules and the exploration of configuration changes find nothing, and find every planted fault.
 
-use synod_membership_check::Fault;
+use std::collections::BTreeSet;
+
 use synod_membership_check::explore::{explore, outage};
+use synod_membership_check::{Fault, find, rules};
+
+#[test]
+fn every_rule_holds_without_a_fault() {
+    for (name, rule) in rules() {
+        assert_eq!(rule(), Ok(()), "{name}");
+    }
+}
+
+#[test]
+fn every_planted_fault_breaks_its_rule() {
+    let missed: Vec<_> = Fault::ALL.iter().filter(|fault| find(**fault).is_none()).collect();
+    assert!(missed.is_empty(), "these faults break no rule: {missed:?}");
+    let broken: BTreeSet<_> = Fault::ALL.iter().map(|fault| fault.breaks()).collect();
+    let unbroken: Vec<_> = rules().filter(|(name, _)| !broken.contains(name)).collect();
+    assert!(unbroken.is_empty(), "no planted fault breaks {unbroken:?}");
+}
 
 #[test]
 fn no_pair_of_changes_loses_data() {
