@@ -81,13 +81,13 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     if !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with all tests of the package");
-        mutate(&root, &folder, args, &["--iterate"], &[])?;
+        mutate(&root, &folder, args, &AGAIN, &[])?;
     }
     if args.name == "raft" && !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with the tests of synod-raft-check");
         // A long timeout, because a slow test would otherwise count as one that noticed the change.
-        let simulate = ["--iterate", "--test-package=synod-raft-check", "--minimum-test-timeout=300"];
-        mutate(&root, &folder, args, &simulate, &[])?;
+        let simulate = ["--test-package=synod-raft-check", "--minimum-test-timeout=300"];
+        mutate(&root, &folder, args, &[&AGAIN[..], &simulate].concat(), &[])?;
     }
     let path = root.join(format!("docs/reports/mutants-{}.txt", args.name));
     let list = if path.exists() { std::fs::read_to_string(&path)? } else { String::new() };
@@ -112,6 +112,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     println!("Add tests for these {} changes, or explain them in {}", gaps.len(), path.display());
     Ok(Verdict::Broken)
 }
+
+/// Tests only the missed changes, and includes the campaigns. That needs a pattern, because most packages have none.
+const AGAIN: [&str; 3] = ["--iterate", "--cargo-arg=--lib", "--cargo-arg=--test=*"];
 
 /// Leaves out tests that take longer than all others together.
 const SKIP_SLOW: [&str; 3] = ["--", "--skip", "arbitrary_input"];

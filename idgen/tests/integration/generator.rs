@@ -6,5 +6,3 @@ mod extremes;
 mod policies;
 mod reference;
 mod sequence_start;
-#[cfg(feature = "std")]
-mod threads;

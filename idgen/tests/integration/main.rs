@@ -1,11 +1,9 @@
 //! Tests of the public interface. They are a single program, since linking many small ones takes a long time.
 //!
 //! Generators, layouts and codecs are compared with slow reference implementations, and RFC 9562 is tested section by
-//! section. Each kind of generator goes through 100 000 simulated restarts, with a store that can fail or crash at every
-//! operation. Naive versions with a known flaw must fail these checks. CI doesn't test 32 bits; add `--target
-//! i686-unknown-linux-gnu` for that.
+//! section. Restarts and threads are in `../campaigns`. CI doesn't test 32 bits; add `--target i686-unknown-linux-gnu` for that.
 //!
-//! Known bugs have an id, which is in the names of their tests (`cargo test -p synod-idgen p05`):
+//! Known bugs have an id, which is in the names of their tests (`cargo test -p synod-idgen --lib --test '*' p05`):
 //!
 //! - P1: ids repeat after the timestamp overflows
 //! - P2: a signed id is negative
@@ -56,8 +54,6 @@ mod ids_command;
 mod ksuid;
 #[cfg(all(feature = "std", unix))]
 mod machine_lock;
-#[cfg(feature = "std")]
-mod restarts;
 #[cfg(feature = "std")]
 mod support;
 #[cfg(feature = "std")]

@@ -4,14 +4,10 @@
 #[path = "../../tests/common/mod.rs"]
 mod common;
 mod copy;
-mod managed;
 mod planted;
-mod refine;
 mod scenarios;
 mod script_traces;
 mod scripts;
-mod simulation;
-mod small_cluster;
 mod traces;
 
 /// The node that `common` creates.

@@ -1,13 +1,11 @@
-//! The registry of planted faults is complete, and simulations find the faults.
+//! The registry of planted faults is complete, and published code has none of them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use synod_check::registry::{Checker, is_same};
-use synod_raft_check::coverage::EVENTS;
-use synod_raft_check::leases::stale_read;
-use synod_raft_check::registry::{ENTRIES, Entry, Plant};
-use synod_raft_check::{CHURN, MANAGED, Node, invariants, simulate};
+use synod_check::registry::is_same;
+use synod_raft_check::registry::{ENTRIES, Plant};
+use synod_raft_check::{Node, invariants};
 
 #[test]
 fn every_fault_has_an_entry_and_every_entry_a_checker() {
@@ -54,57 +52,6 @@ fn at_least_fourteen_scenarios_have_a_planted_fault() {
     let scenarios: BTreeSet<&str> =
         core.map(|entry| entry.scenario).filter(|it| it.starts_with("raft_s")).collect();
     assert!(scenarios.len() >= 14, "{scenarios:?}");
-}
-
-/// The first invariant that breaks in simulations of these clusters with this fault. Begins with the recorded seed.
-fn first_broken(entry: &Entry, seeds: u64, clusters: &[u64]) -> Option<&'static str> {
-    std::iter::once(entry.seed).chain(0..seeds).find_map(|seed| {
-        let broken = |nodes: &u64| simulate(seed, *nodes, Some(entry.plant)).0.violation;
-        let found = clusters.iter().find_map(broken)?;
-        if seed > 100 && seed != entry.seed {
-            println!("{}: record seed {seed} in the registry to save time", entry.plant.name());
-        }
-        Some(found.invariant)
-    })
-}
-
-#[test]
-fn simulations_find_the_faults_as_the_registry_says() {
-    let mut tried = 0;
-    for entry in ENTRIES {
-        for checker in entry.checkers {
-            let found = match (*checker, entry.plant) {
-                (Checker::Simulation { seeds }, _) => first_broken(entry, seeds, &[5, 3]),
-                (Checker::Managed { seeds }, _) => first_broken(entry, seeds, &[MANAGED]),
-                (Checker::Churn { seeds }, _) => first_broken(entry, seeds, &[CHURN]),
-                (Checker::Leases { seeds }, Plant::Core(fault)) => {
-                    let is_stale = |seed| stale_read(seed, Some(fault)).unwrap().is_some();
-                    (0..seeds).any(is_stale).then_some(entry.breaks)
-                }
-                _ => continue,
-            };
-            assert!(
-                found.is_some_and(|found| entry.expects(found)),
-                "{} breaks {found:?} instead of {}",
-                entry.plant.name(),
-                entry.breaks
-            );
-            tried += 1;
-        }
-    }
-    assert!(tried >= 40, "{tried}");
-}
-
-#[test]
-fn every_interesting_event_occurs_in_three_hundred_simulations() {
-    let mut unseen = EVENTS.to_vec();
-    for seed in 0..150 {
-        for nodes in [3, 5] {
-            let coverage = simulate(seed, nodes, None).1;
-            unseen.retain(|what| !coverage.saw(what));
-        }
-    }
-    assert!(unseen.is_empty(), "{unseen:?}");
 }
 
 /// The published crates. The simulator is an exception, because its job is to inject faults.

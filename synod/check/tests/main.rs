@@ -1,17 +1,12 @@
-//! Simulated nodes pass, and every planted fault is found.
+//! A few simulated runs. `campaigns.rs` has all episodes and planted faults.
 
-use std::collections::BTreeMap;
-
-use synod_node_check::{Fault, episodes, find, run, run_groups};
+use synod_node_check::{Fault, find, run, run_groups};
 
 #[test]
-fn real_nodes_survive_every_kind_of_episode() {
-    let mut seen = BTreeMap::new();
-    for seed in 0..episodes().count() as u64 {
-        seen.extend(run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters);
-    }
-    let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
-    assert!(missing.is_empty(), "no run had {missing:?}");
+fn a_run_passes_unless_a_fault_is_planted() {
+    let (seed, _) =
+        find(Fault::ResponsesInOrder, 0..400).unwrap_or_else(|| panic!("no run reveals the fault"));
+    assert_eq!(run(seed, None).err(), None);
 }
 
 #[test]
@@ -22,18 +17,4 @@ fn groups_serve_and_erase_their_replicas() {
     }
     #[cfg(tokio_unstable)]
     assert_eq!(run_groups(2, None), Ok(report), "a seed repeats its run exactly");
-}
-
-#[cfg(tokio_unstable)]
-#[test]
-fn a_seed_repeats_a_run_exactly() {
-    for seed in 0..2 {
-        assert_eq!(run(seed, None), run(seed, None));
-    }
-}
-
-#[test]
-fn every_planted_fault_is_found() {
-    let missed: Vec<_> = Fault::ALL.iter().filter(|fault| find(**fault, 0..400).is_none()).collect();
-    assert!(missed.is_empty(), "no run reveals {missed:?}");
 }

@@ -41,7 +41,8 @@ fn every_explored_step_is_allowed() {
 
 #[test]
 fn a_step_that_is_not_allowed_is_explained() {
-    let setup = setup_of(include_str!("../../spec/election.cfg")).unwrap().with(Some(Fault::AckBeforeSync));
+    let setup =
+        setup_of(include_str!("../../../spec/election.cfg")).unwrap().with(Some(Fault::AckBeforeSync));
     let refused = edges(&setup, 2).unwrap().refused.expect("a refusal").to_string();
     assert!(refused.contains("Receive") && refused.contains("Appended"), "{refused}");
 }

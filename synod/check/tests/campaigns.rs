@@ -1,0 +1,29 @@
+//! Simulated nodes pass, and every planted fault is found: `cargo test -p synod-node-check --test campaigns`.
+
+use std::collections::BTreeMap;
+
+use synod_node_check::{Fault, episodes, find, run};
+
+#[test]
+fn real_nodes_survive_every_kind_of_episode() {
+    let mut seen = BTreeMap::new();
+    for seed in 0..episodes().count() as u64 {
+        seen.extend(run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters);
+    }
+    let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
+    assert!(missing.is_empty(), "no run had {missing:?}");
+}
+
+#[cfg(tokio_unstable)]
+#[test]
+fn a_seed_repeats_a_run_exactly() {
+    for seed in 0..2 {
+        assert_eq!(run(seed, None), run(seed, None));
+    }
+}
+
+#[test]
+fn every_planted_fault_is_found() {
+    let missed: Vec<_> = Fault::ALL.iter().filter(|fault| find(**fault, 0..400).is_none()).collect();
+    assert!(missed.is_empty(), "no run reveals {missed:?}");
+}
