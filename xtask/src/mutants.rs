@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     let folder = root.join("target/mutants").join(&args.name);
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
 
-    mutate(&root, &folder, args, &[], &SKIP_SLOW)?;
+    mutate(&root, &folder, args, &QUICK_TESTS)?;
     // A test that no longer ends has noticed the change. Changes that don't compile don't count.
     let mut all = 0;
     for outcome in ["caught", "missed", "timeout"] {
@@ -81,13 +81,15 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     if !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with all tests of the package");
-        mutate(&root, &folder, args, &AGAIN, &[])?;
+        let has_campaigns = ["idgen", "node-check", "raft-check"].contains(&&*args.name);
+        let tests = if has_campaigns { WITH_CAMPAIGNS } else { ["--", "--tests"] };
+        mutate(&root, &folder, args, &[&["--iterate"][..], &tests].concat())?;
     }
     if args.name == "raft" && !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with the tests of synod-raft-check");
         // A long timeout, because a slow test would otherwise count as one that noticed the change.
-        let simulate = ["--test-package=synod-raft-check", "--minimum-test-timeout=300"];
-        mutate(&root, &folder, args, &[&AGAIN[..], &simulate].concat(), &[])?;
+        let simulate = ["--iterate", "--test-package=synod-raft-check", "--minimum-test-timeout=300"];
+        mutate(&root, &folder, args, &[&simulate[..], &WITH_CAMPAIGNS].concat())?;
     }
     let path = root.join(format!("docs/reports/mutants-{}.txt", args.name));
     let list = if path.exists() { std::fs::read_to_string(&path)? } else { String::new() };
@@ -113,14 +115,14 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     Ok(Verdict::Broken)
 }
 
-/// Tests only the missed changes, and includes the campaigns. That needs a pattern, because most packages have none.
-const AGAIN: [&str; 3] = ["--iterate", "--cargo-arg=--lib", "--cargo-arg=--test=*"];
+/// A pattern, because the baseline tests the mutated packages, which may have no campaigns. `--tests` would override it.
+const WITH_CAMPAIGNS: [&str; 2] = ["--cargo-arg=--lib", "--cargo-arg=--test=*"];
 
 /// Leaves out tests that take longer than all others together.
-const SKIP_SLOW: [&str; 3] = ["--", "--skip", "arbitrary_input"];
+const QUICK_TESTS: [&str; 5] = ["--", "--tests", "--", "--skip", "arbitrary_input"];
 
-/// One run of cargo-mutants, which shows its own progress. `tests` chooses among the tests.
-fn mutate(root: &Path, folder: &Path, args: &Args, more: &[&str], tests: &[&str]) -> Result<()> {
+/// One run of cargo-mutants, which shows its own progress. `more` are its last arguments.
+fn mutate(root: &Path, folder: &Path, args: &Args, more: &[&str]) -> Result<()> {
     let mut command = Command::new("cargo");
     command.args(["mutants", "--no-shuffle", "--package"]).arg(format!("synod-{}", args.name));
     command.args(["--jobs", &args.jobs.to_string(), "--output"]).arg(folder);
@@ -139,8 +141,6 @@ fn mutate(root: &Path, folder: &Path, args: &Args, more: &[&str], tests: &[&str]
     }
     let status = command
         .args(more)
-        .args(["--", "--tests"])
-        .args(tests)
         .current_dir(root)
         // Planted faults are edits of the source, and a change may remove the text that they replace.
         .env("SYNOD_PLANT_LENIENT", "1")
