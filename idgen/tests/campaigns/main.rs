@@ -12,5 +12,14 @@
     reason = "tests"
 )]
 
-mod restarts;
+#[allow(dead_code, reason = "the other tests use the rest")]
+#[path = "../integration/restarts/clock.rs"]
+mod clock;
+#[allow(dead_code, reason = "the other tests use the rest")]
+#[path = "../integration/restarts/disk.rs"]
+mod disk;
+mod keepers;
+mod leases;
+mod sequence_spec_states;
+mod shared_nodes;
 mod threads;

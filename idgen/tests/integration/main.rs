@@ -1,7 +1,7 @@
 //! Tests of the public interface. They are a single program, since linking many small ones takes a long time.
 //!
 //! Generators, layouts and codecs are compared with slow reference implementations, and RFC 9562 is tested section by
-//! section. Restarts and threads are in `../campaigns`. CI doesn't test 32 bits; add `--target i686-unknown-linux-gnu` for that.
+//! section. The long simulations are in `../campaigns`. CI doesn't test 32 bits; add `--target i686-unknown-linux-gnu` for that.
 //!
 //! Known bugs have an id, which is in the names of their tests (`cargo test -p synod-idgen --lib --test '*' p05`):
 //!
@@ -54,6 +54,8 @@ mod ids_command;
 mod ksuid;
 #[cfg(all(feature = "std", unix))]
 mod machine_lock;
+#[cfg(feature = "std")]
+mod restarts;
 #[cfg(feature = "std")]
 mod support;
 #[cfg(feature = "std")]
