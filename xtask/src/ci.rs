@@ -8,7 +8,7 @@ use crate::Verdict;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Run the long campaigns in full, of which CI runs a sample.
+    /// Run all TLA+ models, platforms and pages, of which CI runs a sample.
     #[arg(long)]
     long: bool,
 }
