@@ -9,5 +9,6 @@ mod ending;
 mod lost_entries;
 mod service;
 mod serving;
+mod signatures;
 mod snapshots;
 mod workers;
