@@ -1,10 +1,11 @@
 //! The callers' side of a node, and the requests that reach the driver.
 
+use core::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_transport::service::Service;
-use synod_transport::store::SnapshotMeta;
+use synod_transport::store::{SnapshotMeta, StoreError};
 use tokio::sync::watch;
 
 use crate::error::{ProposeError, ReadError, SnapshotError};
@@ -62,7 +63,7 @@ impl<V> Requests<V> {
 /// Sends commands and reads to a node. It's cheap to clone. The node stops when the last handle is dropped.
 pub struct Handle<V> {
     proposals: queue::Sender,
-    reads: mpsc::Sender<Read<V>>,
+    reads: ReadSender<V>,
     snapshots: mpsc::Sender<SnapshotReply>,
     stop: mpsc::Sender<()>,
     /// All handles share one receiver, so that any further one is a watcher.
@@ -70,16 +71,37 @@ pub struct Handle<V> {
     max_command: usize,
 }
 
+/// How reads reach the driver.
+enum ReadSender<V> {
+    Direct(mpsc::Sender<Read<V>>),
+    /// The driver's service contains a `V`: see [`Handle::project`].
+    Projected(Arc<dyn Fn(Read<V>) -> Sent + Send + Sync>),
+}
+
+/// Whether the driver has got a read.
+type Sent = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+impl<V> ReadSender<V> {
+    async fn send(&self, read: Read<V>) -> bool {
+        match self {
+            Self::Direct(channel) => channel.send(read).await.is_ok(),
+            Self::Projected(send) => send(read).await,
+        }
+    }
+}
+
+impl<V> Clone for ReadSender<V> {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Direct(channel) => Self::Direct(channel.clone()),
+            Self::Projected(send) => Self::Projected(Arc::clone(send)),
+        }
+    }
+}
+
 impl<V> Clone for Handle<V> {
     fn clone(&self) -> Self {
-        Self {
-            proposals: self.proposals.clone(),
-            reads: self.reads.clone(),
-            snapshots: self.snapshots.clone(),
-            stop: self.stop.clone(),
-            status: Arc::clone(&self.status),
-            max_command: self.max_command,
-        }
+        self.with_reads(self.reads.clone())
     }
 }
 
@@ -105,8 +127,38 @@ impl<V> Handle<V> {
             status: status_sender,
             _shared: Arc::clone(&status),
         };
-        let max_command = options.max_command();
+        let (reads, max_command) = (ReadSender::Direct(reads), options.max_command());
         (Self { proposals, reads, snapshots, stop, status, max_command }, requests)
+    }
+
+    /// A handle of the same node whose reads see a part of the service. They fail if `part` finds none.
+    ///
+    /// With this, a library compiles the driver once for a service with an erased type, and still gives out typed handles.
+    #[doc(hidden)]
+    pub fn project<U: 'static>(&self, part: fn(&V) -> Option<&U>) -> Handle<U>
+    where
+        V: 'static,
+    {
+        const MISSING: ReadError = ReadError::Service(StoreError::Misuse("the service has another type"));
+        let whole = self.reads.clone();
+        self.with_reads(ReadSender::Projected(Arc::new(move |Read { consistency, run }| {
+            let run = Box::new(move |service: Result<&V, ReadError>| {
+                run(service.and_then(|service| part(service).ok_or(MISSING)));
+            });
+            let whole = whole.clone();
+            Box::pin(async move { whole.send(Read { consistency, run }).await })
+        })))
+    }
+
+    fn with_reads<U>(&self, reads: ReadSender<U>) -> Handle<U> {
+        Handle {
+            proposals: self.proposals.clone(),
+            reads,
+            snapshots: self.snapshots.clone(),
+            stop: self.stop.clone(),
+            status: Arc::clone(&self.status),
+            max_command: self.max_command,
+        }
     }
 
     /// Proposes a command and returns the service's reply once the command is applied on this node. Waits while the window
@@ -147,8 +199,7 @@ impl<V> Handle<V> {
                 let _ = to.send(service.map(f));
             }
         });
-        let sent = self.reads.send(Read { consistency, run }).await;
-        if sent.is_err() {
+        if !self.reads.send(Read { consistency, run }).await {
             return Err(ReadError::Stopped);
         }
         self.receive(reply).await.unwrap_or(Err(ReadError::Stopped))
