@@ -14,6 +14,7 @@ use synod_service::{App as _, CowMap, Frozen, StoreError};
 use crate::groups::catalog::{Catalog, Change};
 use crate::groups::mirror::Mirror;
 use crate::locks::table::{LockCommand, LockTable};
+use crate::node::erased::AnyReplica;
 use crate::register_client::operation::Operation;
 
 /// The version of commands and of the state.
@@ -35,6 +36,10 @@ pub(crate) struct Builtins {
 impl Builtins {
     pub(crate) fn new(mirror: Option<Arc<Mirror>>) -> Self {
         Self { mirror, ..Self::default() }
+    }
+
+    pub(crate) fn of(replica: &dyn AnyReplica) -> Option<&Self> {
+        replica.builtins()?.downcast_ref()
     }
 
     pub(crate) fn catalog(&self) -> &Catalog {

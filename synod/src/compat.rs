@@ -22,7 +22,7 @@ impl<A: App> Node<Replica<A>> {
     /// Like [`builder`](Self::builder), with the default parts.
     pub fn open(path: impl Into<PathBuf>, app: A) -> Opening<A> {
         let mut builder = Self::builder(path.into(), app);
-        builder.is_strict = false;
+        builder.spec.is_strict = false;
         Opening(builder)
     }
 }

@@ -37,23 +37,19 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use synod_service::{App, Replica};
 use tokio::net::TcpListener;
 
 use crate::node::Node;
+use crate::node::erased::AppType;
 use crate::node::health::Health;
+use crate::node::running::RunningNode;
 use cached::Cached;
 
 /// The [routes](self), to merge or nest into a server of your own. They don't keep the node running.
 pub fn router<A: App>(node: &Node<Replica<A>>) -> Router {
-    recorder::install();
-    let routes = Routes { health: node.health(), read: Cached::default(), page: Cached::default() };
-    Router::new()
-        .route("/", get(status::<A>))
-        .route("/livez", get(live::<A>))
-        .route("/readyz", get(ready::<A>))
-        .route("/metrics", get(metrics))
-        .with_state(Arc::new(routes))
+    routes(&node.running, AppType::of::<A>())
 }
 
 /// Serves the [routes](self) at this `host:port` in the background, until the node stops. Returns the address at which it listens.
@@ -63,13 +59,29 @@ pub fn router<A: App>(node: &Node<Replica<A>>) -> Router {
 /// # Errors
 /// If it can't listen there.
 pub async fn serve<A: App>(address: impl ToString, node: &Node<Replica<A>>) -> io::Result<SocketAddr> {
-    let address = address.to_string();
-    let listener = TcpListener::bind(&address)
-        .await
-        .map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP at {address}: {error}")))?;
-    let address = listener.local_addr()?;
-    node.spawn(server::run(listener, router(node)));
-    Ok(address)
+    listen(address.to_string(), &node.running, AppType::of::<A>()).await
+}
+
+fn routes(node: &RunningNode, app: AppType) -> Router {
+    recorder::install();
+    let routes = Routes { health: Health::new(node, app), read: Cached::default(), page: Cached::default() };
+    Router::new()
+        .route("/", get(status))
+        .route("/livez", get(live))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(metrics))
+        .with_state(Arc::new(routes))
+}
+
+fn listen(address: String, node: &RunningNode, app: AppType) -> BoxFuture<'_, io::Result<SocketAddr>> {
+    Box::pin(async move {
+        let listener = TcpListener::bind(&address).await.map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot serve HTTP at {address}: {error}"))
+        })?;
+        let address = listener.local_addr()?;
+        node.lifecycle.spawn(server::run(listener, routes(node, app)));
+        Ok(address)
+    })
 }
 
 /// Tests the example on this page.
@@ -77,13 +89,13 @@ pub async fn serve<A: App>(address: impl ToString, node: &Node<Replica<A>>) -> i
 #[doc = include_str!("../../docs/operations.md")]
 struct Operations;
 
-struct Routes<A> {
-    health: Health<A>,
+struct Routes {
+    health: Health,
     read: Cached<Result<(), String>>,
     page: Cached<Result<Bytes, String>>,
 }
 
-impl<A: App> Routes<A> {
+impl Routes {
     async fn readiness(&self) -> Result<(), String> {
         self.health.is_serving()?;
         self.read.get(self.health.read()).await
@@ -95,18 +107,18 @@ impl<A: App> Routes<A> {
     }
 }
 
-async fn status<A: App>(State(routes): State<Arc<Routes<A>>>) -> Response {
+async fn status(State(routes): State<Arc<Routes>>) -> Response {
     match routes.page.get(routes.render()).await {
         Ok(page) => respond(StatusCode::OK, Html(page)),
         Err(why) => check(Err(why)),
     }
 }
 
-async fn live<A: App>(State(routes): State<Arc<Routes<A>>>) -> Response {
+async fn live(State(routes): State<Arc<Routes>>) -> Response {
     check(routes.health.is_running())
 }
 
-async fn ready<A: App>(State(routes): State<Arc<Routes<A>>>) -> Response {
+async fn ready(State(routes): State<Arc<Routes>>) -> Response {
     check(routes.readiness().await)
 }
 

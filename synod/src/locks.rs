@@ -325,10 +325,15 @@ impl Locks {
     }
 
     async fn request(&self, wanted: Acquire) -> Result<Lock, LockError> {
+        let lock = self.spawn(wanted).await;
+        lock.map_err(|_| LockError::Unavailable("the runtime is shutting down".to_owned()))?
+    }
+
+    /// A task of its own doesn't end when the caller stops waiting, so it can always tidy up.
+    fn spawn(&self, wanted: Acquire) -> oneshot::Receiver<Result<Lock, LockError>> {
         let (ready, lock) = oneshot::channel();
-        // A task of its own doesn't end when the caller stops waiting, so it can always tidy up.
         tokio::spawn(self.clone().serve(wanted, ready));
-        lock.await.map_err(|_| LockError::Unavailable("the runtime is shutting down".to_owned()))?
+        lock
     }
 
     /// Gets a lock, renews its lease while somebody uses it, and returns it.

@@ -6,6 +6,7 @@ mod options;
 mod seeds;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -88,6 +89,14 @@ impl Members {
     /// # Errors
     /// When the address can't be used, or an option is invalid.
     pub async fn start(options: MemberOptions) -> Result<Self, JoinError> {
+        Self::start_boxed(options).await
+    }
+
+    fn start_boxed(options: MemberOptions) -> Pin<Box<dyn Future<Output = Result<Self, JoinError>> + Send>> {
+        Box::pin(Self::bind(options))
+    }
+
+    async fn bind(options: MemberOptions) -> Result<Self, JoinError> {
         options.check()?;
         let id = NodeId::new(options.id);
         let listen = resolve(&options.listen).await?;

@@ -16,6 +16,7 @@ mod changes;
 mod connected;
 pub(crate) mod directory;
 mod entry;
+pub(crate) mod erased;
 mod folder;
 #[cfg(feature = "membership")]
 mod gossip;
@@ -37,10 +38,12 @@ mod probe;
 mod protocol;
 mod record;
 mod repair;
+pub(crate) mod running;
 mod serve;
 mod services;
 pub(crate) mod shared_log;
 mod space;
+mod spec;
 mod startup;
 mod trace_file;
 mod upkeep;
@@ -52,23 +55,20 @@ use std::sync::Arc;
 
 use synod_membership::configuration::{Configuration, StoreId};
 use synod_node::{Handle, Service};
-use synod_tcp::{Network, Tcp};
 use synod_transport::ids::{Incarnation, LogIndex, NodeId};
 
 use crate::admin::Admin;
-use crate::environment::Environment;
 use crate::error::{OperationError, StartError};
-use crate::rpc::{Link, NodeStatus};
+use crate::rpc::NodeStatus;
 pub use builder::NodeBuilder;
 pub use directory::Recovered;
 pub use entry::Start;
+use erased::AnyService;
 pub use folder::Folder;
-use group::Group;
-use launch::{Engine, Launch};
-use lifecycle::Lifecycle;
 pub use options::{DiskOptions, NodeOptions};
 pub use protocol::{Protocol, UnknownProtocol};
 pub use record::Place;
+use running::RunningNode;
 
 /// A running node of a replicated service. It is cheap to clone.
 ///
@@ -81,81 +81,69 @@ pub use record::Place;
 /// - Observe: [`status`](Self::status), [`members`](Self::members), [`progress`](Self::progress)
 /// - End: [`stop`](Self::stop), or drop the node, its clones, clients and handles
 pub struct Node<V> {
-    pub(crate) group: Arc<Group<V>>,
-    link: Link,
-    lifecycle: Arc<Lifecycle>,
-    network: Arc<dyn Network>,
-    #[cfg(feature = "membership")]
-    gossip: Option<Arc<crate::members::Members>>,
+    pub(crate) running: RunningNode,
+    handle: Handle<V>,
 }
 
 impl<V> Clone for Node<V> {
     fn clone(&self) -> Self {
-        Self {
-            group: Arc::clone(&self.group),
-            link: self.link.clone(),
-            lifecycle: Arc::clone(&self.lifecycle),
-            network: Arc::clone(&self.network),
-            #[cfg(feature = "membership")]
-            gossip: self.gossip.clone(),
-        }
+        Self { running: self.running.clone(), handle: self.handle.clone() }
     }
 }
 
 impl<V: Service + Send + 'static> Node<V> {
+    /// The node's service must be a `V`.
+    fn new(running: RunningNode) -> Self {
+        Self { handle: running.group.handle.project(AnyService::downcast), running }
+    }
+
     /// Starts a node with the state of its folder, and waits until the service is restored from the latest snapshot. Call it inside a tokio runtime.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing keeps running then.
     pub async fn start(folder: Folder, service: V, options: NodeOptions) -> Result<Self, StartError> {
-        for why in options.ineffective(true) {
-            tracing::warn!("{why}");
-        }
-        folder.place().ok_or(StartError::New)?;
-        let engine = Engine::of(options.protocol);
-        let launch = Launch::bind(Arc::new(Tcp::default()), engine, options, Environment::default()).await?;
-        startup::bare(launch, folder.into_directory(), service).await
+        startup::bare(folder.into_directory(), AnyService::new(service), options).await.map(Self::new)
     }
 
     /// Sends commands and questions to the service.
     pub fn handle(&self) -> &Handle<V> {
-        &self.group.handle
+        &self.handle
     }
 
     /// Which node this is.
     pub fn place(&self) -> Place {
-        self.group.place
+        self.running.group.place
     }
 
     /// Where other nodes and clients reach this one.
     pub fn address(&self) -> SocketAddr {
-        self.group.address
+        self.running.group.address
     }
 
     /// How often this node was started.
     pub fn incarnation(&self) -> Incarnation {
-        self.group.incarnation
+        self.running.group.incarnation
     }
 
     /// The members, as far as this node knows. A node that has just joined knows only itself.
     pub fn members(&self) -> Configuration {
-        self.group.members()
+        self.running.group.members()
     }
 
     /// Whether this node has finished joining: it has the data, has replaced its former self, and votes if it wants to.
     pub fn is_joined(&self) -> bool {
-        *self.group.is_joined.borrow()
+        *self.running.group.is_joined.borrow()
     }
 
     /// Waits until this node knows members that fulfil a condition, or has stopped.
     pub async fn wait_for_members(&self, is_met: impl Fn(&Configuration) -> bool) {
         // An error means that the node has stopped.
-        let _ = self.group.changes.view.clone().wait_for(|view| is_met(&view.members.1)).await;
+        let _ = self.running.group.changes.view.clone().wait_for(|view| is_met(&view.members.1)).await;
     }
 
     /// On a leader: up to which index the log of each member is known to match. Empty on other nodes.
     pub fn progress(&self) -> BTreeMap<NodeId, LogIndex> {
-        self.group.changes.progress()
+        self.running.group.changes.progress()
     }
 
     /// Adds a new node as a learner, which receives the log but doesn't vote. Give the result to [`Folder::join`] on that node,
@@ -165,7 +153,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// [`OperationError`].
     pub async fn invite(&self, store: StoreId, address: SocketAddr) -> Result<Place, OperationError> {
-        Ok(Place { id: self.group.changes.invite(store, address).await?, ..self.place() })
+        Ok(Place { id: self.running.group.changes.invite(store, address).await?, ..self.place() })
     }
 
     /// Tells the cluster the current address of a node, which has moved. `store` is [`Folder::store`] on that node. If most nodes have
@@ -174,7 +162,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// [`OperationError::Removed`] if that node isn't a member any more, and others.
     pub async fn relocate(&self, id: u64, store: StoreId, address: SocketAddr) -> Result<(), OperationError> {
-        self.group.changes.relocate(NodeId::new(id), store, address).await
+        self.running.group.changes.relocate(NodeId::new(id), store, address).await
     }
 
     /// Promotes a learner, once it has caught up.
@@ -182,7 +170,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// [`OperationError`]. It is temporary while the node lacks too much.
     pub async fn promote(&self, id: u64) -> Result<(), OperationError> {
-        self.group.changes.promote(NodeId::new(id)).await
+        self.running.group.changes.promote(NodeId::new(id)).await
     }
 
     /// Removes a member. When this returns, you can shut that node down for good. Its id is never used again.
@@ -190,7 +178,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// [`OperationError`]. A leader that is asked to remove itself hands over, and the next one has to be asked again.
     pub async fn remove(&self, id: u64) -> Result<(), OperationError> {
-        self.group.changes.remove(NodeId::new(id)).await
+        self.running.group.changes.remove(NodeId::new(id)).await
     }
 
     /// Gives the vote of a node, which may have failed, to a learner that has caught up, and removes the old node.
@@ -198,7 +186,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// Like [`promote`](Self::promote) and [`remove`](Self::remove).
     pub async fn replace(&self, old: u64, new: u64) -> Result<(), OperationError> {
-        self.group.changes.replace(NodeId::new(old), NodeId::new(new)).await
+        self.running.group.changes.replace(NodeId::new(old), NodeId::new(new)).await
     }
 
     /// Makes this node the leader, or whichever has the longest log. Does nothing if that node leads already.
@@ -206,17 +194,17 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// [`OperationError`].
     pub async fn transfer(&self, to: Option<u64>) -> Result<(), OperationError> {
-        self.group.changes.transfer(to.map(NodeId::new)).await
+        self.running.group.changes.transfer(to.map(NodeId::new)).await
     }
 
     /// What this node knows about itself.
     pub fn status(&self) -> NodeStatus {
-        self.group.node_status()
+        self.running.group.node_status()
     }
 
     /// Changes the members and the leader of the whole cluster, from any node.
     pub fn admin(&self) -> Admin {
-        Admin::new(Arc::clone(&self.link.rpc), Arc::clone(&self.network))
+        Admin::new(Arc::clone(&self.running.link.rpc), Arc::clone(&self.running.network))
     }
 
     /// Runs `work` whenever this node becomes the leader, and drops it when the node no longer leads. Returns the output once the work has
@@ -226,8 +214,8 @@ impl<V: Service + Send + 'static> Node<V> {
     /// overlap, use a [lock](Self::locks) and fenced commands.
     pub async fn while_leader<F: Future>(&self, mut work: impl FnMut() -> F) -> Option<F::Output> {
         loop {
-            let term = self.group.elected().await?;
-            if let Some(output) = self.group.during(term, work()).await {
+            let term = self.running.group.elected().await?;
+            if let Some(output) = self.running.group.during(term, work()).await {
                 return Some(output);
             }
         }
@@ -236,28 +224,21 @@ impl<V: Service + Send + 'static> Node<V> {
     /// Refuses new requests, answers the open ones for up to five seconds, hands over the leadership, and stops. The data directory and the
     /// port are free afterwards.
     pub async fn stop(&self) {
-        self.lifecycle.drain().await;
-        if self.group.require_leader().is_ok() {
-            if let Err(error) = self.transfer(None).await {
-                tracing::debug!("nobody has taken over the leadership: {error}");
-            }
-        }
-        self.group.handle.stop().await;
-        self.stopped().await;
+        self.running.stop().await;
     }
 
     /// Waits until the node has stopped. Returns the reason, unless it was asked to stop.
     pub async fn stopped(&self) -> Option<String> {
-        self.lifecycle.stopped().await;
-        self.group.failure()
+        self.running.lifecycle.stopped().await;
+        self.running.group.failure()
     }
 }
 
 impl<V> fmt::Debug for Node<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
-            .field("place", &self.group.place)
-            .field("handle", &self.group.handle)
+            .field("place", &self.running.group.place)
+            .field("handle", &self.handle)
             .finish_non_exhaustive()
     }
 }

@@ -18,6 +18,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use synod_membership::configuration::{Configuration, History};
 use synod_node::Handle;
 use synod_paxos::registers::Registers as Machine;
@@ -161,17 +162,18 @@ impl Registers {
         own: SocketAddr,
         nodes: &[String],
         options: impl FnOnce(&mut TcpOptions),
-    ) -> Result<(Self, task::JoinHandle<Option<RegistersError>>), RegistersError> {
-        let (id, count, founders) = (NodeId::new(number), nodes.len(), founders(nodes).await?);
-        let opened =
-            tokio::task::spawn_blocking(move || open_store(Folder::open(&folder, id, count, may_create)?));
-        let (folder, store, syncing) = opened.await.map_err(io::Error::other)??;
+    ) -> Result<Started, RegistersError> {
+        let mut opened = Opened::new(folder, may_create, NodeId::new(number), own, nodes).await?;
+        options(&mut opened.tcp);
+        Self::run_boxed(opened, nodes).await
+    }
 
-        let mut tcp = TcpOptions::new(cluster_id(nodes), id, folder.incarnation(), own);
-        tcp.store = folder.store();
-        tcp.peers =
-            founders.iter().filter(|(other, _)| *other != id).map(|(id, it)| (id, it.address)).collect();
-        options(&mut tcp);
+    fn run_boxed(opened: Opened, nodes: &[String]) -> BoxFuture<'_, Result<Started, RegistersError>> {
+        Box::pin(Self::run(opened, nodes))
+    }
+
+    async fn run(opened: Opened, nodes: &[String]) -> Result<Started, RegistersError> {
+        let Opened { id, own, founders, folder, store, syncing, tcp } = opened;
         let (cluster, max_frame_bytes) = (tcp.cluster, tcp.max_frame_bytes);
         // A message that lists registers contains two keys.
         let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
@@ -222,40 +224,42 @@ impl Registers {
     }
 
     /// Waits until a majority answers. Fails if another node refuses this one.
-    async fn wait_for_others(&self) -> Result<(), RegistersError> {
-        loop {
-            let is_alone = self.get("").await.is_err();
-            let members = match self.members().await {
-                Ok(members) => members,
-                Err(ChangeError::NotMember) => {
-                    // This node may be the only one that knows how the last change ended. Each command tells the others.
-                    for _ in 0..10 {
-                        tokio::time::sleep(Duration::from_millis(200)).await;
-                        let _ = self.members().await;
-                    }
-                    return Err(RegistersError::Removed);
-                }
-                Err(_) => return Err(RegistersError::Stopped),
-            };
-            for (peer, _) in members.current.iter() {
-                match self.peers.last_error(peer) {
-                    Some(ConnectionError::RefusedByPeer(Refusal::Sender)) if is_alone => {
+    fn wait_for_others(&self) -> BoxFuture<'_, Result<(), RegistersError>> {
+        Box::pin(async move {
+            loop {
+                let is_alone = self.get("").await.is_err();
+                let members = match self.members().await {
+                    Ok(members) => members,
+                    Err(ChangeError::NotMember) => {
+                        // This node may be the only one that knows how the last change ended. Each command tells the others.
+                        for _ in 0..10 {
+                            tokio::time::sleep(Duration::from_millis(200)).await;
+                            let _ = self.members().await;
+                        }
                         return Err(RegistersError::Removed);
                     }
-                    Some(ConnectionError::RefusedByPeer(Refusal::Cluster)) => {
-                        return Err(RegistersError::OtherList);
+                    Err(_) => return Err(RegistersError::Stopped),
+                };
+                for (peer, _) in members.current.iter() {
+                    match self.peers.last_error(peer) {
+                        Some(ConnectionError::RefusedByPeer(Refusal::Sender)) if is_alone => {
+                            return Err(RegistersError::Removed);
+                        }
+                        Some(ConnectionError::RefusedByPeer(Refusal::Cluster)) => {
+                            return Err(RegistersError::OtherList);
+                        }
+                        _ => {}
                     }
-                    _ => {}
                 }
+                if peers::is_refused_as_lost(&self.peers) {
+                    return Err(RegistersError::Lost);
+                }
+                if !is_alone {
+                    return Ok(());
+                }
+                tracing::info!("waiting for a majority of the nodes");
             }
-            if peers::is_refused_as_lost(&self.peers) {
-                return Err(RegistersError::Lost);
-            }
-            if !is_alone {
-                return Ok(());
-            }
-            tracing::info!("waiting for a majority of the nodes");
-        }
+        })
     }
 
     /// The value of a register, or `None` if it doesn't exist. Includes every change that was completed before this call.
@@ -317,6 +321,44 @@ impl Registers {
         self.node.stop().await;
         // Nothing is ever sent: this ends when the other side is dropped.
         let _ = self.running.clone().changed().await;
+    }
+}
+
+/// A node, and the task that runs it. The task's result says why the node has stopped by itself.
+type Started = (Registers, task::JoinHandle<Option<RegistersError>>);
+
+/// A node with its store, before it listens.
+struct Opened {
+    id: NodeId,
+    own: SocketAddr,
+    founders: Configuration,
+    folder: Folder,
+    store: RedbStore,
+    syncing: JoinHandle<()>,
+    tcp: TcpOptions,
+}
+
+impl Opened {
+    fn new(
+        folder: PathBuf,
+        may_create: bool,
+        id: NodeId,
+        own: SocketAddr,
+        nodes: &[String],
+    ) -> BoxFuture<'_, Result<Self, RegistersError>> {
+        Box::pin(async move {
+            let (count, founders) = (nodes.len(), founders(nodes).await?);
+            let opened = tokio::task::spawn_blocking(move || {
+                open_store(Folder::open(&folder, id, count, may_create)?)
+            });
+            let (folder, store, syncing) = opened.await.map_err(io::Error::other)??;
+
+            let mut tcp = TcpOptions::new(cluster_id(nodes), id, folder.incarnation(), own);
+            tcp.store = folder.store();
+            tcp.peers =
+                founders.iter().filter(|(other, _)| *other != id).map(|(id, it)| (id, it.address)).collect();
+            Ok(Self { id, own, founders, folder, store, syncing, tcp })
+        })
     }
 }
 

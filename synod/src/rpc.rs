@@ -75,17 +75,23 @@ impl Link {
 }
 
 /// Repeats an idempotent request until the response is final, or the time is up.
-pub(crate) async fn until_final(rpc: &dyn Rpc, request: &Request, timeout: Duration) -> Response {
-    let (mut retry, mut earlier) = (Retry::within(timeout), String::new());
-    loop {
-        let response = retry.attempt(rpc.request(request.clone())).await;
-        let response =
-            response.unwrap_or_else(|| Response::InDoubt(format!("no response within {timeout:?}{earlier}")));
-        if !response.is_temporary() || !retry.pause().await {
-            return response;
+pub(crate) fn until_final<'a>(
+    rpc: &'a dyn Rpc,
+    request: &'a Request,
+    timeout: Duration,
+) -> BoxFuture<'a, Response> {
+    Box::pin(async move {
+        let (mut retry, mut earlier) = (Retry::within(timeout), String::new());
+        loop {
+            let response = retry.attempt(rpc.request(request.clone())).await;
+            let response = response
+                .unwrap_or_else(|| Response::InDoubt(format!("no response within {timeout:?}{earlier}")));
+            if !response.is_temporary() || !retry.pause().await {
+                return response;
+            }
+            earlier = format!(", after: {response}");
         }
-        earlier = format!(", after: {response}");
-    }
+    })
 }
 
 /// The cluster, as the clients of its application see it.

@@ -68,7 +68,7 @@ synod_plant::faults! {
 
     /// Stops without answering open requests.
     NoDrain = "no-drain" breaks "a clean stop answers open requests"
-        edit("node::stop", "self.lifecycle.drain().await", "()");
+        edit("node::running::stop", "self.lifecycle.drain().await", "()");
 
     /// Doesn't record that a join has begun.
     ForgetJoin = "forget-join" breaks "a joiner that crashes finishes joining"

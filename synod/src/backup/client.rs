@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use super::error::BackupError;
 use super::file::{BackupInfo, End, Unfinished};
 use super::groups;
@@ -25,7 +27,7 @@ impl Admin {
     /// [`BackupError::Exists`], [`BackupError::Cluster`], [`BackupError::Group`] or [`BackupError::Io`]. The temporary file is removed then,
     /// and also if you drop the future.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<BackupInfo, BackupError> {
-        self.fetch(path.as_ref(), false, |_, _| ()).await
+        self.fetch_quietly(path.as_ref()).await
     }
 
     /// Like [`backup`](Self::backup), and reports the bytes that are done and their total. The total can grow, and both begin again with a new
@@ -39,6 +41,10 @@ impl Admin {
         progress: impl FnMut(u64, u64),
     ) -> Result<BackupInfo, BackupError> {
         self.fetch(path.as_ref(), true, progress).await
+    }
+
+    fn fetch_quietly<'a>(&'a self, path: &'a Path) -> BoxFuture<'a, Result<BackupInfo, BackupError>> {
+        Box::pin(self.fetch(path, false, |_, _| ()))
     }
 
     async fn fetch(

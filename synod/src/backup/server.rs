@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::counter;
 use serde::Serialize;
-use synod_node::{Consistency, Service};
-use synod_service::{App, Frozen, Replica};
+use synod_node::Consistency;
+use synod_service::Frozen;
 use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::store::snapshot::crc32c;
 use tokio::sync::mpsc::error::TrySendError;
@@ -25,7 +25,8 @@ use tokio_util::task::TaskTracker;
 use super::message::{BackupRequest, Chunk, Origin};
 use crate::builtin::Builtins;
 use crate::environment::{Environment, wall_time};
-use crate::node::group::Group;
+use crate::node::erased::AnyReplica;
+use crate::node::shared_log::SharedLog;
 use crate::rpc::Response;
 
 /// How many backups a node serves at a time. Each may hold a copy of the state.
@@ -84,22 +85,22 @@ impl BackupServer {
     }
 
     /// Answers a request to the default group.
-    pub(crate) async fn request<A: App>(
+    pub(crate) async fn request(
         &self,
-        group: &Group<Replica<A>>,
+        log: &SharedLog,
         request: BackupRequest,
     ) -> Result<Response, Response> {
         if let Some(answered) = self.resume(request).await {
             return answered;
         }
         // All of a client's requests find their way to the leader, so that is where its reads will arrive.
-        group.require_leader()?;
+        log.group.require_leader()?;
         let (BackupRequest::Begin { measure } | BackupRequest::BeginWithGroups { measure }) = request else {
             return Err(ended());
         };
         let permit = acquire(&self.permits, MAX_BACKUPS, "backups")?;
-        let read = move |replica: &Replica<A>| {
-            let groups = replica.extension().map(Builtins::groups_with_replicas).unwrap_or_default();
+        let read = move |replica: &dyn AnyReplica| {
+            let groups = Builtins::of(replica).map(Builtins::groups_with_replicas).unwrap_or_default();
             if !groups.is_empty() && matches!(request, BackupRequest::Begin { .. }) {
                 let why = "the cluster has groups, which this client would leave out; use a newer one";
                 return Err(Response::Unsupported(why.to_owned()));
@@ -113,9 +114,9 @@ impl BackupServer {
                 groups,
             ))
         };
-        let read = group.handle.read(Consistency::Linearizable, read).await;
-        let (index, frozen, twin, groups) = read.map_err(|error| group.unread(error))??;
-        let term = group.status.borrow().term.get();
+        let (index, frozen, twin, groups) =
+            log.read(Consistency::Linearizable, move |replica| Some(read(replica))).await??;
+        let term = log.group.status.borrow().term.get();
         self.stream(FrozenState { term, index, frozen, twin, groups }, permit)
     }
 

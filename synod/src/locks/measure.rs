@@ -9,7 +9,6 @@ use metrics::{counter, gauge, histogram};
 use synod_lease::grantor::{Clock, Grantor, Renewal};
 use synod_lease::table::{Claim, Id, Refused, Upkeep};
 use synod_node::Consistency;
-use synod_service::App;
 use synod_transport::ids::NodeId;
 use synod_transport::time::Instant;
 use tokio::sync::{mpsc, oneshot};
@@ -35,8 +34,8 @@ pub(super) struct Asked {
 }
 
 /// Runs until the node stops.
-pub(super) async fn measure<A: App>(
-    log: Arc<SharedLog<A>>,
+pub(super) async fn measure(
+    log: Arc<SharedLog>,
     environment: Environment,
     in_use: CancellationToken,
     mut asked: mpsc::Receiver<Asked>,
@@ -52,8 +51,8 @@ pub(super) async fn measure<A: App>(
 }
 
 /// Renews and ends leases. Returns if this node doesn't seem to lead any more.
-async fn lead<A: App>(
-    log: &SharedLog<A>,
+async fn lead(
+    log: &SharedLog,
     mut reign: Reign,
     in_use: &CancellationToken,
     asked: &mut mpsc::Receiver<Asked>,

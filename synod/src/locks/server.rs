@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use synod_lease::grantor::Renewal;
 use synod_lease::table::{Claim, Id, Operation, Refused};
 use synod_node::Consistency;
-use synod_service::App;
+use synod_service::App as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -31,8 +31,8 @@ const HOLDERS_TICK: Duration = Duration::from_millis(20);
 
 type Answer = Option<Result<Claim, Refused>>;
 
-pub(crate) struct LockServer<A> {
-    log: Arc<SharedLog<A>>,
+pub(crate) struct LockServer {
+    log: Arc<SharedLog>,
     renewals: mpsc::Sender<Asked>,
     /// Cancelled by the first request. A cluster that has no locks writes nothing about them.
     in_use: CancellationToken,
@@ -40,10 +40,10 @@ pub(crate) struct LockServer<A> {
     min_ttl: Duration,
 }
 
-impl<A: App> LockServer<A> {
+impl LockServer {
     /// Also returns the task that measures leases.
     pub(crate) fn new(
-        log: Arc<SharedLog<A>>,
+        log: Arc<SharedLog>,
         environment: Environment,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let ((renewals, asked), in_use) = (mpsc::channel(QUEUE), CancellationToken::new());

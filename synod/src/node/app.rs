@@ -7,6 +7,7 @@ use synod_service::{App, CallError, Client, Diverged, Fence, Query, Replica, Wat
 
 use super::Node;
 use super::builder::NodeBuilder;
+use super::erased::AnyService;
 use crate::groups::Groups;
 use crate::locks::Locks;
 use crate::register_client::RegisterClient;
@@ -31,7 +32,7 @@ impl<A: App> Node<Replica<A>> {
 
     /// A client of the whole cluster. It finds the leader, also if that is another node. All clients of a node share one session.
     pub fn client(&self) -> Client<A> {
-        Client::on(Arc::clone(&self.link.session))
+        Client::on(Arc::clone(&self.running.link.session))
     }
 
     /// Executes a command exactly once: see [`Client::call`].
@@ -64,7 +65,7 @@ impl<A: App> Node<Replica<A>> {
 
     /// The locks of this cluster. They are stored in the application's log, so they can [fence](Self::call_fenced) its commands.
     pub fn locks(&self) -> Locks {
-        Locks::through(&self.link)
+        Locks::through(&self.running.link)
     }
 
     /// Snowflake ids with a leased node number: see [`Snowflakes`](crate::Snowflakes).
@@ -78,19 +79,19 @@ impl<A: App> Node<Replica<A>> {
 
     /// The groups besides this application's, which is the default group: see [`groups`](crate::groups).
     pub fn groups(&self) -> Groups {
-        Groups::through(&self.link)
+        Groups::through(&self.running.link)
     }
 
     /// Small values next to the application, in the same log.
     pub fn registers(&self) -> RegisterClient {
-        RegisterClient::through(&self.link)
+        RegisterClient::through(&self.running.link)
     }
 
     /// Which nodes are running, according to the failure detector. `None` without [`NodeBuilder::gossip`]. Each result gets all events from now
     /// on, and dropping it changes nothing.
     #[cfg(feature = "membership")]
     pub fn gossip(&self) -> Option<crate::Members> {
-        self.gossip.as_deref().map(crate::Members::subscribe)
+        self.running.gossip.as_deref().map(crate::Members::subscribe)
     }
 
     /// Looks at the application on this node. A linearizable read reflects every command that was acknowledged before. While there is no
@@ -140,15 +141,16 @@ impl<A: App> Node<Replica<A>> {
         consistency: Consistency,
         f: impl FnOnce(&Replica<A>) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
-        let _open = self.lifecycle.gate.enter().map_err(|_| ReadError::Stopped)?;
+        let _open = self.running.lifecycle.gate.enter().map_err(|_| ReadError::Stopped)?;
         // An attempt that fails doesn't call it.
         let (f, mut retry) = (Arc::new(Mutex::new(Some(f))), Retry::within(DEFAULT_TIMEOUT));
         loop {
             let f = Arc::clone(&f);
-            let read = move |replica: &Replica<A>| {
+            let read = move |service: &AnyService| {
+                let replica = service.downcast()?;
                 f.lock().unwrap_or_else(PoisonError::into_inner).take().map(|f| f(replica))
             };
-            match self.group.handle.read(consistency, read).await {
+            match self.running.group.handle.read(consistency, read).await {
                 Err(ReadError::NotLeader { .. } | ReadError::Unavailable | ReadError::Busy)
                     if retry.pause().await => {}
                 read => return read?.ok_or(ReadError::Stopped),

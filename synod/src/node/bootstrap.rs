@@ -55,8 +55,8 @@ pub(super) fn sorted(peers: Vec<String>) -> Result<Vec<String>, StartError> {
 }
 
 /// A node that looks for its peers, and for itself among them.
-pub(super) struct Search<'a, V> {
-    launch: &'a mut Launch<V>,
+pub(super) struct Search<'a> {
+    launch: &'a mut Launch,
     lobby: &'a Lobby,
     store: u64,
     peers: &'a [String],
@@ -69,9 +69,9 @@ pub(super) struct Search<'a, V> {
     doubted: Option<Instant>,
 }
 
-impl<'a, V> Search<'a, V> {
+impl<'a> Search<'a> {
     pub(super) fn new(
-        launch: &'a mut Launch<V>,
+        launch: &'a mut Launch,
         lobby: &'a Lobby,
         store: u64,
         peers: &'a [String],

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use synod_membership::autopilot::Action;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Member, Request, StoreId, plan};
 use synod_node::{CommandError, Status};
@@ -21,6 +22,9 @@ use crate::rpc::Roster;
 
 /// How long the status may lag behind the protocol.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
+
+/// The members that are wanted instead of the current ones.
+type Goal<'a> = dyn Fn(&Configuration) -> Result<Configuration, OperationError> + Sync + 'a;
 
 /// Works with any protocol and any service.
 pub(super) struct Changes {
@@ -111,7 +115,7 @@ impl Changes {
     }
 
     pub(super) async fn promote(&self, id: NodeId) -> Result<(), OperationError> {
-        self.reach(|members| {
+        self.reach(&|members| {
             find(members, id)?;
             goal(members, &[id], &[])
         })
@@ -120,7 +124,7 @@ impl Changes {
 
     /// Like [`promote`](Self::promote), but also removes the member's [predecessors](Self::predecessors).
     pub(super) async fn promote_successor(&self, id: NodeId) -> Result<(), OperationError> {
-        self.reach(|members| {
+        self.reach(&|members| {
             find(members, id)?;
             goal(members, &[id], &self.predecessors(members, id))
         })
@@ -135,14 +139,14 @@ impl Changes {
     }
 
     pub(super) async fn remove(&self, id: NodeId) -> Result<(), OperationError> {
-        self.reach(|members| goal(members, &[], &[id])).await
+        self.reach(&|members| goal(members, &[], &[id])).await
     }
 
     pub(super) async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), OperationError> {
         if old == new {
             return Err(OperationError::Itself(old));
         }
-        self.reach(|members| {
+        self.reach(&|members| {
             find(members, new)?;
             if !members.is_retired(old) {
                 find(members, old)?;
@@ -177,28 +181,27 @@ impl Changes {
     }
 
     /// Makes one change after another until this goal is reached.
-    async fn reach(
-        &self,
-        goal: impl Fn(&Configuration) -> Result<Configuration, OperationError>,
-    ) -> Result<(), OperationError> {
-        loop {
-            // Others may not know the current members.
-            let leader = self.leader();
-            if leader != Some(self.id) {
-                return Err(OperationError::NotLeader { leader });
-            }
-            let members = self.members();
-            if members.is_joint() {
-                return Err(ChangeError::StillJoint.into());
-            }
-            match plan(&members, &goal(&members)?)?.into_iter().next() {
-                None => return self.confirm().await,
-                Some(Change::SetVoters { voters, .. }) => {
-                    self.change(Change::SetVoters { voters, leaves_itself: true }).await?;
+    fn reach<'a>(&'a self, goal: &'a Goal<'a>) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            loop {
+                // Others may not know the current members.
+                let leader = self.leader();
+                if leader != Some(self.id) {
+                    return Err(OperationError::NotLeader { leader });
                 }
-                Some(step) => self.change(step).await?,
+                let members = self.members();
+                if members.is_joint() {
+                    return Err(ChangeError::StillJoint.into());
+                }
+                match plan(&members, &goal(&members)?)?.into_iter().next() {
+                    None => return self.confirm().await,
+                    Some(Change::SetVoters { voters, .. }) => {
+                        self.change(Change::SetVoters { voters, leaves_itself: true }).await?;
+                    }
+                    Some(step) => self.change(step).await?,
+                }
             }
-        }
+        })
     }
 
     async fn change(&self, change: Change) -> Result<(), OperationError> {

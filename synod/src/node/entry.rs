@@ -65,8 +65,8 @@ pub(super) struct Plan {
 }
 
 /// Returns the joiner if the node hasn't caught up yet. `name` is the `host:port` that it advertises.
-pub(super) async fn enter<V>(
-    launch: &mut Launch<V>,
+pub(super) async fn enter(
+    launch: &mut Launch,
     directory: Directory,
     name: Option<String>,
     entry: Entry,
@@ -112,8 +112,8 @@ pub(super) async fn enter<V>(
 }
 
 /// Creates or joins a cluster, unless that has happened.
-async fn begin<V>(
-    launch: &Launch<V>,
+async fn begin(
+    launch: &Launch,
     mut directory: Directory,
     start: Start,
     stored: Option<Joining>,

@@ -14,7 +14,7 @@ use crate::error::StartError;
 use crate::members::Members;
 
 /// It probes one peer in each election timeout, and leaves when the node stops.
-pub(super) async fn start<V: 'static>(node: &Launched<V>, metadata: Bytes) -> Result<Members, StartError> {
+pub(super) async fn start(node: &Launched, metadata: Bytes) -> Result<Members, StartError> {
     let group = Arc::clone(&node.group);
     // Gossip stores nothing, so it has no progress to compare.
     let mut tcp = node.tcp.clone();

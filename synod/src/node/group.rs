@@ -7,11 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use synod_membership::configuration::{Configuration, Member, StoreId};
-use synod_node::{Consistency, Handle, ProposeError, ReadError, Service, Status};
+use synod_node::{Consistency, Handle, ProposeError, ReadError, Status};
 use synod_transport::ids::{Incarnation, NodeId};
 use tokio::sync::watch;
 
 use super::changes::Changes;
+use super::erased::AnyService;
 use super::record::Place;
 use super::space::Space;
 use crate::environment::wall_time;
@@ -21,8 +22,8 @@ use crate::rpc::{
 };
 
 /// The node stops when this and all clones of its handle are dropped.
-pub(crate) struct Group<V> {
-    pub(crate) handle: Handle<V>,
+pub(crate) struct Group {
+    pub(crate) handle: Handle<AnyService>,
     pub(crate) status: watch::Receiver<Status>,
     pub(super) changes: Changes,
     pub(super) place: Place,
@@ -42,7 +43,7 @@ pub(crate) struct Group<V> {
     pub(super) reason: Arc<OnceLock<String>>,
 }
 
-impl<V> Group<V> {
+impl Group {
     /// The term in which this node leads, if it does.
     pub(crate) fn leading_term(status: &Status) -> Option<u64> {
         (status.leader == Some(status.id) && !status.stopped).then_some(status.term.get())
@@ -205,16 +206,14 @@ impl<V> Group<V> {
             error => Response::Refused(error.to_string()),
         })
     }
-}
 
-impl<V: Service> Group<V> {
     async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
         self.handle.query(consistency, query).await.map_or_else(|error| self.unread(error), Response::Done)
     }
 }
 
 #[async_trait]
-impl<V: Service + 'static> Rpc for Group<V> {
+impl Rpc for Group {
     async fn request(&self, request: Request) -> Response {
         match request {
             // A bare service has sessions of its own, if any.

@@ -29,10 +29,8 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use synod_mux::Multiplexer;
 use synod_node::Workers;
-use synod_service::{App, Replica};
 use synod_tcp::{Progress, TcpOptions, TcpTransport};
 use synod_transport::ids::NodeId;
 use synod_transport::replication::Config;
@@ -91,10 +89,10 @@ struct Context<'a> {
 
 impl Hosting {
     /// The node must not have answered a request yet, so that a recovered one is still alone. `former` are its ids before a repair.
-    pub(super) async fn start<A: App>(
+    pub(super) async fn start(
         self,
-        node: &Launched<Replica<A>>,
-        log: Arc<SharedLog<A>>,
+        node: &Launched,
+        log: Arc<SharedLog>,
         former: Vec<NodeId>,
         is_alone: bool,
     ) -> Result<GroupServer, StartError> {
@@ -107,16 +105,7 @@ impl Hosting {
             max_snapshot_bytes: options.max_snapshot_bytes,
             environment: node.environment.clone(),
         };
-        self.launch_boxed(Context { default: log, lifecycle, ports, tcp, options }, opener).await
-    }
-
-    /// A future is compiled where it is boxed. Here that happens once, and not in every program.
-    fn launch_boxed(
-        self,
-        node: Context<'_>,
-        opener: Opener,
-    ) -> BoxFuture<'_, Result<GroupServer, StartError>> {
-        Box::pin(self.launch(node, Arc::new(opener)))
+        self.launch(Context { default: log, lifecycle, ports, tcp, options }, Arc::new(opener)).await
     }
 
     async fn launch(self, node: Context<'_>, opener: Arc<Opener>) -> Result<GroupServer, StartError> {

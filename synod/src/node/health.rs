@@ -5,14 +5,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use synod_node::{Consistency, ReadError};
-use synod_service::{App, Replica};
 use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::timeout;
 
-use super::Node;
+use super::erased::AppType;
 use super::group::Group;
 use super::lifecycle::Gate;
 use super::metrics::lag;
+use super::running::RunningNode;
 use super::shared_log::SharedLog;
 use crate::locks::LockPage;
 use crate::retry::Retry;
@@ -24,8 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_LOCKS: usize = 100;
 
 /// Looks at a node without keeping it running. All errors are sentences for an operator.
-pub(crate) struct Health<A> {
-    group: Weak<Group<Replica<A>>>,
+pub(crate) struct Health {
+    group: Weak<Group>,
+    app: AppType,
     cluster: Weak<dyn Rpc>,
     gate: Arc<Gate>,
 }
@@ -47,19 +48,12 @@ pub(crate) struct MemberReport {
     pub(crate) lag: Option<u64>,
 }
 
-impl<A: App> Node<Replica<A>> {
-    pub(crate) fn health(&self) -> Health<A> {
-        let (group, cluster) = (Arc::downgrade(&self.group), Arc::downgrade(&self.link.rpc));
-        Health { group, cluster, gate: Arc::clone(&self.lifecycle.gate) }
+impl Health {
+    pub(crate) fn new(node: &RunningNode, app: AppType) -> Self {
+        let (group, cluster) = (Arc::downgrade(&node.group), Arc::downgrade(&node.link.rpc));
+        Self { group, app, cluster, gate: Arc::clone(&node.lifecycle.gate) }
     }
 
-    /// Runs a task until the node stops.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.lifecycle.spawn(task);
-    }
-}
-
-impl<A: App> Health<A> {
     pub(crate) fn is_running(&self) -> Result<(), String> {
         self.running().map(drop)
     }
@@ -91,7 +85,7 @@ impl<A: App> Health<A> {
 
     pub(crate) async fn report(&self) -> Result<Report, String> {
         let group = self.running()?;
-        let log = SharedLog::new(Arc::clone(&group));
+        let log = SharedLog::new(Arc::clone(&group), self.app);
         let locks = timeout(TIMEOUT, log.read_locks(Consistency::Stale, |locks| locks.first_page(MAX_LOCKS)));
         let (locks, lag) = tokio::join!(locks, self.lag());
         let locks = match locks {
@@ -123,7 +117,7 @@ impl<A: App> Health<A> {
             .collect()))
     }
 
-    fn running(&self) -> Result<Arc<Group<Replica<A>>>, String> {
+    fn running(&self) -> Result<Arc<Group>, String> {
         let group = self.group.upgrade().ok_or("the node has stopped")?;
         let is_stopped = group.status.borrow().stopped;
         match group.failure() {

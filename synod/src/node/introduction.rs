@@ -9,7 +9,7 @@ use crate::copies::Lineage;
 use crate::error::StartError;
 
 /// The protocol must not run yet, and nobody may have heard of this node's address.
-pub(super) async fn introduce<V>(group: &Group<V>, record: &SharedRecord) -> Result<(), StartError> {
+pub(super) async fn introduce(group: &Group, record: &SharedRecord) -> Result<(), StartError> {
     let (members, peers, address) = (group.members(), &group.changes.peers, group.address);
     group.changes.names.apply(&members, peers);
     let lineage = record.with(|record| Lineage::load(&record.identity)).await?;

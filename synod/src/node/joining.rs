@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_membership::configuration::{Configuration, Seat};
-use synod_node::Service;
 use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
 use tokio::time::{sleep, timeout};
@@ -117,8 +116,8 @@ impl Joiner {
 }
 
 /// How a running node stays in touch with its cluster.
-pub(super) struct Contact<V> {
-    pub(super) group: Arc<Group<V>>,
+pub(super) struct Contact {
+    pub(super) group: Arc<Group>,
     /// Has the seeds, in case all members that this node knows have moved.
     pub(super) router: Router,
     pub(super) wants_vote: bool,
@@ -130,7 +129,7 @@ pub(super) struct Contact<V> {
     pub(super) has_autopilot: bool,
 }
 
-impl<V: Service + 'static> Contact<V> {
+impl Contact {
     /// Tells the cluster where this node is now, and finishes its join. Returns if the node has stopped, or stops it if it was removed.
     pub(super) async fn keep(mut self) {
         let group = Arc::clone(&self.group);
@@ -243,7 +242,7 @@ impl<V: Service + 'static> Contact<V> {
 }
 
 /// Does what the autopilot suggests, until the node stops.
-pub(super) async fn follow_advice<V>(group: Arc<Group<V>>) {
+pub(super) async fn follow_advice(group: Arc<Group>) {
     while let Some(done) = group.changes.follow_advice().await {
         match done {
             Ok(()) => tracing::info!("changed the members"),

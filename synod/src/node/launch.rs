@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{History, Member};
-use synod_node::{Handle, Service};
+use synod_node::{Handle, Service as _};
 use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
@@ -20,6 +20,7 @@ use super::autopilot::Autopilot;
 use super::changes::Changes;
 use super::connected::{Connected, Operate, View};
 use super::directory::{Directory, Parts};
+use super::erased::AnyService;
 use super::group::Group;
 use super::lifecycle::Lifecycle;
 use super::metrics::{self, meter::Meter};
@@ -44,14 +45,15 @@ use crate::storage::{Log, Monitor, Snapshots, Threads};
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A protocol, whatever its type.
-pub(super) struct Engine<V> {
+#[derive(Clone, Copy)]
+pub(super) struct Engine {
     pub(super) mark: Mark,
-    drive: fn(Setup<'_, V>, &Meter) -> Result<Driven<V>, RestoreError>,
+    drive: fn(Setup<'_>, &Meter) -> Result<Driven, RestoreError>,
 }
 
-impl<V: Service + Send + 'static> Engine<V> {
+impl Engine {
     pub(super) fn new<L: ReplicatedLog<History> + Send + 'static>(name: &str) -> Self {
-        Self { mark: Mark::named(name), drive: drive::<L, V> }
+        Self { mark: Mark::named(name), drive: drive::<L> }
     }
 
     pub(super) fn of(protocol: Protocol) -> Self {
@@ -64,7 +66,7 @@ impl<V: Service + Send + 'static> Engine<V> {
 }
 
 /// A node that listens, and is about to run.
-pub(super) struct Launch<V> {
+pub(super) struct Launch {
     pub(super) endpoint: Endpoint,
     /// Where others reach it.
     pub(super) address: SocketAddr,
@@ -72,14 +74,14 @@ pub(super) struct Launch<V> {
     pub(super) name: Option<String>,
     /// What that name resolved to at the last start.
     pub(super) last_address: Option<SocketAddr>,
-    pub(super) engine: Engine<V>,
+    pub(super) engine: Engine,
     pub(super) options: NodeOptions,
     pub(super) environment: Environment,
 }
 
 /// A protocol that runs. Nobody answers requests yet.
-pub(super) struct Launched<V> {
-    pub(super) group: Arc<Group<V>>,
+pub(super) struct Launched {
+    pub(super) group: Arc<Group>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) record: SharedRecord,
     pub(super) is_unused: bool,
@@ -90,7 +92,7 @@ pub(super) struct Launched<V> {
     pub(super) environment: Environment,
 }
 
-impl<V> Launch<V> {
+impl Launch {
     /// Whether the node was told how others reach it.
     pub(super) fn is_advertised(&self) -> bool {
         self.name.is_some() || self.options.advertise.is_some()
@@ -122,13 +124,11 @@ impl<V> Launch<V> {
         self.name = Some(name);
         Ok(())
     }
-}
 
-impl<V: Service + Send + 'static> Launch<V> {
     /// Checks the options and listens. This comes before a join, so that a node that can't run never becomes a member.
     pub(super) async fn bind(
         network: Arc<dyn Network>,
-        engine: Engine<V>,
+        engine: Engine,
         options: NodeOptions,
         environment: Environment,
     ) -> Result<Self, StartError> {
@@ -150,7 +150,7 @@ impl<V: Service + Send + 'static> Launch<V> {
     }
 
     /// After an error, the directory is unlocked and the address is free.
-    pub(super) async fn run(self, directory: Directory, service: V) -> Result<Launched<V>, StartError> {
+    pub(super) async fn run(self, directory: Directory, service: AnyService) -> Result<Launched, StartError> {
         let introduced =
             async { self.assemble(directory, service).await?.introduce(&self.environment).await };
         match introduced.await {
@@ -162,7 +162,7 @@ impl<V: Service + Send + 'static> Launch<V> {
         }
     }
 
-    async fn assemble(&self, directory: Directory, service: V) -> Result<Assembled<V>, StartError> {
+    async fn assemble(&self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
         let place = directory.record.place.ok_or(StartError::New)?;
         self.engine.mark.check(place.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
@@ -230,7 +230,7 @@ impl<V: Service + Send + 'static> Launch<V> {
     }
 
     /// Starts the one task that outlives all others of the node.
-    fn supervise(self, assembled: Assembled<V>) -> Launched<V> {
+    fn supervise(self, assembled: Assembled) -> Launched {
         let Self { endpoint, options, environment, .. } = self;
         let Assembled { group, driver, threads, record, is_unused, tcp, disk } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
@@ -291,7 +291,7 @@ impl<V: Service + Send + 'static> Launch<V> {
     }
 }
 
-impl<V: Send + 'static> Launched<V> {
+impl Launched {
     fn look_after_disk(&self, (monitor, retention): (Monitor, Retention)) {
         let (group, environment) = (Arc::clone(&self.group), self.environment.clone());
         self.lifecycle.spawn(peers::store(Arc::clone(&group), self.record.clone()));
@@ -301,8 +301,8 @@ impl<V: Send + 'static> Launched<V> {
     }
 }
 
-struct Assembled<V> {
-    group: Group<V>,
+struct Assembled {
+    group: Group,
     driver: BoxFuture<'static, ()>,
     threads: Vec<JoinHandle<()>>,
     record: SharedRecord,
@@ -311,7 +311,7 @@ struct Assembled<V> {
     disk: (Monitor, Retention),
 }
 
-impl<V> Assembled<V> {
+impl Assembled {
     /// After an error, the directory is unlocked.
     async fn introduce(self, environment: &Environment) -> Result<Self, StartError> {
         let Err(error) = introduction::introduce(&self.group, &self.record).await else { return Ok(self) };
@@ -324,22 +324,22 @@ impl<V> Assembled<V> {
 }
 
 /// What a protocol runs on.
-struct Setup<'a, V> {
+struct Setup<'a> {
     config: Config,
     history: History,
     stored: LogSummary,
     log: Log,
     snapshots: Snapshots,
     network: TcpTransport,
-    service: V,
+    service: AnyService,
     trace: Option<ToFile>,
     options: &'a NodeOptions,
     is_inline: bool,
 }
 
 /// A protocol that runs as long as `driver` does.
-struct Driven<V> {
-    handle: Handle<V>,
+struct Driven {
+    handle: Handle<AnyService>,
     control: Arc<dyn Operate>,
     view: watch::Receiver<View>,
     driver: BoxFuture<'static, ()>,
@@ -347,10 +347,9 @@ struct Driven<V> {
     retention: Retention,
 }
 
-fn drive<L, V>(setup: Setup<'_, V>, meter: &Meter) -> Result<Driven<V>, RestoreError>
+fn drive<L>(setup: Setup<'_>, meter: &Meter) -> Result<Driven, RestoreError>
 where
     L: ReplicatedLog<History> + Send + 'static,
-    V: Service + Send + 'static,
 {
     let Setup {
         config,

@@ -18,7 +18,7 @@ use tokio_util::task::TaskTracker;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Owned by the node's users. When the last of them drops it, the tasks are aborted, and with their handles the protocol stops.
-pub(super) struct Lifecycle {
+pub(crate) struct Lifecycle {
     pub(super) gate: Arc<Gate>,
     /// Cancelled once the protocol has stopped.
     pub(super) shutdown: CancellationToken,
@@ -57,7 +57,7 @@ impl Lifecycle {
     }
 
     /// Runs a task until the shutdown.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(Box::pin(task), true);
     }
 
@@ -66,7 +66,7 @@ impl Lifecycle {
         self.spawn_boxed(Box::pin(task), false);
     }
 
-    /// Without the box, every program would compile tokio's code for each task and application again.
+    /// Without the box, tokio's code would be compiled again for each task.
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>, is_cancelled: bool) {
         let shutdown = is_cancelled.then(|| self.shutdown.clone());
         let task = self.graceful.track_future(async move {

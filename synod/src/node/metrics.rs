@@ -30,7 +30,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sets the gauges until it is dropped.
-pub(super) async fn sample<V>(group: Arc<Group<V>>, record: SharedRecord, environment: Environment) {
+pub(super) async fn sample(group: Arc<Group>, record: SharedRecord, environment: Environment) {
     let meter = Meter::new(group.place);
     let mut gauges = Gauges { meter: meter.clone(), followers: Vec::new() };
     let fast = async {
@@ -65,9 +65,9 @@ struct Gauges {
 }
 
 impl Gauges {
-    fn set<V>(&mut self, group: &Group<V>) {
+    fn set(&mut self, group: &Group) {
         let status = group.status.borrow().clone();
-        let is_leader = Group::<V>::leading_term(&status).is_some();
+        let is_leader = Group::leading_term(&status).is_some();
         for (name, value) in [
             (HAS_LEADER, f64::from(status.leader.is_some() && !status.stopped)),
             (IS_LEADER, f64::from(is_leader)),

@@ -41,7 +41,7 @@ impl StoredPeers {
 }
 
 /// Stores the peers whenever they change.
-pub(super) async fn store<V>(group: Arc<Group<V>>, record: SharedRecord) {
+pub(super) async fn store(group: Arc<Group>, record: SharedRecord) {
     let (mut book, place, store) = (group.changes.names.book(), group.place, group.store.0);
     loop {
         book.mark_unchanged();

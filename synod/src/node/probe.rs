@@ -26,7 +26,7 @@ const SKEW: &str = "synod_peer_clock_skew_seconds";
 const UP: &str = "synod_peer_up";
 
 /// Exchanges names with all members. A node that has just joined knows none, and uses its seeds.
-pub(super) async fn round<V>(group: &Group<V>, router: &Router) {
+pub(super) async fn round(group: &Group, router: &Router) {
     let targets = Some(group.others()).filter(|others| !others.is_empty()).unwrap_or_else(|| router.all());
     let request = Request::Describe {
         store: group.store.0,
@@ -58,7 +58,7 @@ pub(super) async fn round<V>(group: &Group<V>, router: &Router) {
 }
 
 /// Repeats that from time to time, and whenever the members change.
-pub(super) async fn keep<V>(group: Arc<Group<V>>, router: Router) {
+pub(super) async fn keep(group: Arc<Group>, router: Router) {
     loop {
         let version = group.changes.version();
         round(&group, &router).await;
@@ -88,7 +88,7 @@ pub(super) async fn stay_introduced(peers: Peers, period: Duration) {
 const CHANGES_PER_PAUSE: u32 = 16;
 
 /// Logs who leads.
-pub(super) async fn log_leaders<V>(group: Arc<Group<V>>) {
+pub(super) async fn log_leaders(group: Arc<Group>) {
     let (mut known, own, mut status) = (None, group.place.id, group.status.clone());
     for turn in (0..CHANGES_PER_PAUSE).cycle() {
         let current = status.borrow_and_update().clone();
@@ -104,7 +104,7 @@ pub(super) async fn log_leaders<V>(group: Arc<Group<V>>) {
 }
 
 /// Stores the names whenever they change.
-pub(super) async fn store_names<V>(group: Arc<Group<V>>, record: SharedRecord) {
+pub(super) async fn store_names(group: Arc<Group>, record: SharedRecord) {
     let mut book = group.changes.names.book();
     loop {
         let names = book.borrow_and_update().clone();
@@ -116,7 +116,7 @@ pub(super) async fn store_names<V>(group: Arc<Group<V>>, record: SharedRecord) {
 }
 
 /// Warns of peers to which there is no connection.
-pub(super) async fn watch_peers<V>(group: Arc<Group<V>>) {
+pub(super) async fn watch_peers(group: Arc<Group>) {
     let mut due = Watched { own: group.place.id, peers: BTreeMap::new() };
     loop {
         sleep(group.election_timeout).await;

@@ -101,7 +101,7 @@ impl Repair {
     }
 
     /// Returns an empty directory that is about to join.
-    pub(super) async fn run<V>(mut self, launch: &Launch<V>) -> Result<Directory, StartError> {
+    pub(super) async fn run(mut self, launch: &Launch) -> Result<Directory, StartError> {
         let cluster = ClusterId(self.peers.cluster);
         launch.engine.mark.check(cluster)?;
         tracing::error!("{}; repairing this node from its peers", self.damage);

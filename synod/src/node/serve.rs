@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use synod_node::Service;
 
 use super::group::Group;
 use super::launch::Launched;
@@ -14,7 +13,7 @@ use super::lifecycle::{Gate, Lifecycle};
 use crate::rpc::{Link, Request, Response, Router, Rpc, Server, Target, serve};
 
 /// Begins to answer remote callers with this handler, and returns the link for local ones.
-pub(super) fn open<V: Service + Send + 'static>(node: &Launched<V>, handler: Arc<dyn Rpc>) -> Link {
+pub(super) fn open(node: &Launched, handler: Arc<dyn Rpc>) -> Link {
     let Launched { group, lifecycle, options, ports, .. } = node;
     let (gate, roster) = (Arc::clone(&lifecycle.gate), Arc::clone(group));
     let server = Server {
@@ -31,13 +30,13 @@ pub(super) fn open<V: Service + Send + 'static>(node: &Launched<V>, handler: Arc
 }
 
 /// Lets a node that stops answer the open requests first.
-struct Gated<V> {
+struct Gated {
     handler: Arc<dyn Rpc>,
-    group: Arc<Group<V>>,
+    group: Arc<Group>,
     gate: Arc<Gate>,
 }
 
-impl<V> Gated<V> {
+impl Gated {
     /// A client elsewhere may reach the leader only by its name.
     fn redirect(&self, address: SocketAddr) -> Response {
         let leader = self.group.status.borrow().leader;
@@ -49,7 +48,7 @@ impl<V> Gated<V> {
 }
 
 #[async_trait]
-impl<V: Service + 'static> Rpc for Gated<V> {
+impl Rpc for Gated {
     async fn request(&self, request: Request) -> Response {
         // Long polls would delay the stop, and leases must be renewed until the leadership is handed over.
         let (inner, is_default) =
@@ -66,14 +65,14 @@ impl<V: Service + 'static> Rpc for Gated<V> {
 }
 
 /// The cluster of a node in this process. All requests that it forwards share one connection, so they travel in batches.
-struct Local<V> {
+struct Local {
     handler: Arc<dyn Rpc>,
-    group: Arc<Group<V>>,
+    group: Arc<Group>,
     router: Router,
     lifecycle: Arc<Lifecycle>,
 }
 
-impl<V> Local<V> {
+impl Local {
     async fn send_to(&self, node: &Target, request: Request) -> Response {
         let response = self.router.request_to(node, request).await;
         let own = || {
@@ -100,7 +99,7 @@ impl<V> Local<V> {
 }
 
 #[async_trait]
-impl<V: Service + 'static> Rpc for Local<V> {
+impl Rpc for Local {
     async fn request(&self, request: Request) -> Response {
         // Leases are renewed while the node drains, so they don't pass the gate.
         if matches!(request, Request::Locks(_)) && self.lifecycle.shutdown.is_cancelled() {

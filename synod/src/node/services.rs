@@ -1,4 +1,4 @@
-//! What a node with an [`App`] offers on top of its group: checked commands, watches, locks, registers and migration.
+//! What a node with an [`App`](crate::App) offers on top of its group: checked commands, watches, locks, registers and migration.
 
 use std::io;
 use std::sync::Arc;
@@ -8,9 +8,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use synod_node::Consistency;
 use synod_service::internal::{Feed, owned_request};
-use synod_service::{App, Format, Replica, WatchError};
+use synod_service::{Format, WatchError};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::erased::{AnyReplica, migration};
 use super::group::Group;
 use super::groups::GroupServer;
 use super::shared_log::SharedLog;
@@ -28,10 +29,10 @@ const SESSIONS_INTERVAL: Duration = Duration::from_secs(5);
 
 const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
 
-pub(super) struct Services<A> {
-    pub(super) group: Arc<Group<Replica<A>>>,
-    pub(super) log: Arc<SharedLog<A>>,
-    pub(super) locks: LockServer<A>,
+pub(super) struct Services {
+    pub(super) group: Arc<Group>,
+    pub(super) log: Arc<SharedLog>,
+    pub(super) locks: LockServer,
     pub(super) backups: BackupServer,
     pub(super) groups: Option<GroupServer>,
     pub(super) feed: Feed,
@@ -39,7 +40,7 @@ pub(super) struct Services<A> {
 }
 
 #[async_trait]
-impl<A: App> Rpc for Services<A> {
+impl Rpc for Services {
     async fn request(&self, request: Request) -> Response {
         let answered = match request {
             Request::Call(request) => self.call(None, request).await,
@@ -52,7 +53,7 @@ impl<A: App> Rpc for Services<A> {
             Request::Watch { after } => Ok(Box::pin(self.watch(after)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
             Request::Register(request) => Box::pin(self.log.register(&request)).await,
-            Request::Backup(request) => Box::pin(self.backups.request(&self.group, request)).await,
+            Request::Backup(request) => Box::pin(self.backups.request(&self.log, request)).await,
             Request::InGroup(group, request) => match (&self.groups, *request) {
                 (Some(groups), Request::Backup(it)) => {
                     Box::pin(groups.backup(&self.backups, group, it)).await
@@ -70,16 +71,16 @@ impl<A: App> Rpc for Services<A> {
             Request::CanMigrate => {
                 Box::pin(self.rehearse()).await.map_err(|error| Response::Refused(error.to_string()))
             }
-            Request::Migrate => Ok(self.group.propose(Replica::<A>::migration()).await),
+            Request::Migrate => Ok(self.group.propose(migration()).await),
             request => Ok(self.group.request(request).await),
         };
         answered.unwrap_or_else(|failure| failure)
     }
 }
 
-impl<A: App> Services<A> {
+impl Services {
     async fn call(&self, owner: Option<String>, mut request: Bytes) -> Result<Response, Response> {
-        if SharedLog::<A>::is_lock_service() {
+        if self.log.is_lock_service() {
             // Clients would otherwise be able to end leases.
             return Err(Response::Refused(
                 "a lock service takes no commands from a `Client`; use `Locks`".to_owned(),
@@ -87,8 +88,8 @@ impl<A: App> Services<A> {
         }
         self.group.require_leader()?;
         // A replica that can't read an entry stops.
-        Replica::<A>::validate(&request).map_err(Response::Refused)?;
-        self.group.space.admit(|| Replica::<A>::frees_space(&request))?;
+        (self.log.app.validate)(&request).map_err(Response::Refused)?;
+        self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
         if let Some(owner) = owner.filter(|_| is_migrated) {
@@ -122,20 +123,19 @@ impl<A: App> Services<A> {
 
     /// Checks that the current state reads back from CBOR, because a migration can't be undone.
     async fn rehearse(&self) -> io::Result<Response> {
-        let frozen =
-            self.group.handle.read(Consistency::Stale, |replica| replica.app().freeze_as(Format::Cbor)).await;
-        let frozen = frozen.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        let frozen = self.log.read(Consistency::Stale, |it| Some(it.freeze_app_as(Format::Cbor))).await;
+        let frozen = frozen.map_err(|why| io::Error::other(why.to_string()))?.map_err(io::Error::other)?;
         self.environment.blocking(move || frozen(&mut io::sink())).await?;
         Ok(Response::Done(Bytes::new()))
     }
 }
 
 /// Lets all nodes compare their states from time to time, while this one leads.
-pub(super) async fn compare_states<A: App>(group: Arc<Group<Replica<A>>>, every: Duration) {
-    let state = |replica: &Replica<A>| (replica.check(), replica.diverged());
+pub(super) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
+    let (group, state) = (&log.group, |replica: &dyn AnyReplica| Some((replica.check(), replica.diverged())));
     loop {
         sleep(every).await;
-        let Ok((check, diverged)) = group.handle.read(Consistency::Stale, state).await else { continue };
+        let Ok((check, diverged)) = log.read(Consistency::Stale, state).await else { continue };
         if let Some(diverged) = diverged {
             tracing::error!(node = %group.place.id, "{diverged}");
         }
@@ -147,10 +147,11 @@ pub(super) async fn compare_states<A: App>(group: Arc<Group<Replica<A>>>, every:
 }
 
 /// Reports how many sessions the application has.
-pub(super) async fn count_sessions<A: App>(group: Arc<Group<Replica<A>>>) {
+pub(super) async fn count_sessions(log: Arc<SharedLog>) {
     loop {
-        if let Ok(count) = group.handle.read(Consistency::Stale, Replica::session_count).await {
-            metrics::gauge!("synod_sessions", "node" => group.place.id.get().to_string()).set(count as f64);
+        if let Ok(count) = log.read(Consistency::Stale, |replica| Some(replica.session_count())).await {
+            metrics::gauge!("synod_sessions", "node" => log.group.place.id.get().to_string())
+                .set(count as f64);
         }
         sleep(SESSIONS_INTERVAL).await;
     }
@@ -158,7 +159,7 @@ pub(super) async fn count_sessions<A: App>(group: Arc<Group<Replica<A>>>) {
 
 /// Tells watches whether this node is cut off from the quorum. Only a linearizable read proves that it isn't: a learner never suspects its
 /// leader, and that may have been deposed. A node that nobody has watched doesn't check.
-pub(super) async fn guard_watches<V>(group: Arc<Group<V>>, feed: Feed) {
+pub(super) async fn guard_watches(group: Arc<Group>, feed: Feed) {
     let (period, mut contact) = (group.election_timeout, Instant::now());
     loop {
         let applied = group.status.borrow().applied_index;
@@ -171,7 +172,7 @@ pub(super) async fn guard_watches<V>(group: Arc<Group<V>>, feed: Feed) {
     }
 }
 
-async fn reaches_quorum<V>(group: &Group<V>) -> bool {
+async fn reaches_quorum(group: &Group) -> bool {
     let period = group.election_timeout;
     let mut read = std::pin::pin!(group.handle.read(Consistency::Recent(period / 4), |_| ()));
     if let Ok(read) = timeout(period, &mut read).await {

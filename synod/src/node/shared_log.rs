@@ -1,14 +1,14 @@
 //! How the [built-in services](crate::builtin) read and write the log of an application.
 
-use std::any::{Any, TypeId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use synod_node::Consistency;
 use synod_service::internal::{extension_reply, extension_request};
-use synod_service::{App, Format, Replica};
+use synod_service::{Format, Replica};
 
+use super::erased::{AnyReplica, AppType, migration};
 use super::group::Group;
 use crate::builtin::{Builtins, Command};
 use crate::locks::table::{LockCommand, LockReply, LockTable};
@@ -16,24 +16,25 @@ use crate::register_client::operation::{Change, MAX_BYTES, Operation, Outcome};
 use crate::rpc::Response;
 
 /// Each method's error is the response for the caller.
-pub(crate) struct SharedLog<A> {
-    pub(crate) group: Arc<Group<Replica<A>>>,
+pub(crate) struct SharedLog {
+    pub(crate) group: Arc<Group>,
+    pub(crate) app: AppType,
     is_migrated: AtomicBool,
 }
 
-impl<A: App> SharedLog<A> {
-    pub(super) fn new(group: Arc<Group<Replica<A>>>) -> Self {
-        Self { group, is_migrated: AtomicBool::new(false) }
+impl SharedLog {
+    pub(super) fn new(group: Arc<Group>, app: AppType) -> Self {
+        Self { group, app, is_migrated: AtomicBool::new(false) }
     }
 
     /// In a cluster from [`Locks::open`](crate::Locks::open), the table of locks is the application itself.
-    pub(crate) fn is_lock_service() -> bool {
-        TypeId::of::<A>() == TypeId::of::<LockTable>()
+    pub(crate) fn is_lock_service(&self) -> bool {
+        self.app.is::<LockTable>()
     }
 
     /// Fails if the cluster may have members that can't read the entries of locks.
     pub(crate) async fn require_locks(&self) -> Result<(), Response> {
-        if Self::is_lock_service() { Ok(()) } else { self.require_builtins().await }
+        if self.is_lock_service() { Ok(()) } else { self.require_builtins().await }
     }
 
     pub(crate) async fn read_locks<R: Send + 'static>(
@@ -42,14 +43,14 @@ impl<A: App> SharedLog<A> {
         read: impl FnOnce(&LockTable) -> R + Send + 'static,
     ) -> Result<R, Response> {
         self.read(consistency, |replica| {
-            let own = (replica.app() as &dyn Any).downcast_ref();
-            own.or_else(|| Some(&replica.extension::<Builtins>()?.locks)).map(read)
+            let own = replica.app().downcast_ref();
+            own.or_else(|| Some(&Builtins::of(replica)?.locks)).map(read)
         })
         .await
     }
 
     pub(crate) async fn propose_lock(&self, command: LockCommand) -> Result<LockReply, Response> {
-        let reply = if Self::is_lock_service() {
+        let reply = if self.is_lock_service() {
             let request = Replica::<LockTable>::plain(&command)
                 .map_err(|error| Response::Refused(error.to_string()))?;
             Replica::<LockTable>::reply(&done(self.group.propose(request).await)?)
@@ -65,8 +66,8 @@ impl<A: App> SharedLog<A> {
             return Ok(Outcome::TooLarge(MAX_BYTES).into());
         }
         if operation.change == Change::Read {
-            let read = move |replica: &Replica<A>| {
-                Some(replica.extension::<Builtins>()?.registers.get(&operation.key).cloned())
+            let read = move |replica: &dyn AnyReplica| {
+                Some(Builtins::of(replica)?.registers.get(&operation.key).cloned())
             };
             return Ok(Outcome::Done {
                 value: self.read(Consistency::Linearizable, read).await?,
@@ -105,12 +106,10 @@ impl<A: App> SharedLog<A> {
                     return Ok(self.is_migrated.load(Ordering::Relaxed));
                 }
                 // The caller's own request has had no effect yet.
-                done(self.group.propose(Replica::<A>::migration()).await).map_err(
-                    |failure| match failure {
-                        Response::InDoubt(why) => Response::NotDone(why),
-                        failure => failure,
-                    },
-                )?;
+                done(self.group.propose(migration()).await).map_err(|failure| match failure {
+                    Response::InDoubt(why) => Response::NotDone(why),
+                    failure => failure,
+                })?;
             }
             self.is_migrated.store(true, Ordering::Relaxed);
             Ok(true)
@@ -123,13 +122,15 @@ impl<A: App> SharedLog<A> {
         if self.is_migrated().await? { Ok(()) } else { Err(Response::Refused(why.to_owned())) }
     }
 
-    async fn read<R: Send + 'static>(
+    /// Reads the state of this node. `read` returns `None` if it needs the built-in services, and there are none.
+    pub(crate) async fn read<R: Send + 'static>(
         &self,
         consistency: Consistency,
-        read: impl FnOnce(&Replica<A>) -> Option<R> + Send + 'static,
+        read: impl FnOnce(&dyn AnyReplica) -> Option<R> + Send + 'static,
     ) -> Result<R, Response> {
-        let found =
-            self.group.handle.read(consistency, read).await.map_err(|error| self.group.unread(error))?;
+        let replica = self.app.replica;
+        let found = self.group.handle.read(consistency, move |service| replica(service).and_then(read));
+        let found = found.await.map_err(|error| self.group.unread(error))?;
         found.ok_or_else(|| Response::Refused("this node has no built-in services".to_owned()))
     }
 }

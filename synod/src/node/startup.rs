@@ -2,24 +2,29 @@
 
 use std::sync::Arc;
 
-use synod_node::{Consistency, Service};
+use futures_util::future::BoxFuture;
+use synod_node::Consistency;
+use synod_service::Format;
 use synod_service::internal::Feed;
-use synod_service::{App, Format, Replica};
+use synod_tcp::Tcp;
 
-use super::Node;
 use super::directory::Directory;
 use super::directory::restore::take_address;
 use super::entry::{Entry, Plan, enter};
+use super::erased::{AnyService, AppType, migration};
 use super::groups::{GroupServer, Hosting};
 use super::joining::{Contact, follow_advice};
-use super::launch::{Launch, Launched};
+use super::launch::{Engine, Launch, Launched};
+use super::options::NodeOptions;
 use super::record::Joining;
 use super::repair::Repair;
+use super::running::RunningNode;
 use super::services::{Services, compare_states, count_sessions, guard_watches};
 use super::shared_log::SharedLog;
 use super::{probe, serve};
 use crate::backup::server::BackupServer;
 use crate::builtin::Builtins;
+use crate::environment::Environment;
 use crate::error::StartError;
 use crate::groups::message::check_name;
 use crate::locks::server::LockServer;
@@ -62,20 +67,18 @@ pub(super) enum Found {
 }
 
 /// The start of a node with an application.
-pub(super) struct Startup<A> {
-    pub(super) launch: Launch<Replica<A>>,
+pub(super) struct Startup {
+    pub(super) launch: Launch,
     pub(super) found: Found,
-    pub(super) replica: Replica<A>,
+    pub(super) replica: AnyService,
+    pub(super) app_type: AppType,
+    pub(super) feed: Feed,
     pub(super) extras: Extras,
 }
 
-impl<A: App> Startup<A> {
-    pub(super) async fn run(
-        self,
-        name: Option<String>,
-        entry: Entry,
-    ) -> Result<Node<Replica<A>>, StartError> {
-        let Self { mut launch, found, replica, extras } = self;
+impl Startup {
+    pub(super) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
+        let Self { mut launch, found, replica, app_type, feed, extras } = self;
         let entered = async {
             let directory = match found {
                 Found::Intact(directory) => directory,
@@ -90,9 +93,9 @@ impl<A: App> Startup<A> {
                 return Err(error);
             }
         };
-        let (place, feed) = (directory.record.place, replica.feed());
+        let place = directory.record.place;
         let started = match launch.run(directory, replica).await {
-            Ok(launched) => or_stop(&launched, complete(&launched, feed, plan, extras)).await,
+            Ok(launched) => or_stop(&launched, complete(&launched, app_type, feed, plan, extras)).await,
             Err(error) => Err(error),
         };
         // A copy would remove the original.
@@ -105,38 +108,46 @@ impl<A: App> Startup<A> {
 }
 
 /// Starts a node that has no application, and does nothing about its membership.
-pub(super) async fn bare<V: Service + Send + 'static>(
-    launch: Launch<V>,
+pub(super) fn bare(
     directory: Directory,
-    service: V,
-) -> Result<Node<V>, StartError> {
-    let node = launch.run(directory, service).await?;
-    let started = async {
-        restored(&node).await?;
-        Ok(expose(&node, node.group.clone(), Vec::new()))
-    };
-    or_stop(&node, started).await
+    service: AnyService,
+    options: NodeOptions,
+) -> BoxFuture<'static, Result<RunningNode, StartError>> {
+    Box::pin(async move {
+        for why in options.ineffective(true) {
+            tracing::warn!("{why}");
+        }
+        directory.record.place.ok_or(StartError::New)?;
+        let engine = Engine::of(options.protocol);
+        let launch = Launch::bind(Arc::new(Tcp::default()), engine, options, Environment::default()).await?;
+        let node = launch.run(directory, service).await?;
+        let started = async {
+            restored(&node).await?;
+            Ok(expose(&node, node.group.clone(), Vec::new()))
+        };
+        or_stop(&node, started).await
+    })
 }
 
-async fn complete<A: App>(
-    node: &Launched<Replica<A>>,
+async fn complete(
+    node: &Launched,
+    app_type: AppType,
     feed: Feed,
     plan: Plan,
     extras: Extras,
-) -> Result<Node<Replica<A>>, StartError> {
+) -> Result<RunningNode, StartError> {
     let Launched { group, lifecycle, options, environment, .. } = node;
     restored(node).await?;
     let members = group.members();
     // The first snapshot can list several members, and only one of them will lead.
     if node.is_unused && options.format == Format::Cbor && members.iter().count() == 1 {
-        let migrate =
-            || async { matches!(group.propose(Replica::<A>::migration()).await, Response::Done(_)) };
+        let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
         until(node, migrate).await.map_err(StartError::Failed)?;
     }
-    let log = Arc::new(SharedLog::new(Arc::clone(group)));
+    let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
     let groups = match extras.groups {
         Some(hosting) => Some(host_groups(node, hosting, &log, &plan).await?),
-        None => require_no_groups(node).await.map(|()| None)?,
+        None => require_no_groups(node, app_type).await.map(|()| None)?,
     };
     let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
     let registered = registered.map(GroupServer::registered);
@@ -146,7 +157,7 @@ async fn complete<A: App>(
     lifecycle.spawn_graceful(released);
     let services = Services {
         group: Arc::clone(group),
-        log,
+        log: Arc::clone(&log),
         locks,
         backups,
         groups,
@@ -156,9 +167,9 @@ async fn complete<A: App>(
     group.is_joined.send_replace(plan.joining.is_none());
     let started = expose(node, Arc::new(services), plan.seeds.clone());
     lifecycle.spawn(grantor);
-    lifecycle.spawn(compare_states(Arc::clone(group), options.compare_every));
+    lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
-    lifecycle.spawn(count_sessions(Arc::clone(group)));
+    lifecycle.spawn(count_sessions(log));
     settle(node, &*started.link.rpc, plan).await?;
     if let Some(registered) = registered {
         // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
@@ -166,15 +177,18 @@ async fn complete<A: App>(
     }
     #[cfg(feature = "membership")]
     if let Some(metadata) = extras.gossip {
-        return Ok(Node { gossip: Some(Arc::new(super::gossip::start(node, metadata).await?)), ..started });
+        return Ok(RunningNode {
+            gossip: Some(Arc::new(super::gossip::start(node, metadata).await?)),
+            ..started
+        });
     }
     Ok(started)
 }
 
-async fn host_groups<A: App>(
-    node: &Launched<Replica<A>>,
+async fn host_groups(
+    node: &Launched,
     hosting: Hosting,
-    log: &Arc<SharedLog<A>>,
+    log: &Arc<SharedLog>,
     plan: &Plan,
 ) -> Result<GroupServer, StartError> {
     // Only the catalog can tell whether a node on its own has lost groups, or was recovered.
@@ -189,10 +203,10 @@ async fn host_groups<A: App>(
 }
 
 /// Only the first start of a recovered or restored node can take over its groups.
-async fn require_no_groups<A: App>(node: &Launched<Replica<A>>) -> Result<(), StartError> {
+async fn require_no_groups(node: &Launched, app_type: AppType) -> Result<(), StartError> {
     let cluster = node.group.place.cluster.0;
-    let awaits_recovery = move |replica: &Replica<A>| {
-        let catalog = replica.extension().map(Builtins::catalog);
+    let awaits_recovery = move |service: &AnyService| {
+        let catalog = (app_type.replica)(service).and_then(Builtins::of).map(Builtins::catalog);
         catalog.is_some_and(|it| !it.groups.is_empty() && it.cluster != cluster)
     };
     match node.group.handle.read(Consistency::Stale, awaits_recovery).await {
@@ -204,17 +218,13 @@ async fn require_no_groups<A: App>(node: &Launched<Replica<A>>) -> Result<(), St
     }
 }
 
-fn is_alone<V>(node: &Launched<V>) -> bool {
+fn is_alone(node: &Launched) -> bool {
     let members = node.group.members();
     members.ids().len() == 1 && members.votes(node.group.place.id)
 }
 
 /// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
-async fn settle<V: Service + 'static>(
-    node: &Launched<V>,
-    cluster: &dyn Rpc,
-    plan: Plan,
-) -> Result<(), StartError> {
+async fn settle(node: &Launched, cluster: &dyn Rpc, plan: Plan) -> Result<(), StartError> {
     let Launched { group, lifecycle, options, ports, .. } = node;
     let (id, members) = (group.place.id, group.members());
     let contact = |wants_vote, unfinished| Contact {
@@ -263,18 +273,14 @@ async fn settle<V: Service + 'static>(
 }
 
 /// Begins to answer requests.
-fn expose<V: Service + Send + 'static>(
-    node: &Launched<V>,
-    handler: Arc<dyn Rpc>,
-    seeds: Vec<String>,
-) -> Node<V> {
+fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> RunningNode {
     let Launched { group, lifecycle, ports, .. } = node;
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));
     }
     let router = Router::new(Arc::clone(&ports.network), seeds, Some(group.place.cluster));
     lifecycle.spawn(probe::keep(Arc::clone(group), router));
-    Node {
+    RunningNode {
         link: serve::open(node, handler),
         group: Arc::clone(group),
         lifecycle: Arc::clone(lifecycle),
@@ -285,7 +291,7 @@ fn expose<V: Service + Send + 'static>(
 }
 
 /// The driver restores the service from the latest snapshot before it runs any read.
-async fn restored<V>(node: &Launched<V>) -> Result<(), StartError> {
+async fn restored(node: &Launched) -> Result<(), StartError> {
     match node.group.handle.read(Consistency::Stale, |_| ()).await {
         Ok(()) => Ok(()),
         Err(_) => Err(StartError::Failed(stop(node).await)),
@@ -293,10 +299,7 @@ async fn restored<V>(node: &Launched<V>) -> Result<(), StartError> {
 }
 
 /// Retries until there is a success. The error is the reason why the node has stopped.
-async fn until<V, F: Future<Output = bool>>(
-    node: &Launched<V>,
-    attempt: impl Fn() -> F,
-) -> Result<(), String> {
+async fn until<F: Future<Output = bool>>(node: &Launched, attempt: impl Fn() -> F) -> Result<(), String> {
     let mut retry = Retry::forever();
     while !attempt().await {
         if node.group.status.borrow().stopped {
@@ -307,8 +310,8 @@ async fn until<V, F: Future<Output = bool>>(
     Ok(())
 }
 
-async fn or_stop<V, T>(
-    node: &Launched<V>,
+async fn or_stop<T>(
+    node: &Launched,
     start: impl Future<Output = Result<T, StartError>>,
 ) -> Result<T, StartError> {
     let started = start.await;
@@ -319,7 +322,7 @@ async fn or_stop<V, T>(
 }
 
 /// Stops everything, and returns why the node has failed.
-async fn stop<V>(node: &Launched<V>) -> String {
+async fn stop(node: &Launched) -> String {
     node.group.handle.stop().await;
     node.lifecycle.stopped().await;
     node.group.failure().unwrap_or_default()

@@ -24,8 +24,8 @@ use crate::storage::Monitor;
 const TICK: Duration = Duration::from_millis(250);
 
 /// What these tasks share.
-pub(super) struct Upkeep<V> {
-    pub(super) group: Arc<Group<V>>,
+pub(super) struct Upkeep {
+    pub(super) group: Arc<Group>,
     pub(super) monitor: Monitor,
     pub(super) retention: Retention,
     pub(super) options: DiskOptions,
@@ -46,7 +46,7 @@ impl Retention {
     }
 }
 
-impl<V: Send + 'static> Upkeep<V> {
+impl Upkeep {
     /// Starts the tasks. `router` reaches the other members.
     pub(super) fn spawn(self, lifecycle: &Lifecycle, router: Router) {
         let upkeep = Arc::new(self);
@@ -64,7 +64,7 @@ impl<V: Send + 'static> Upkeep<V> {
     }
 }
 
-impl<V> Upkeep<V> {
+impl Upkeep {
     /// Takes a snapshot, and purges every entry that it includes.
     async fn compact(&self) -> Result<(), SnapshotError> {
         let configured = self.retention.configured.lock().await;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use synod_membership::configuration::{Configuration, StoreId};
 use synod_paxos::registers::{Command, News};
 use synod_transport::ids::NodeId;
@@ -77,44 +78,46 @@ impl Registers {
         self.change_nodes(None, None).await
     }
 
-    async fn change_nodes(
+    fn change_nodes(
         &self,
         remove: Option<NodeId>,
         add: Option<(NodeId, SocketAddr)>,
-    ) -> Result<(), NodesError> {
-        // A read brings this node up to date. It gets no answer if the new nodes of an unfinished change have failed.
-        match self.get("").await {
-            Ok(_) | Err(ChangeError::Unknown) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let Members { version, current, target, highest } = self.members().await?;
-        if let Some(id) = remove.filter(|id| *id > highest || *id == NodeId::ZERO) {
-            return Err(NodesError::NoSuchNode(id.get()));
-        }
-        let known = || target.iter().chain([&current]);
-        let kept = current.iter().filter(|(id, _)| Some(*id) != remove);
-        let mut goal: BTreeMap<_, _> = kept.map(|(id, member)| (id, *member)).collect();
-        if let Some((id, address)) = add {
-            let is_repeated = known().filter_map(|it| it.get(id)).any(|it| it.address == address);
-            if id > highest && u16::try_from(id.get()).is_ok() {
-                self.peers.set(id, address)?;
-                self.meet(id).await?;
-            } else if !is_repeated || remove == Some(id) {
-                return Err(NodesError::NewNumber(highest.get() + 1));
+    ) -> BoxFuture<'_, Result<(), NodesError>> {
+        Box::pin(async move {
+            // A read brings this node up to date. It gets no answer if the new nodes of an unfinished change have failed.
+            match self.get("").await {
+                Ok(_) | Err(ChangeError::Unknown) => {}
+                Err(error) => return Err(error.into()),
             }
-            goal.insert(id, member(id, address));
-        }
-        // New nodes have never met the others, but must also notice if one has lost its disk.
-        for (id, store) in self.peers.stores().into_iter().chain([self.own]) {
-            goal.entry(id).and_modify(|member| member.store = StoreId(store));
-        }
-        let goal = Configuration::new(goal)?;
-        let goal = known().find(|it| it.ids() == goal.ids()).cloned().unwrap_or(goal);
-        match self.local.command(Command::Reconfigure { based_on: version, goal }).await? {
-            News::Reconfigured => Ok(()),
-            News::InvalidGoal => Err(NodesError::NewNumber(highest.get() + 1)),
-            _ => Err(NodesError::Unfinished),
-        }
+            let Members { version, current, target, highest } = self.members().await?;
+            if let Some(id) = remove.filter(|id| *id > highest || *id == NodeId::ZERO) {
+                return Err(NodesError::NoSuchNode(id.get()));
+            }
+            let known = || target.iter().chain([&current]);
+            let kept = current.iter().filter(|(id, _)| Some(*id) != remove);
+            let mut goal: BTreeMap<_, _> = kept.map(|(id, member)| (id, *member)).collect();
+            if let Some((id, address)) = add {
+                let is_repeated = known().filter_map(|it| it.get(id)).any(|it| it.address == address);
+                if id > highest && u16::try_from(id.get()).is_ok() {
+                    self.peers.set(id, address)?;
+                    self.meet(id).await?;
+                } else if !is_repeated || remove == Some(id) {
+                    return Err(NodesError::NewNumber(highest.get() + 1));
+                }
+                goal.insert(id, member(id, address));
+            }
+            // New nodes have never met the others, but must also notice if one has lost its disk.
+            for (id, store) in self.peers.stores().into_iter().chain([self.own]) {
+                goal.entry(id).and_modify(|member| member.store = StoreId(store));
+            }
+            let goal = Configuration::new(goal)?;
+            let goal = known().find(|it| it.ids() == goal.ids()).cloned().unwrap_or(goal);
+            match self.local.command(Command::Reconfigure { based_on: version, goal }).await? {
+                News::Reconfigured => Ok(()),
+                News::InvalidGoal => Err(NodesError::NewNumber(highest.get() + 1)),
+                _ => Err(NodesError::Unfinished),
+            }
+        })
     }
 
     /// Waits until a new node has connected, so that its data folder is known.

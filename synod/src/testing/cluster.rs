@@ -55,8 +55,11 @@ impl<A: App> Cluster<A> {
         for at in 0..nodes {
             cluster.launch(at, if at == 0 { Start::Found } else { Start::Join(cluster.addresses()) }).await?;
         }
-        for node in
-            cluster.hosts.iter().filter_map(|host| host.node.as_ref()).filter(|node| node.group.asks_for_vote)
+        for node in cluster
+            .hosts
+            .iter()
+            .filter_map(|host| host.node.as_ref())
+            .filter(|node| node.running.group.asks_for_vote)
         {
             let id = node.place().id;
             for other in cluster.hosts.iter().filter_map(|host| host.node.as_ref()) {

@@ -1,5 +1,6 @@
 //! One node's copy of an [`App`], with the sessions of its clients.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 
@@ -93,7 +94,13 @@ impl<A: App> Replica<A> {
     /// The built-in services, if they have this type.
     #[doc(hidden)]
     pub fn extension<E: 'static>(&self) -> Option<&E> {
-        self.extension.get().ok()?.as_any().downcast_ref()
+        self.any_extension()?.downcast_ref()
+    }
+
+    /// The built-in services, whatever their type.
+    #[doc(hidden)]
+    pub fn any_extension(&self) -> Option<&dyn Any> {
+        Some(self.extension.get().ok()?.as_any())
     }
 
     /// Where watches get their changes.

@@ -112,7 +112,7 @@ pub(in crate::node) fn restore_with(
 }
 
 /// Stores the address of a restored node at its first start. Returns false if that has to be repeated.
-pub(in crate::node) async fn take_address<V>(group: &Group<V>) -> bool {
+pub(in crate::node) async fn take_address(group: &Group) -> bool {
     group.members().get(group.place.id).is_none_or(|own| own.address != NO_ADDRESS)
         || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
 }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use async_trait::async_trait;
 use synod_membership::configuration::Configuration;
 use synod_node::Consistency;
-use synod_service::App;
 use synod_tcp::Peers;
 use synod_transport::ids::NodeId;
 
@@ -42,7 +41,7 @@ pub(super) trait DefaultGroup: Send + Sync {
 }
 
 #[async_trait]
-impl<A: App> DefaultGroup for SharedLog<A> {
+impl DefaultGroup for SharedLog {
     fn members(&self) -> Configuration {
         self.group.members()
     }

@@ -74,7 +74,7 @@ fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
 
 fn recover_replica(stores: &GroupStores, key: Key, record: &Record, kinds: &Kinds) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
-    let mut application = find(kinds, &record.definition.kind)?.create()?;
+    let (mut application, _) = find(kinds, &record.definition.kind)?.create()?;
     let (last, next) = (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()));
     if next <= last.index {
         return Err(StartError::Clock { next, last: last.index });

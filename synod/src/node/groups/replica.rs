@@ -15,20 +15,21 @@ use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _, StoreError};
 use synod_wal::WalError;
 
-use super::kind::{Application, Kind, Kinds};
+use super::kind::{Kind, Kinds};
 use super::machine::{Answer, Shown, Steered};
 use crate::environment::Environment;
 use crate::error::StartError;
 use crate::groups::catalog::{Key, Record};
 use crate::groups::steps::{self, Goal};
 use crate::node::Protocol;
+use crate::node::erased::AnyService;
 use crate::node::repair::is_bad_sector;
 use crate::storage::{GroupStores, Log, Snapshots};
 
 /// A replica that runs until its driver is told to stop.
 pub(super) struct Replica {
     pub(super) key: Key,
-    pub(super) handle: Handle<Application>,
+    pub(super) handle: Handle<AnyService>,
     pub(super) kind: Arc<Kind>,
     pub(super) feed: Feed,
     pub(super) shown: Arc<Shown>,
@@ -179,8 +180,7 @@ impl Factory {
             any_step: Arc::clone(&self.any_step),
             keep_entries: config.keep_entries,
         };
-        let application = kind.create()?;
-        let (feed, routes) = (application.feed(), port.routes());
+        let ((application, feed), routes) = (kind.create()?, port.routes());
         let (handle, driver) =
             synod_node::start(Host::new(machine, log, LogIndex::ZERO), port, application, self.driver);
         let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);

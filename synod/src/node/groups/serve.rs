@@ -54,8 +54,9 @@ impl Host {
         mut request: Bytes,
     ) -> Result<Response, Response> {
         // A replica that can't read an entry stops.
-        (replica.kind.validate)(&request).map_err(|why| self.unknown_command(replica.key.group(), why))?;
-        if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.frees_space)(&request) {
+        (replica.kind.app.validate)(&request)
+            .map_err(|why| self.unknown_command(replica.key.group(), why))?;
+        if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
             return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
         }
         if let Some(owner) = owner {

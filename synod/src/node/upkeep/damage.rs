@@ -21,7 +21,7 @@ const LONGEST_MEND_PAUSE: Duration = Duration::from_secs(8);
 const STUCK_TIMEOUTS: u32 = 30;
 
 /// Verifies all files again and again, until the shutdown. The start has just done so.
-pub(super) async fn scrub<V>(upkeep: Arc<Upkeep<V>>, shutdown: CancellationToken) {
+pub(super) async fn scrub(upkeep: Arc<Upkeep>, shutdown: CancellationToken) {
     let (rate, interval) = (upkeep.options.scrub_bytes_per_second, upkeep.options.scrub_interval);
     let interval = interval.max(Duration::from_millis(1));
     let step = usize::try_from((rate / 10).clamp(STEP_BYTES.0, STEP_BYTES.1)).unwrap_or(usize::MAX);
@@ -49,7 +49,7 @@ pub(super) async fn scrub<V>(upkeep: Arc<Upkeep<V>>, shutdown: CancellationToken
 }
 
 /// Takes snapshots while a file is damaged.
-pub(super) async fn mend<V>(upkeep: &Upkeep<V>) {
+pub(super) async fn mend(upkeep: &Upkeep) {
     let (group, mut known, mut pause) = (&upkeep.group, Vec::<Damage>::new(), MEND_PAUSE);
     let mut progress = (group.status.borrow().applied_index, Instant::now());
     loop {

@@ -23,7 +23,7 @@ const SEGMENT_BYTES: u64 = 64 << 20;
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 
 /// Measures the free space, and decides which writes this node refuses.
-pub(super) async fn measure<V>(upkeep: &Upkeep<V>) {
+pub(super) async fn measure(upkeep: &Upkeep) {
     let (group, gauges) = (&upkeep.group, Gauges(upkeep.labels()));
     let (node, mut has_failed) = (group.place.id, false);
     loop {
@@ -54,7 +54,7 @@ pub(super) async fn measure<V>(upkeep: &Upkeep<V>) {
 }
 
 /// While any disk is full, asks the peers about theirs. A leader with a full disk hands over to a member that has room.
-pub(super) async fn hand_over<V>(upkeep: &Upkeep<V>, router: &Router) {
+pub(super) async fn hand_over(upkeep: &Upkeep, router: &Router) {
     let group = &upkeep.group;
     loop {
         upkeep.tick().await;
@@ -78,7 +78,7 @@ pub(super) async fn hand_over<V>(upkeep: &Upkeep<V>, router: &Router) {
 }
 
 /// While the disk is full, purges the log. The snapshot for that also shrinks with what commands have deleted.
-pub(super) async fn reclaim<V>(upkeep: &Upkeep<V>) {
+pub(super) async fn reclaim(upkeep: &Upkeep) {
     let (group, mut compacted) = (&upkeep.group, None);
     loop {
         upkeep.tick().await;
@@ -96,7 +96,7 @@ pub(super) async fn reclaim<V>(upkeep: &Upkeep<V>) {
 }
 
 /// Unlike a [probe](crate::node::probe), this makes nobody store anything.
-async fn ask_peers<V>(group: &Group<V>, router: &Router) {
+async fn ask_peers(group: &Group, router: &Router) {
     join_all(group.others().iter().map(async |target| {
         if let Response::Description(peer) = router.request_to(target, Request::DESCRIBE).await {
             group.space.note(peer.store, peer.is_full);
@@ -105,7 +105,7 @@ async fn ask_peers<V>(group: &Group<V>, router: &Router) {
     .await;
 }
 
-fn limit<V>(group: &Group<V>, is_stalled: bool) -> Option<Limit> {
+fn limit(group: &Group, is_stalled: bool) -> Option<Limit> {
     let (members, own) = (group.members(), group.place.id);
     let is_full = |id: &NodeId| members.get(*id).is_some_and(|it| group.space.is_full(it.store.0));
     let full: Vec<_> = reachable(group, &members).filter(|id| members.votes(*id)).filter(is_full).collect();
@@ -118,12 +118,12 @@ fn limit<V>(group: &Group<V>, is_stalled: bool) -> Option<Limit> {
     Some(Limit::Full { nodes, is_stalled })
 }
 
-fn reachable<V>(group: &Group<V>, members: &Configuration) -> impl Iterator<Item = NodeId> {
+fn reachable(group: &Group, members: &Configuration) -> impl Iterator<Item = NodeId> {
     let ids = members.iter().map(|(id, _)| id);
     ids.filter(|id| *id == group.place.id || group.changes.peers.reached(*id).is_some())
 }
 
-fn with_room<V>(group: &Group<V>, members: &Configuration) -> impl Iterator<Item = NodeId> {
+fn with_room(group: &Group, members: &Configuration) -> impl Iterator<Item = NodeId> {
     reachable(group, members).filter(|id| members.get(*id).is_some_and(|it| !group.space.is_full(it.store.0)))
 }
 

@@ -1,0 +1,150 @@
+//! Erases the types of services and applications, so that the node is compiled once, in this crate.
+//!
+//! Generic code is compiled again in every program that uses it. So only the facade knows the application's type. The driver runs an
+//! [`AnyService`], which costs one virtual call for each batch of commands, and the rest of the node sees an [`AnyReplica`].
+
+use std::any::{Any, TypeId};
+use std::io::Read;
+
+use bytes::Bytes;
+use synod_service::{App, Diverged, Format, Frozen, Replica, StoreError};
+use synod_transport::ids::LogIndex;
+use synod_transport::log::Entry;
+use synod_transport::service::Service;
+
+/// A [`Service`] of any type.
+pub(crate) struct AnyService(Box<dyn Downcast>);
+
+/// Rust 1.85 can't convert one trait object to another.
+trait Downcast: Service + Send {
+    fn as_any(&self) -> &dyn Any;
+}
+
+impl<V: Service + Send + 'static> Downcast for V {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+}
+
+impl AnyService {
+    pub(crate) fn new(service: impl Service + Send + 'static) -> Self {
+        Self(Box::new(service))
+    }
+
+    pub(crate) fn downcast<V: 'static>(&self) -> Option<&V> {
+        self.0.as_any().downcast_ref()
+    }
+}
+
+impl Service for AnyService {
+    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        self.0.apply(commands, replies)
+    }
+
+    fn applied(&self) -> LogIndex {
+        self.0.applied()
+    }
+
+    fn query(&self, question: &[u8]) -> Result<Bytes, StoreError> {
+        self.0.query(question)
+    }
+
+    fn snapshot(&self) -> Result<Frozen, StoreError> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        self.0.restore(snapshot)
+    }
+
+    fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        self.0.restore_streaming(snapshot, len)
+    }
+}
+
+/// What a node reads from the [`Replica`] of any application.
+pub(crate) trait AnyReplica: Service {
+    fn app(&self) -> &dyn Any;
+
+    /// The state of the built-in services.
+    fn builtins(&self) -> Option<&dyn Any>;
+
+    fn format(&self) -> Format;
+
+    fn last(&self) -> u64;
+
+    fn session_count(&self) -> usize;
+
+    fn check(&self) -> Bytes;
+
+    fn diverged(&self) -> Option<Diverged>;
+
+    /// Freezes only the application, without sessions.
+    fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError>;
+}
+
+impl<A: App> AnyReplica for Replica<A> {
+    fn app(&self) -> &dyn Any {
+        Self::app(self)
+    }
+
+    fn builtins(&self) -> Option<&dyn Any> {
+        self.any_extension()
+    }
+
+    fn format(&self) -> Format {
+        Self::format(self)
+    }
+
+    fn last(&self) -> u64 {
+        Self::last(self)
+    }
+
+    fn session_count(&self) -> usize {
+        Self::session_count(self)
+    }
+
+    fn check(&self) -> Bytes {
+        Self::check(self)
+    }
+
+    fn diverged(&self) -> Option<Diverged> {
+        Self::diverged(self)
+    }
+
+    fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError> {
+        Self::app(self).freeze_as(format)
+    }
+}
+
+/// The type of an application, as a value.
+#[derive(Clone, Copy)]
+pub(crate) struct AppType {
+    id: TypeId,
+    /// `None` if the service isn't a [`Replica`] of this application.
+    pub(crate) replica: fn(&AnyService) -> Option<&dyn AnyReplica>,
+    /// See [`Replica::validate`].
+    pub(crate) validate: fn(&Bytes) -> Result<(), String>,
+    /// Whether a request may use the reserve of a full disk.
+    pub(crate) frees_space: fn(&Bytes) -> bool,
+}
+
+impl AppType {
+    pub(crate) fn of<A: App>() -> Self {
+        Self {
+            id: TypeId::of::<A>(),
+            replica: |service| Some(service.downcast::<Replica<A>>()?),
+            validate: Replica::<A>::validate,
+            frees_space: Replica::<A>::frees_space,
+        }
+    }
+
+    pub(crate) fn is<A: App>(&self) -> bool {
+        self.id == TypeId::of::<A>()
+    }
+}
+
+/// See [`Replica::migration`]. It is the same for all applications.
+pub(crate) fn migration() -> Bytes {
+    Replica::<()>::migration()
+}
