@@ -97,7 +97,7 @@ impl Config {
     /// # Errors
     /// If `[tls]` is incomplete, or its files can't be used.
     #[cfg(feature = "tls")]
-    pub fn tls(&self) -> Result<Option<crate::Tls>, ConfigError> {
+    pub fn tls(&self) -> Result<Option<synod_tcp::Tls>, ConfigError> {
         self.tls.as_ref().map(settings::TlsSettings::load).transpose()
     }
 

@@ -10,6 +10,7 @@
 //! - **The shared log** preallocates 64 MiB, besides that of the default group.
 
 pub(crate) mod catalog;
+mod change;
 mod client;
 pub(crate) mod error;
 pub(crate) mod info;

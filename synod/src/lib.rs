@@ -38,6 +38,8 @@ mod node;
 #[cfg(feature = "raft")]
 mod permissions;
 #[cfg(feature = "raft")]
+mod refusals;
+#[cfg(feature = "raft")]
 mod register_client;
 #[cfg(feature = "registers")]
 mod registers;

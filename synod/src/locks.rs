@@ -23,7 +23,7 @@ mod watchdog;
 
 use std::fmt;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -38,9 +38,7 @@ use synod_lease::table::{Acquire, Claim, Id, Mode, Operation, Refused};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::compat::Opening;
 use crate::environment::Environment;
-use crate::node::Node;
 use crate::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::rpc::{Link, Router};
 pub use error::LockError;
@@ -84,20 +82,6 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Prepares a node of a cluster that has only locks. A node with an application has them too: see [`Node::locks`].
-    ///
-    /// ```no_run
-    /// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
-    /// use synod::{Locks, Start};
-    ///
-    /// let node = Locks::open("data/1").listen("127.0.0.1:7001").start(Start::Found).await?;
-    /// let lock = node.locks().lock("jobs/7").await?;
-    /// # Ok(()) }
-    /// ```
-    pub fn open(folder: impl Into<PathBuf>) -> Opening<LockTable> {
-        Node::open(folder, LockTable::default())
-    }
-
     /// Uses the locks of a cluster in other processes. List all nodes that you know, such as `10.0.0.1:7000`: one of them must be reachable.
     pub fn connect(nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let router = Router::new(

@@ -33,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::address::{resolve, resolve_blocking};
 use crate::environment::Environment;
+use crate::permissions::authorize;
 use crate::register_client::{ChangeError, RegisterClient};
 use crate::rpc::{Server, serve};
 use disk::OnDisk;
@@ -392,6 +393,7 @@ fn server(
     });
     Server {
         handler: local.clone(),
+        authorize,
         cluster: Some(cluster),
         members,
         max_command_bytes,

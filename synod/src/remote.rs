@@ -44,7 +44,7 @@ impl Remote {
 
     /// Like [`connect`](Self::connect), with mutual TLS. The role in the certificate decides what this client may do: see `docs/security.md`.
     #[cfg(feature = "tls")]
-    pub fn connect_tls(tls: crate::Tls, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub fn connect_tls(tls: synod_tcp::Tls, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let security = crate::security::Security { tls: Some(tls), ..Default::default() };
         Self::new(Environment::default(), security.dialling(Arc::new(Tcp::default())), nodes)
     }

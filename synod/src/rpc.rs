@@ -24,12 +24,16 @@ use synod_transport::time::Instant;
 
 use crate::environment::Environment;
 use crate::retry::Retry;
+use crate::security::Caller;
 pub(crate) use connection::Connection;
 pub(crate) use dial::Target;
 pub(crate) use message::{Charter, Description, Refusal, Request, Response, Stage};
 pub use message::{MemberStatus, NodeStatus, Overview};
 pub(crate) use router::Router;
 pub(crate) use server::{Clients, Roster, Server, refuse, serve};
+
+/// Returns the request to execute for a caller, or why the caller may not make it.
+pub(crate) type Authorize = fn(&Caller, Request) -> Result<Request, String>;
 
 /// Somebody who answers requests: a node in this process, or a cluster elsewhere.
 #[async_trait]

@@ -9,6 +9,8 @@ use synod_tcp::{Network, Plaintext, Refusal, Role, Stream};
 #[cfg(feature = "tls")]
 use synod_tcp::{Tls, TlsMode};
 
+use crate::node::NodeOptions;
+
 /// The first byte of a TLS handshake.
 pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -45,6 +47,14 @@ pub(crate) struct Security {
 }
 
 impl Security {
+    pub(crate) fn of(options: &NodeOptions) -> Self {
+        Self {
+            plaintext: options.plaintext,
+            #[cfg(feature = "tls")]
+            tls: options.tls.clone(),
+        }
+    }
+
     /// The rule for a transport that runs on the endpoint, and so doesn't see its TLS.
     pub(crate) fn for_transport(&self) -> Plaintext {
         if self.requires_tls() { Plaintext::AcceptTheRisk } else { self.plaintext }

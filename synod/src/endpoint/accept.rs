@@ -10,7 +10,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::route::{Accepted, Routes};
-use crate::limits::Counted;
+use crate::refusals::Counted;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A younger handshake never gives way, so a burst of working clients waits in the listener's backlog instead.

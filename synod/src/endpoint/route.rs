@@ -9,7 +9,7 @@ use synod_tcp::{Refusal, Role, Stream};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy, sink};
 use tokio::sync::mpsc;
 
-use crate::limits::Refusals;
+use crate::refusals::Refusals;
 use crate::rpc;
 use crate::security::{Caller, Client, Security, TLS_HANDSHAKE};
 

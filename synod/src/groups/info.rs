@@ -28,7 +28,7 @@ pub struct ReplicaInfo {
     pub node: Option<u64>,
     /// Whether it comes, stays or goes.
     pub state: ReplicaState,
-    /// Whether it takes over the leadership whenever it can. [`Groups::leader`](super::Groups::leader) says who leads now.
+    /// Whether it takes over the leadership whenever it can. [`Groups::leader`](crate::groups::Groups::leader) says who leads now.
     pub is_preferred_leader: bool,
 }
 
@@ -52,7 +52,7 @@ pub enum ReplicaState {
 pub struct NodeInfo {
     /// Its id in the cluster.
     pub id: u64,
-    /// See [`GroupOptions::zone`](super::GroupOptions::zone).
+    /// See [`GroupOptions::zone`](crate::groups::GroupOptions::zone).
     pub zone: String,
     /// Whether the leader of the default group hears from it.
     pub is_up: bool,

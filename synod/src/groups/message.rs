@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{Change, Definition};
+use super::change::{Change, Definition};
 use super::error::GroupError;
+use crate::node::Protocol;
 
 const MAX_NAME_BYTES: usize = 255;
 const DEFAULT_REPLICAS: u8 = 3;
@@ -53,7 +54,7 @@ impl GroupSpec {
         Self { kind: kind.into(), protocol: None, replicas: None }
     }
 
-    /// Takes 1 to 9 replicas, for good. It needs as many nodes that aren't draining or down for [`replace_after`](super::GroupOptions::replace_after),
+    /// Takes 1 to 9 replicas, for good. It needs as many nodes that aren't draining or down for [`replace_after`](crate::groups::GroupOptions::replace_after),
     /// and a majority of them must be up. Default: three, but if there are fewer such nodes, the group begins with a majority and grows later.
     #[must_use]
     pub fn replicas(self, count: u8) -> Self {
@@ -62,7 +63,7 @@ impl GroupSpec {
 
     /// Default: Raft.
     #[must_use]
-    pub fn protocol(self, protocol: crate::Protocol) -> Self {
+    pub fn protocol(self, protocol: Protocol) -> Self {
         Self { protocol: Some(protocol.to_string()), ..self }
     }
 
@@ -79,8 +80,8 @@ impl GroupSpec {
                 "a group has 1 to {MAX_REPLICAS} replicas, not {replicas}"
             )));
         }
-        let protocol = self.protocol.unwrap_or_else(|| crate::Protocol::default().to_string());
-        protocol.parse::<crate::Protocol>().map_err(|error| GroupError::Invalid(error.to_string()))?;
+        let protocol = self.protocol.unwrap_or_else(|| Protocol::default().to_string());
+        protocol.parse::<Protocol>().map_err(|error| GroupError::Invalid(error.to_string()))?;
         let first = self.replicas.map_or(nodes.clamp(1, DEFAULT_REPLICAS.into()), usize::from);
         let least = if self.replicas.is_some() { first } else { first / 2 + 1 };
         Ok((Definition { name, kind: self.kind, protocol, replicas }, least..=first))

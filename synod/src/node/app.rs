@@ -73,7 +73,7 @@ impl<A: App> Node<Replica<A>> {
     /// # Errors
     /// See [`LockError`](crate::LockError).
     #[cfg(feature = "idgen")]
-    pub async fn snowflakes(&self, name: &str) -> Result<crate::Snowflakes, crate::LockError> {
+    pub async fn snowflakes(&self, name: &str) -> Result<crate::locks::Snowflakes, crate::locks::LockError> {
         self.locks().snowflakes(name).await
     }
 
@@ -90,8 +90,8 @@ impl<A: App> Node<Replica<A>> {
     /// Which nodes are running, according to the failure detector. `None` without [`NodeBuilder::gossip`]. Each result gets all events from now
     /// on, and dropping it changes nothing.
     #[cfg(feature = "membership")]
-    pub fn gossip(&self) -> Option<crate::Members> {
-        self.running.gossip.as_deref().map(crate::Members::subscribe)
+    pub fn gossip(&self) -> Option<crate::members::Members> {
+        self.running.gossip.as_deref().map(crate::members::Members::subscribe)
     }
 
     /// Looks at the application on this node. A linearizable read reflects every command that was acknowledged before. While there is no

@@ -33,7 +33,7 @@ use crate::copies::Lineage;
 use crate::environment::{Environment, wall_time};
 use crate::error::StartError;
 use crate::rpc::Charter;
-use crate::storage::{Location, Log, Monitor, Snapshots, Storage, Stores};
+use crate::storage::{Location, Log, Monitor, Snapshots, Storage, Stores, os};
 
 /// The id of the node that bootstraps a cluster.
 const FIRST: NodeId = NodeId::new(1);
@@ -311,4 +311,10 @@ fn has_command(log: &Log) -> Result<bool, StoreError> {
         }
     }
     Ok(false)
+}
+
+pub(super) fn is_bad_sector(error: &StartError) -> bool {
+    let StartError::Files(WalError::Io { what, message, .. }) = error else { return false };
+    let is_message = |code: &i32| *message == std::io::Error::from_raw_os_error(*code).to_string();
+    what.starts_with("reading ") && os::BAD_SECTOR.iter().any(is_message)
 }

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use synod_mux::Multiplexer;
 use synod_node::Workers;
-use synod_tcp::{Progress, TcpOptions, TcpTransport};
+use synod_tcp::{Progress, TcpTransport};
 use synod_transport::ids::NodeId;
 use synod_transport::replication::Config;
 use synod_wal::WalError;
@@ -39,11 +39,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::launch::Launched;
-use super::lifecycle::Lifecycle;
-use super::options::NodeOptions;
 use super::probe::stay_introduced;
 use super::shared_log::SharedLog;
-use crate::endpoint::{Channel, Ports};
+use crate::endpoint::Channel;
 use crate::error::StartError;
 use crate::groups::catalog::{Catalog, Change};
 use crate::groups::mirror::Mirror;
@@ -78,15 +76,6 @@ pub(super) struct Hosting {
     pub(super) catalog: Arc<Mirror>,
 }
 
-/// What groups need from a node, whatever its application.
-struct Context<'a> {
-    default: Arc<dyn DefaultGroup>,
-    lifecycle: &'a Lifecycle,
-    ports: &'a Ports,
-    tcp: &'a TcpOptions,
-    options: &'a NodeOptions,
-}
-
 impl Hosting {
     /// The node must not have answered a request yet, so that a recovered one is still alone. `former` are its ids before a repair.
     pub(super) async fn start(
@@ -96,27 +85,23 @@ impl Hosting {
         former: Vec<NodeId>,
         is_alone: bool,
     ) -> Result<GroupServer, StartError> {
-        let Launched { lifecycle, ports, tcp, options, .. } = node;
-        let opener = Opener {
+        let (Launched { lifecycle, options, .. }, default) = (node, DefaultGroup(log));
+        let opener = Arc::new(Opener {
             monitor: node.monitor.clone(),
             place: node.group.place,
             former,
             alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
             max_snapshot_bytes: options.max_snapshot_bytes,
             environment: node.environment.clone(),
-        };
-        self.launch(Context { default: log, lifecycle, ports, tcp, options }, Arc::new(opener)).await
-    }
-
-    async fn launch(self, node: Context<'_>, opener: Arc<Opener>) -> Result<GroupServer, StartError> {
-        let Context { default, lifecycle, options, .. } = &node;
+        });
         let (mux, mut tasks) =
-            connect(&node, opener.environment.random().map_err(|_| StartError::Random)?).await?;
-        let Opened { label, stores, threads } = self.open(&**default, &opener).await?;
+            connect(node, default.clone(), opener.environment.random().map_err(|_| StartError::Random)?)
+                .await?;
+        let Opened { label, stores, threads } = self.open(&default, &opener).await?;
         let host = Arc::new(Host {
             id: label.label.id,
             place: opener.place,
-            default: Arc::clone(default),
+            default,
             catalog: self.catalog,
             mux: mux.clone(),
             router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
@@ -158,7 +143,7 @@ impl Hosting {
         Ok(GroupServer { host, creations })
     }
 
-    async fn open(&self, default: &dyn DefaultGroup, opener: &Arc<Opener>) -> Result<Opened, StartError> {
+    async fn open(&self, default: &DefaultGroup, opener: &Arc<Opener>) -> Result<Opened, StartError> {
         let mut retry = Retry::within(LOCK_TIMEOUT);
         let opened = loop {
             let inner = Arc::clone(opener);
@@ -185,8 +170,12 @@ impl Hosting {
 }
 
 /// Connects to the other nodes, for as long as the tasks run.
-async fn connect(node: &Context<'_>, epoch: u64) -> Result<(Multiplexer, JoinSet<()>), StartError> {
-    let (options, mut tcp, mut shared) = (node.options, node.tcp.clone(), synod_mux::Options::default());
+async fn connect(
+    node: &Launched,
+    default: DefaultGroup,
+    epoch: u64,
+) -> Result<(Multiplexer, JoinSet<()>), StartError> {
+    let (options, mut tcp, mut shared) = (&node.options, node.tcp.clone(), synod_mux::Options::default());
     // The default group's transport finds out whether this directory is a copy.
     (tcp.progress, tcp.queue_bytes) = (Some(Progress::default()), QUEUE_BYTES);
     tcp.max_frame_bytes = tcp.max_frame_bytes.saturating_add(synod_mux::HEAD_BYTES);
@@ -194,7 +183,7 @@ async fn connect(node: &Context<'_>, epoch: u64) -> Result<(Multiplexer, JoinSet
         (options.consensus.heartbeat_interval, options.consensus.election_timeout);
     (shared.max_frame_bytes, shared.max_bulk_rate) = (tcp.max_frame_bytes, options.driver.max_snapshot_rate);
     let network = TcpTransport::bind_on(node.ports.channel(Channel::Groups), tcp).await?;
-    let (peers, default, mut tasks) = (network.peers(), Arc::clone(&node.default), JoinSet::new());
+    let (peers, mut tasks) = (network.peers(), JoinSet::new());
     let (mux, driver) = synod_mux::start(network, epoch, shared);
     tasks.spawn(async move {
         if let Err(error) = driver.run().await {

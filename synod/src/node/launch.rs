@@ -39,6 +39,7 @@ use crate::environment::Environment;
 use crate::error::StartError;
 use crate::retry::Retry;
 use crate::rpc::Router;
+use crate::security::Security;
 use crate::storage::{Log, Monitor, Snapshots, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
@@ -137,7 +138,8 @@ impl Launch {
         if options.advertise.is_some_and(|address| address.port() == 0) {
             return Err(TcpError::Option { field: "advertise", reason: "must have a port" }.into());
         }
-        let endpoint = Endpoint::bind(network, options.address, options.security(), options.limits).await?;
+        let endpoint =
+            Endpoint::bind(network, options.address, Security::of(&options), options.limits).await?;
         Ok(Self {
             address: options.advertise.unwrap_or(endpoint.ports().address),
             name: None,
@@ -194,7 +196,7 @@ impl Launch {
             announced.set_ip(ports.address.ip());
         }
         (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
-        tcp.plaintext = self.options.security().for_transport();
+        tcp.plaintext = Security::of(&self.options).for_transport();
         tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
         let network = TcpTransport::bind_on(ports.channel(Channel::Consensus), tcp.clone()).await?;
         let peers = network.peers();

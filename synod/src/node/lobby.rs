@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::names::Book;
+use super::record::Book;
 use crate::endpoint::Ports;
 use crate::environment::wall_time;
+use crate::permissions::authorize;
 use crate::rpc::{Description, Request, Response, Rpc, Server, Stage, serve};
 
 /// Answers until it is dropped.
@@ -35,6 +36,7 @@ impl Lobby {
         let answers = Arc::new(Answers { store, state: Mutex::new(state) });
         let server = Server {
             handler: answers.clone(),
+            authorize,
             cluster: None,
             members: Box::new(Vec::new),
             max_command_bytes: 0,

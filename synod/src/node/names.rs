@@ -3,7 +3,6 @@
 //! They aren't in the log: a node needs them before it has a quorum, and a configuration has no room for them. Instead, peers
 //! [tell each other](super::probe), and each stores what it knows. A member's address is where it was last known to be.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use synod_membership::configuration::{Configuration, StoreId};
@@ -11,8 +10,7 @@ use synod_tcp::{Peers, parse_address};
 use synod_transport::ids::NodeId;
 use tokio::sync::watch;
 
-/// By data directory. `None` for a member that is known to have no name.
-pub(super) type Book = BTreeMap<u64, Option<String>>;
+use super::record::Book;
 
 #[derive(Clone)]
 pub(super) struct Names {

@@ -14,7 +14,6 @@ use synod_transport::replication::Config;
 use super::protocol::Protocol;
 use crate::groups::GroupOptions;
 use crate::limits::Limits;
-use crate::security::Security;
 
 /// Options of a [`Node`](crate::Node). Start with [`NodeOptions::new`] and change fields.
 #[non_exhaustive]
@@ -101,14 +100,6 @@ impl NodeOptions {
             trace: None,
             disk: DiskOptions::default(),
             groups: GroupOptions::default(),
-        }
-    }
-
-    pub(super) fn security(&self) -> Security {
-        Security {
-            plaintext: self.plaintext,
-            #[cfg(feature = "tls")]
-            tls: self.tls.clone(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! What a node stores about itself, outside its log.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,7 +11,6 @@ use synod_membership::configuration::StoreId;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId};
 use synod_transport::store::{StateStore, StoreError};
 
-use super::names::Book;
 use crate::environment::Environment;
 use crate::identity::Identity;
 use crate::rpc::Charter;
@@ -23,6 +23,9 @@ const CHARTER: &str = "charter";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const VERSION: u8 = 1;
+
+/// The host names of the members, by data directory. `None` for a member that is known to have no name.
+pub(super) type Book = BTreeMap<u64, Option<String>>;
 
 /// Which node of which cluster a data directory belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -21,7 +21,7 @@ use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::directory::{Directory, RESTORING};
+use super::directory::{Directory, RESTORING, is_bad_sector};
 use super::introduction::store_verdict;
 use super::launch::Launch;
 use super::lobby::Lobby;
@@ -31,7 +31,7 @@ use crate::copies::Lineage;
 use crate::environment::Environment;
 use crate::error::StartError;
 use crate::rpc::{Charter, MemberStatus, Overview, Request, Response, Router, Rpc as _, Stage, Target};
-use crate::storage::{Location, MAX_INCIDENTS, os};
+use crate::storage::{Location, MAX_INCIDENTS};
 
 /// The pause between two attempts to reach the cluster.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -204,12 +204,6 @@ async fn find_source(
         Ok(count) => Err(format!("`damaged` in the data directory holds {count} incidents; delete them")),
         Err(error) => Err(format!("cannot list `damaged` in the data directory: {error}")),
     }
-}
-
-pub(super) fn is_bad_sector(error: &StartError) -> bool {
-    let StartError::Files(WalError::Io { what, message, .. }) = error else { return false };
-    let is_message = |code: &i32| *message == std::io::Error::from_raw_os_error(*code).to_string();
-    what.starts_with("reading ") && os::BAD_SECTOR.iter().any(is_message)
 }
 
 /// Where a process runs with one of these ids. Copying the files of a running node can easily look like damage.

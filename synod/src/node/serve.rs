@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use super::group::Group;
 use super::launch::Launched;
 use super::lifecycle::{Gate, Lifecycle};
+use crate::permissions::authorize;
 use crate::rpc::{Link, Request, Response, Router, Rpc, Server, Target, serve};
 
 /// Begins to answer remote callers with this handler, and returns the link for local ones.
@@ -18,6 +19,7 @@ pub(super) fn open(node: &Launched, handler: Arc<dyn Rpc>) -> Link {
     let (gate, roster) = (Arc::clone(&lifecycle.gate), Arc::clone(group));
     let server = Server {
         handler: Arc::new(Gated { handler: Arc::clone(&handler), group: Arc::clone(group), gate }),
+        authorize,
         cluster: Some(group.place.cluster),
         members: Box::new(move || roster.changes.roster()),
         max_command_bytes: options.driver.max_frame_bytes,

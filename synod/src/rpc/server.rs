@@ -21,11 +21,12 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::Rpc;
 use super::compat::VERSION as OLD_VERSION;
 use super::message::{Greeting, Refusal};
 use super::wire::{MAGIC, VERSION, Wire, within};
-use crate::limits::{Counted, Limits, Refusals};
+use super::{Authorize, Rpc};
+use crate::limits::Limits;
+use crate::refusals::{Counted, Refusals};
 use crate::security::Client;
 use budget::{Activity, Budget, Share};
 use session::Session;
@@ -53,6 +54,7 @@ pub(crate) type Roster = Vec<(SocketAddr, Option<String>)>;
 /// What all connections share.
 pub(crate) struct Server {
     pub(crate) handler: Arc<dyn Rpc>,
+    pub(crate) authorize: Authorize,
     /// `None` while the node is starting.
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) members: Box<dyn Fn() -> Roster + Send + Sync>,
@@ -150,12 +152,13 @@ impl Server {
         let mut wire = Wire::new(stream, greeting.max_frame_bytes);
         let mut shutdown = pin!(self.shutdown.cancelled().fuse());
         if greeting.version == OLD_VERSION {
-            let (handler, share) = (&*self.handler, Share::new(&budget));
-            let session = compat::OldSession { wire, handler, from, caller, share, activity };
+            let (handler, authorize, share) = (&*self.handler, self.authorize, Share::new(&budget));
+            let session = compat::OldSession { wire, handler, authorize, from, caller, share, activity };
             return session.serve(greeting, &self.shutdown).await;
         }
         wire.queue(minicbor_serde::to_vec(greeting).map_err(io::Error::other)?)?;
-        let mut session = Session::new(wire, &*self.handler, (from, caller), &budget, activity);
+        let mut session =
+            Session::new(wire, &*self.handler, self.authorize, (from, caller), &budget, activity);
         let mut is_stopping = false;
         poll_fn(|cx| {
             is_stopping |= shutdown.poll_unpin(cx).is_ready();

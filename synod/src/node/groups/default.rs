@@ -1,8 +1,8 @@
-//! What the other groups need from the default group, whatever its application.
+//! What the other groups need from the default group.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use async_trait::async_trait;
 use synod_membership::configuration::Configuration;
 use synod_node::Consistency;
 use synod_tcp::Peers;
@@ -15,67 +15,51 @@ use crate::node::shared_log::SharedLog;
 use crate::rpc::Response;
 
 /// Each error is the response for the caller.
-#[async_trait]
-pub(super) trait DefaultGroup: Send + Sync {
-    fn members(&self) -> Configuration;
+#[derive(Clone)]
+pub(super) struct DefaultGroup(pub(super) Arc<SharedLog>);
+
+impl DefaultGroup {
+    pub(super) fn members(&self) -> Configuration {
+        self.0.group.members()
+    }
 
     /// Where a node is, and its name.
-    fn locate(&self, node: u64) -> Option<(SocketAddr, Option<String>)>;
+    pub(super) fn locate(&self, node: u64) -> Option<(SocketAddr, Option<String>)> {
+        self.0.group.changes.locate(NodeId::new(node))
+    }
 
-    fn require_leader(&self) -> Result<u64, Response>;
+    pub(super) fn require_leader(&self) -> Result<u64, Response> {
+        self.0.group.require_leader()
+    }
 
     /// Whether this node's disk is full.
-    fn is_full(&self) -> bool;
+    pub(super) fn is_full(&self) -> bool {
+        self.0.group.space.is_full(self.0.group.store.0)
+    }
 
     /// Returns once this node's catalog has every change that was committed before the call.
-    async fn catch_up(&self) -> Result<(), Response>;
-
-    /// Returns once this node's catalog has the changes.
-    async fn change(&self, changes: Vec<Change>) -> Result<(), Response>;
-
-    /// Stops the node.
-    async fn end(&self, reason: String);
-
-    /// Keeps a transport connected to the members, and tells `connected` the others, until the node stops.
-    async fn connect(&self, peers: &Peers, connected: &(dyn Fn(Vec<NodeId>) + Sync));
-}
-
-#[async_trait]
-impl DefaultGroup for SharedLog {
-    fn members(&self) -> Configuration {
-        self.group.members()
-    }
-
-    fn locate(&self, node: u64) -> Option<(SocketAddr, Option<String>)> {
-        self.group.changes.locate(NodeId::new(node))
-    }
-
-    fn require_leader(&self) -> Result<u64, Response> {
-        self.group.require_leader()
-    }
-
-    fn is_full(&self) -> bool {
-        self.group.space.is_full(self.group.store.0)
-    }
-
-    async fn catch_up(&self) -> Result<(), Response> {
-        self.group
+    pub(super) async fn catch_up(&self) -> Result<(), Response> {
+        self.0
+            .group
             .handle
             .read(Consistency::Linearizable, |_| ())
             .await
-            .map_err(|error| self.group.unread(error))
+            .map_err(|error| self.0.group.unread(error))
     }
 
-    async fn change(&self, changes: Vec<Change>) -> Result<(), Response> {
-        self.propose(&Command::Catalog(changes)).await.map(drop)
+    /// Returns once this node's catalog has the changes.
+    pub(super) async fn change(&self, changes: Vec<Change>) -> Result<(), Response> {
+        self.0.propose(&Command::Catalog(changes)).await.map(drop)
     }
 
-    async fn end(&self, reason: String) {
-        self.group.end(reason).await;
+    /// Stops the node.
+    pub(super) async fn end(&self, reason: String) {
+        self.0.group.end(reason).await;
     }
 
-    async fn connect(&self, peers: &Peers, connected: &(dyn Fn(Vec<NodeId>) + Sync)) {
-        let (changes, own) = (&self.group.changes, self.group.place.id);
+    /// Keeps a transport connected to the members, and tells `connected` the others, until the node stops.
+    pub(super) async fn connect(&self, peers: &Peers, connected: &(dyn Fn(Vec<NodeId>) + Sync)) {
+        let (changes, own) = (&self.0.group.changes, self.0.group.place.id);
         let follow_members = async {
             loop {
                 let (version, members) = (changes.version(), changes.members());

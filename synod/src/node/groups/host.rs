@@ -25,7 +25,7 @@ pub(super) struct Host {
     /// The id of the shared log.
     pub(super) id: u64,
     pub(super) place: Place,
-    pub(super) default: Arc<dyn DefaultGroup>,
+    pub(super) default: DefaultGroup,
     pub(super) catalog: Arc<Mirror>,
     pub(super) mux: Multiplexer,
     pub(super) router: Router,

@@ -22,8 +22,8 @@ use crate::error::StartError;
 use crate::groups::catalog::{Key, Record};
 use crate::groups::steps::{self, Goal};
 use crate::node::Protocol;
+use crate::node::directory::is_bad_sector;
 use crate::node::erased::AnyService;
-use crate::node::repair::is_bad_sector;
 use crate::storage::{GroupStores, Log, Snapshots};
 
 /// A replica that runs until its driver is told to stop.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use metrics::{Gauge, gauge};
 use tokio::time::Instant;
 
-use crate::limits::{Limits, Refusals};
+use crate::limits::Limits;
+use crate::refusals::Refusals;
 
 /// The sums over all connections.
 pub(super) struct Budget {

@@ -11,11 +11,10 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use super::budget::{Activity, Share};
-use crate::permissions::authorize;
-use crate::rpc::Rpc;
 use crate::rpc::compat::OldGreeting;
 use crate::rpc::message::{Greeting, Refusal, Request, Response};
 use crate::rpc::wire::{Wire, within};
+use crate::rpc::{Authorize, Rpc};
 use crate::security::Caller;
 
 /// There are no heartbeats, so a node doesn't notice that its client has gone.
@@ -25,6 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct OldSession<'a> {
     pub(super) wire: Wire,
     pub(super) handler: &'a dyn Rpc,
+    pub(super) authorize: Authorize,
     pub(super) from: SocketAddr,
     pub(super) caller: Caller,
     pub(super) share: Share<'a>,
@@ -39,7 +39,7 @@ impl OldSession<'_> {
         }
         self.send(&(u128::from_be_bytes(greeting.cluster), greeting.members)).await?;
         while let Some(request) = shutdown.run_until_cancelled(within(IDLE_TIMEOUT, self.receive())).await {
-            let response = match authorize(&self.caller, request?) {
+            let response = match (self.authorize)(&self.caller, request?) {
                 Ok(Request::Watch { .. }) => Response::Refused("watches need version 2".to_owned()),
                 Ok(request) => {
                     self.activity.set_busy(true);

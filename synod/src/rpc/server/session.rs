@@ -15,10 +15,9 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::codec::LengthDelimitedCodecError;
 
 use super::budget::{Activity, Budget, Share};
-use crate::permissions::authorize;
-use crate::rpc::Rpc;
 use crate::rpc::message::{Request, Response};
 use crate::rpc::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, MAX_RESPONSE_BYTES, Wire};
+use crate::rpc::{Authorize, Rpc};
 use crate::security::Caller;
 
 /// After this many heartbeat intervals, a connection is closed if it is unused, or if its client takes no responses.
@@ -93,6 +92,7 @@ struct Finished {
 pub(super) struct Session<'a> {
     wire: Wire,
     handler: &'a dyn Rpc,
+    authorize: Authorize,
     from: SocketAddr,
     caller: Caller,
     running: FuturesUnordered<Running<'a>>,
@@ -124,6 +124,7 @@ impl<'a> Session<'a> {
     pub(super) fn new(
         wire: Wire,
         handler: &'a dyn Rpc,
+        authorize: Authorize,
         (from, caller): (SocketAddr, Caller),
         budget: &'a Budget,
         activity: Activity,
@@ -133,6 +134,7 @@ impl<'a> Session<'a> {
         Self {
             received: wire.received(),
             wire,
+            authorize,
             handler,
             from,
             caller,
@@ -251,8 +253,8 @@ impl<'a> Session<'a> {
     }
 
     fn start(&mut self, id: u64, group: u64, request: Request, bytes: usize) -> Result<(), Response> {
-        let request =
-            authorize(&self.caller, request).map_err(|why| Response::Denied(self.note("role", why)))?;
+        let request = (self.authorize)(&self.caller, request)
+            .map_err(|why| Response::Denied(self.note("role", why)))?;
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
