@@ -3,69 +3,52 @@
 #![cfg_attr(not(all(feature = "membership", feature = "registers")), doc = "See the README.")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// The layers, from the bottom up. Each imports only earlier ones: see `ARCHITECTURE.md`.
 #[cfg(any(feature = "membership", feature = "raft"))]
 mod address;
+
 #[cfg(feature = "raft")]
-mod admin;
+mod base;
+
 #[cfg(feature = "raft")]
-mod builtin;
-#[cfg(feature = "raft")]
-mod compat;
-#[cfg(feature = "config")]
-mod config;
-#[cfg(feature = "raft")]
-mod copies;
-#[cfg(feature = "raft")]
-mod endpoint;
-#[cfg(feature = "raft")]
-mod environment;
-#[cfg(feature = "raft")]
-mod error;
-#[cfg(feature = "raft")]
-pub mod groups;
-#[cfg(feature = "http")]
-pub mod http;
-#[cfg(feature = "raft")]
-mod identity;
-#[cfg(feature = "raft")]
-mod limits;
-#[cfg(feature = "raft")]
-mod locks;
-#[cfg(feature = "membership")]
-mod members;
-#[cfg(feature = "raft")]
-mod node;
-#[cfg(feature = "raft")]
-mod permissions;
-#[cfg(feature = "raft")]
-mod refusals;
-#[cfg(feature = "raft")]
-mod register_client;
-#[cfg(feature = "registers")]
-mod registers;
-#[cfg(feature = "raft")]
-mod remote;
-#[cfg(feature = "raft")]
-mod retry;
-#[cfg(feature = "raft")]
-mod rpc;
-#[cfg(feature = "raft")]
-mod security;
-#[cfg(feature = "sim")]
-pub mod sim;
+mod net;
+
 #[cfg(feature = "raft")]
 mod storage;
+
+#[cfg(feature = "raft")]
+mod replica;
+
+#[cfg(feature = "raft")]
+mod services;
+
+#[cfg(any(feature = "membership", feature = "registers"))]
+mod standalone;
+
+#[cfg(feature = "raft")]
+mod cluster;
+
+#[cfg(feature = "raft")]
+mod api;
+
 #[cfg(feature = "raft")]
 pub mod testing;
 
 #[cfg(feature = "config")]
-pub use config::{Config, ConfigError};
+pub use api::config::{Config, ConfigError};
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub use api::fuzzing;
+#[cfg(feature = "http")]
+pub use api::http;
+#[cfg(feature = "sim")]
+pub use api::sim;
 #[cfg(all(feature = "idgen", feature = "raft"))]
-pub use locks::{MachineIds, Snowflakes};
+pub use services::locks::{MachineIds, Snowflakes};
 #[cfg(feature = "membership")]
-pub use members::{Event, JoinError, MemberOptions, Members, MembersError};
+pub use standalone::members::{Event, JoinError, MemberOptions, Members, MembersError};
 #[cfg(feature = "registers")]
-pub use registers::{NodesError, Registers, RegistersError};
+pub use standalone::registers::{NodesError, Registers, RegistersError};
 #[cfg(feature = "clock")]
 pub use synod_clock as clock;
 #[cfg(feature = "idgen")]
@@ -81,18 +64,23 @@ pub use synod_transport as transport;
 pub use synod_udp::{Keys, Unauthenticated};
 #[cfg(feature = "raft")]
 pub use {
-    admin::{Admin, AdminError},
-    compat::Opening,
-    error::{OperationError, StartError},
-    limits::Limits,
-    locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, LockTable, Locks},
-    node::{
-        DiskOptions, Folder, Node, NodeBuilder, NodeOptions, Place, Protocol, Recovered, Start,
-        UnknownProtocol,
-    },
-    register_client::{ChangeError, RegisterClient},
-    remote::{Remote, connect},
-    rpc::{MemberStatus, NodeStatus, Overview},
+    api::builder::NodeBuilder,
+    api::compat::Opening,
+    api::folder::Folder,
+    api::node::Node,
+    api::remote::{Remote, connect},
+    api::{backup, groups},
+    base::error::{OperationError, StartError},
+    base::limits::Limits,
+    base::message::{MemberStatus, NodeStatus, Overview},
+    base::options::{DiskOptions, NodeOptions},
+    base::protocol::{Protocol, UnknownProtocol},
+    cluster::entry::Start,
+    services::admin::{Admin, AdminError},
+    services::locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, LockTable, Locks},
+    services::registers::{ChangeError, RegisterClient},
+    storage::directory::Recovered,
+    storage::record::Place,
     storage::{MemoryStorage, Storage, StoreContext},
     synod_lease as lease,
     synod_node::{Consistency, Handle, ProposeError, ReadError, Service, Status},
@@ -108,12 +96,6 @@ pub use {
 #[cfg(all(doctest, unix, feature = "paxos"))]
 #[doc = concat!(include_str!("../../docs/compose.md"), include_str!("../../docs/groups.md"))]
 struct Compose;
-
-#[cfg(feature = "raft")]
-pub mod backup;
-#[cfg(feature = "fuzzing")]
-#[doc(hidden)]
-pub use rpc::fuzzing;
 
 #[cfg(all(doctest, feature = "tls"))]
 #[doc = include_str!("../../docs/security.md")]

@@ -1,12 +1,15 @@
 //! Where a node keeps its identity, its log and its snapshots.
 
+pub(crate) mod copies;
+pub(crate) mod directory;
 pub(crate) mod groups;
+pub(crate) mod identity;
 mod location;
 mod log;
 mod memory;
 mod monitor;
-pub(crate) mod os;
 mod quarantine;
+pub(crate) mod record;
 mod scrub;
 mod slow;
 mod snapshots;
@@ -22,8 +25,7 @@ use std::thread::JoinHandle;
 use synod_transport::store::{LogStore, SnapshotStore, StateStore, StoreError};
 use synod_wal::{FileSnapshotStore, WalStore};
 
-use crate::error::StartError;
-use crate::identity;
+use crate::base::error::StartError;
 pub(crate) use groups::GroupStores;
 pub(crate) use location::Location;
 pub(crate) use log::Log;

@@ -20,9 +20,6 @@
 //! With `#[tokio::test(start_paused = true)]`, elections and leases take no real time.
 
 mod cluster;
-mod link;
-mod network;
 
+pub use crate::net::memory::MemoryNetwork;
 pub use cluster::Cluster;
-pub use network::MemoryNetwork;
-pub(crate) use network::environment_of;

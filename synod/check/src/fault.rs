@@ -3,112 +3,112 @@
 synod_plant::faults! {
     /// Answers a linearizable query from the node's own state.
     StaleQuery = "stale-query" breaks "reads are linearizable"
-        edit("node::group::request", "Consistency::Linearizable", "Consistency::Stale");
+        edit("replica::group::request", "Consistency::Linearizable", "Consistency::Stale");
 
     /// Reads a register from the node's own state.
     StaleRegister = "stale-register" breaks "reads are linearizable"
-        edit("node::shared_log::register", "Consistency::Linearizable", "Consistency::Stale");
+        edit("services::shared_log::register", "Consistency::Linearizable", "Consistency::Stale");
 
     /// Says that a proposal of a deposed leader had no effect.
     ProposalNotDone = "proposal-not-done" breaks "an error says whether a write may have happened"
-        edit("node::group::propose", "Response::InDoubt(error.to_string())", "Response::NotDone(error.to_string())");
+        edit("replica::group::propose", "Response::InDoubt(error.to_string())", "Response::NotDone(error.to_string())");
 
     /// Says that the requests on a broken connection had no effect.
     BrokenNotDone = "broken-not-done" breaks "an error says whether a write may have happened"
-        edit("rpc::connection::run", "Response::InDoubt(format!(\"{target}: {error}\"))", "Response::NotDone(String::new())");
+        edit("net::rpc::connection::run", "Response::InDoubt(format!(\"{target}: {error}\"))", "Response::NotDone(String::new())");
 
     /// Gives each response to the caller that has waited longest.
     ResponsesInOrder = "responses-in-order" breaks "each caller gets its own response"
-        edit("rpc::connection::receive", "self.waiting.remove(&id)", "(id > 0).then(|| self.waiting.pop_first()).flatten().map(|it| it.1)");
+        edit("net::rpc::connection::receive", "self.waiting.remove(&id)", "(id > 0).then(|| self.waiting.pop_first()).flatten().map(|it| it.1)");
 
     /// Waits for a silent node forever.
     TrustSilence = "trust-silence" breaks "clients leave a node that is cut off"
-        edit("rpc::connection::tick", "self.quiet_ticks > MAX_SILENT_TICKS", "false");
+        edit("net::rpc::connection::tick", "self.quiet_ticks > MAX_SILENT_TICKS", "false");
 
     /// Keeps asking a node that has failed.
     NeverAvoid = "never-avoid" breaks "clients leave a node that is cut off"
-        edit("rpc::known::avoid", "preferred == target", "false");
+        edit("net::rpc::known::avoid", "preferred == target", "false");
 
     /// A follower forwards requests to itself.
     ForwardToSelf = "forward-to-self" breaks "every node serves its clients"
-        edit("node::serve::forward", "self.router.request_at(leader, request).await", "self.handler.request(request).await");
+        edit("cluster::serve::forward", "self.router.request_at(leader, request).await", "self.handler.request(request).await");
 
     /// Executes a fenced command whoever holds the lock.
     NoFence = "no-fence" breaks "a stale holder can't write"
-        edit("builtin::admits", "self.locks.admits(fence)", "true");
+        edit("services::builtin::admits", "self.locks.admits(fence)", "true");
 
     /// Loses the locks and registers when a snapshot is restored.
     SnapshotWithoutBuiltins = "snapshot-without-builtins" breaks "nothing is lost"
-        edit("builtin::replace", "*self = Self { catalog, mirror: self.mirror.take(), ..state };",
+        edit("services::builtin::replace", "*self = Self { catalog, mirror: self.mirror.take(), ..state };",
             "*self = Self { catalog, mirror: self.mirror.take(), ..Self::default() };");
 
     /// A holder believes in its lease for three times its TTL.
     LongLease = "long-lease" breaks "a lock has one holder"
-        edit("locks::lease::shorten", "term - (term / 20).min(Duration::from_millis(100))", "term * 3");
+        edit("services::locks::lease::shorten", "term - (term / 20).min(Duration::from_millis(100))", "term * 3");
 
     /// A released lock still says that it is held.
     ReleasedIsHeld = "released-is-held" breaks "a lock has one holder"
-        edit("locks::lease::finish", "shared.holder.lost()", "()");
+        edit("services::locks::lease::finish", "shared.holder.lost()", "()");
 
     /// The leader never ends a lease.
     NoExpiry = "no-expiry" breaks "the lock of a crashed holder becomes free"
-        edit("locks::measure::look", "self.grantor.poll(now, table)", "self.grantor.poll(now, table).filter(|_| false)");
+        edit("services::locks::measure::look", "self.grantor.poll(now, table)", "self.grantor.poll(now, table).filter(|_| false)");
 
     /// Repeats an update whose outcome was unknown.
     UpdateAgain = "update-again" breaks "an update takes effect once"
-        edit("register_client::swap", "is_applied || !in_doubt", "true");
+        edit("services::registers::swap", "is_applied || !in_doubt", "true");
 
     /// A watch stays silent on a node that is cut off.
     SilentWatch = "silent-watch" breaks "a watch fails without a quorum"
-        edit("node::services::guard_watches", "contact.elapsed() > period * CUT_OFF_TIMEOUTS", "false");
+        edit("services::dispatch::guard_watches", "contact.elapsed() > period * CUT_OFF_TIMEOUTS", "false");
 
     /// A read fails while there is no leader yet.
     ImpatientRead = "impatient-read" breaks "code that works after the first start works after a restart"
-        edit("node::app::read_replica", "retry.pause().await", "false");
+        edit("api::node::app::read_replica", "retry.pause().await", "false");
 
     /// Stops without answering open requests.
     NoDrain = "no-drain" breaks "a clean stop answers open requests"
-        edit("node::running::stop", "self.lifecycle.drain().await", "()");
+        edit("cluster::running::stop", "self.lifecycle.drain().await", "()");
 
     /// Doesn't record that a join has begun.
     ForgetJoin = "forget-join" breaks "a joiner that crashes finishes joining"
-        edit("node::joining::join", "directory.record.set_joining(Some(&joining))", "directory.record.set_joining(None)");
+        edit("cluster::joining::join", "directory.record.set_joining(Some(&joining))", "directory.record.set_joining(None)");
 
     /// A restarted joiner doesn't ask for its vote.
     ForgetVote = "forget-vote" breaks "a joiner that crashes finishes joining"
-        edit("node::entry::begin", "joining.wants_vote && may_vote", "false");
+        edit("cluster::entry::begin", "joining.wants_vote && may_vote", "false");
 
     /// Stays a member after its start has failed.
     NoWithdrawal = "no-withdrawal" breaks "there are no ghost members"
-        edit("node::startup::run", "started.is_err()", "false");
+        edit("cluster::startup::run", "started.is_err()", "false");
 
     /// A wiped learner leaves its former self in the cluster.
     KeepGhosts = "keep-ghosts" breaks "there are no ghost members"
-        edit("node::joining::next_request", "self.unfinished.is_some()", "false");
+        edit("cluster::joining::next_request", "self.unfinished.is_some()", "false");
 
     /// A wiped node looks for its former self at its new IP address.
     PredecessorByAddress = "predecessor-by-address" breaks "there are no ghost members"
-        edit("node::names::predecessors", "self.of(it.store)", "None::<String>");
+        edit("replica::names::predecessors", "self.of(it.store)", "None::<String>");
 
     /// A wiped node takes any cluster for one that it has founded.
     AnySeat = "any-seat" breaks "a wiped node rejoins"
-        edit("node::bootstrap::membership", "*store == self.store", "true");
+        edit("cluster::bootstrap::membership", "*store == self.store", "true");
 
     /// A node that has moved tells the cluster its old address.
     NeverMove = "never-move" breaks "a node can move"
-        edit("node::changes::relocate", "member.address != address", "false");
+        edit("replica::changes::relocate", "member.address != address", "false");
 
     /// A damaged node empties its log, and continues under its old id.
     KeepIdentity = "keep-identity" breaks "a node never votes on what it has lost"
-        edit("node::repair::set_aside", "location.clear(&[PEERS, JOINING])", "location.clear(&[PEERS, JOINING, \"node\"])");
+        edit("cluster::repair::set_aside", "location.clear(&[PEERS, JOINING])", "location.clear(&[PEERS, JOINING, \"node\"])");
 
     /// A repair leaves a directory that counts as empty.
     JoinUnrecorded = "join-unrecorded" breaks "a damaged node never creates a cluster"
-        edit("node::repair::set_aside", "record.set_joining(Some(&joining))", "record.set_joining(None)");
+        edit("cluster::repair::set_aside", "record.set_joining(Some(&joining))", "record.set_joining(None)");
 
     /// A damaged node gives up its files as soon as it finds no quorum.
     RepairAlone = "repair-alone" breaks "files stay until an intact quorum is reachable"
-        edit("node::repair::run", "sleep(PAUSE).await", "self.location.clear(&[PEERS, \"node\"]).map_err(StoreError::from)?; sleep(PAUSE).await");
+        edit("cluster::repair::run", "sleep(PAUSE).await", "self.location.clear(&[PEERS, \"node\"]).map_err(StoreError::from)?; sleep(PAUSE).await");
 
     /// A leader stops if it can't read what a follower needs.
     DamageIsFatal = "damage-is-fatal" breaks "a running node survives damage"
@@ -116,59 +116,59 @@ synod_plant::faults! {
 
     /// A damaged snapshot is never replaced on purpose.
     KeepDamagedSnapshot = "keep-damaged-snapshot" breaks "a running node replaces damaged files"
-        edit("node::upkeep::damage::mend", "known.is_empty()", "true");
+        edit("replica::upkeep::damage::mend", "known.is_empty()", "true");
 
     /// The purge keeps the newest entries, even if one of them is damaged.
     KeepDamagedEntries = "keep-damaged-entries" breaks "a running node replaces damaged files"
-        edit("node::upkeep::compact", "self.retention.current.store(0, Ordering::Relaxed)", "()");
+        edit("replica::upkeep::compact", "self.retention.current.store(0, Ordering::Relaxed)", "()");
 
     /// Damage stays until somebody reads it.
     NoScrub = "no-scrub" breaks "a running node replaces damaged files"
-        edit("node::upkeep::damage::scrub", "rate > 0", "false");
+        edit("replica::upkeep::damage::scrub", "rate > 0", "false");
 
     /// Takes writes although no quorum has room.
     WriteWhenFull = "write-when-full" breaks "full disks refuse writes"
-        edit("node::space::admit", "is_stalled || !frees_space()", "false");
+        edit("replica::space::admit", "is_stalled || !frees_space()", "false");
 
     /// A leader with a full disk stays the leader.
     LeadWhenFull = "lead-when-full" breaks "a quorum with room takes writes"
-        edit("node::upkeep::full::hand_over", "group.require_leader().is_ok()", "false");
+        edit("replica::upkeep::full::hand_over", "group.require_leader().is_ok()", "false");
 
     /// Takes part without asking whether its data directory is a copy.
     NoIntroduction = "no-introduction" breaks "a copy is refused"
-        edit("node::introduction::introduce",
+        edit("replica::introduction::introduce",
             "lineage.introduce(peers, address, members.get(group.place.id).map(|it| it.address)).await", "Ok(())");
 
     /// A disk that was full once counts as full until a restart.
     StayFull = "stay-full" breaks "writes resume without a restart"
-        edit("node::upkeep::full::measure", "available < needed", "(was_full || available < needed)");
+        edit("replica::upkeep::full::measure", "available < needed", "(was_full || available < needed)");
 
     /// Answers a linearizable query to a group from the replica's own state.
     StaleGroupQuery = "stale-group-query" breaks "reads are linearizable"
-        edit("node::groups::serve::request", "Consistency::Linearizable", "Consistency::Stale");
+        edit("services::groups::hosting::serve::request", "Consistency::Linearizable", "Consistency::Stale");
 
     /// A node that restarts runs the replicas in its last snapshot of the catalog.
     StartFromOldCatalog = "start-from-old-catalog" breaks "an erased replica never runs again"
-        edit("node::groups::registration::register", "host.default.catch_up().await.is_ok()", "true");
+        edit("services::groups::hosting::registration::register", "host.default.catch_up().await.is_ok()", "true");
 
     /// The id of the newest group becomes free when that is deleted.
     ReuseGroupId = "reuse-group-id" breaks "a deleted group is never revived"
-        edit("groups::catalog::apply", "self.names.remove(&record.definition.name);",
+        edit("services::groups::catalog::apply", "self.names.remove(&record.definition.name);",
             "self.names.remove(&record.definition.name); self.last_id -= u64::from(group == self.last_id);");
 
     /// Stops a replica, and keeps its stores.
     NeverErase = "never-erase" breaks "nothing is left of a deleted group"
-        edit("node::groups::keeper::follow_group", "self.unused.insert(key);", "");
+        edit("services::groups::hosting::keeper::follow_group", "self.unused.insert(key);", "");
 
     /// Overlooks the stores of groups that were deleted while the node was down.
     KeepOrphans = "keep-orphans" breaks "nothing is left of a deleted group"
-        edit("node::groups::keeper::run", "self.factory.stores.keys()", "Vec::<u64>::new()");
+        edit("services::groups::hosting::keeper::run", "self.factory.stores.keys()", "Vec::<u64>::new()");
 
     /// The catalog drops a leaving replica before its group has removed it.
     DropLeavingEarly = "drop-leaving-early" breaks "a group survives the failure of one node"
-        edit("groups::catalog::add", "self.last_member = member;", "self.last_member = member; self.replicas.retain(Assignment::stays);");
+        edit("services::groups::catalog::add", "self.last_member = member;", "self.last_member = member; self.replicas.retain(Assignment::stays);");
 
     /// A node that has lost its shared log is the same host as before.
     KeepHostId = "keep-host-id" breaks "a replica never votes on what it has lost"
-        edit("node::groups::disk::claim", "self.environment.random().map_err(|_| StartError::Random)?", "self.place.id.get()");
+        edit("services::groups::hosting::disk::claim", "self.environment.random().map_err(|_| StartError::Random)?", "self.place.id.get()");
 }

@@ -12,7 +12,7 @@ use super::memory::GroupDisks;
 use super::monitor::Monitor;
 use super::snapshots::Snapshots;
 use super::{Storage, StoreContext, Threads, quarantine};
-use crate::error::StartError;
+use crate::base::error::StartError;
 
 pub(crate) const LOG: &str = "groups-log";
 pub(crate) const SNAPSHOTS: &str = "groups-snapshots";

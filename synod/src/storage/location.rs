@@ -7,10 +7,10 @@ use synod_transport::store::StateStore;
 use synod_wal::Damage;
 
 use super::memory::MemoryStorage;
-use super::os;
 use super::quarantine;
 use super::state::StateFiles;
-use crate::error::StartError;
+use crate::base::error::StartError;
+use crate::base::os;
 
 /// A directory is absolute once its stores are open.
 #[derive(Clone, Debug)]

@@ -25,7 +25,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(super) fn new(store: Box<dyn LogStore + Send>, earlier: u64, threads: Threads) -> Self {
+    pub(crate) fn new(store: Box<dyn LogStore + Send>, earlier: u64, threads: Threads) -> Self {
         Self { store, earlier, slow: None, scrubber: None, wait: SpaceWait::default(), threads }
     }
 

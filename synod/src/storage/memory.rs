@@ -227,7 +227,7 @@ pub(crate) struct GroupDisks {
 }
 
 impl GroupDisks {
-    pub(super) fn get(&self, key: u64) -> Result<MemoryStorage, StoreError> {
+    pub(crate) fn get(&self, key: u64) -> Result<MemoryStorage, StoreError> {
         let mut contents = self.contents()?;
         let new = Contents { sync_time: contents.sync_time.clone(), ..Contents::new(Weak::new()) };
         Ok(contents.groups.entry(key).or_insert_with(|| MemoryStorage(Arc::new(Mutex::new(new)))).clone())

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use synod_wal::Damage;
 
-use super::os;
+use crate::base::os;
 
 const QUARANTINE: &str = "damaged";
 /// A disk that has damaged files so often should be replaced.

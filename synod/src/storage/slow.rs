@@ -29,7 +29,7 @@ pub(super) struct SlowSyncs {
 }
 
 impl SlowSyncs {
-    pub(super) fn new(time: SyncTime) -> Self {
+    pub(crate) fn new(time: SyncTime) -> Self {
         Self { time, running: None }
     }
 

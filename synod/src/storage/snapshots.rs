@@ -28,7 +28,7 @@ enum Store {
 }
 
 impl Snapshots {
-    pub(super) fn new(store: Box<dyn SnapshotStore + Send>, threads: Threads) -> Self {
+    pub(crate) fn new(store: Box<dyn SnapshotStore + Send>, threads: Threads) -> Self {
         Self::of(Store::Other(store), None, threads)
     }
 

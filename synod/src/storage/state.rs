@@ -10,7 +10,7 @@ use synod_wal::{Damage, FileStateStore, WalError};
 
 use super::quarantine;
 use super::scrub::Scrub;
-use crate::identity::VERSION;
+use crate::storage::identity::VERSION;
 
 /// Records that a node learns again from its peers. If one is damaged, it counts as missing.
 const HINTS: [&str; 3] = ["address", "names", "peers"];
@@ -28,7 +28,7 @@ struct Files {
 }
 
 impl StateFiles {
-    pub(super) fn open(directory: &Path) -> Result<Self, WalError> {
+    pub(crate) fn open(directory: &Path) -> Result<Self, WalError> {
         let mut files = Files::open(directory, false)?;
         let version = files.store.check_version(VERSION)?;
         files.values.insert("format-version".to_owned(), Some(version.to_le_bytes().to_vec().into()));

@@ -7,11 +7,13 @@ use futures_util::future::{FutureExt as _, select_all};
 use synod_node::Consistency;
 use synod_service::{App, Replica};
 
-use super::network::MemoryNetwork;
-use crate::error::StartError;
-use crate::node::{Node, NodeBuilder, Start};
-use crate::remote::Remote;
-use crate::retry::Retry;
+use crate::api::builder::NodeBuilder;
+use crate::api::node::Node;
+use crate::api::remote::Remote;
+use crate::base::error::StartError;
+use crate::base::retry::Retry;
+use crate::cluster::entry::Start;
+use crate::net::memory::MemoryNetwork;
 use crate::storage::MemoryStorage;
 
 /// Nodes with a [`MemoryStorage`] on a [seeded](MemoryNetwork::seeded) network. They are numbered from 0, and a wrong number is a panic.

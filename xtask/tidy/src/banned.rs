@@ -75,7 +75,7 @@ const LIBRARIES: &[(&str, &str)] = &[
 const DOCUMENTED_PANIC: (&str, &str) = ("idgen/src/shared.rs", ".expect(");
 
 /// Folders with test suites for users. They may panic, because that is how a test fails.
-const TEST_SUITES: &[&str] = &["transport/src/testing", "synod/src/sim", "synod/src/testing/cluster"];
+const TEST_SUITES: &[&str] = &["transport/src/testing", "synod/src/api/sim", "synod/src/testing/cluster"];
 
 pub(super) fn check_packages(tree: &Tree, findings: &mut Findings) {
     for package in &tree.packages {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::history::History;
 use crate::planted::MemoryStorage;
-use crate::planted::groups::catalog::Key;
+use crate::planted::services::groups::catalog::Key;
 
 #[derive(Clone)]
 pub(super) struct Stores {

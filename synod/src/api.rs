@@ -1,0 +1,17 @@
+//! What users call. Only this layer knows the type of the application.
+
+pub mod backup;
+pub(crate) mod builder;
+pub(crate) mod compat;
+#[cfg(feature = "config")]
+pub(crate) mod config;
+pub(crate) mod folder;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+pub mod groups;
+#[cfg(feature = "http")]
+pub mod http;
+pub(crate) mod node;
+pub(crate) mod remote;
+#[cfg(feature = "sim")]
+pub mod sim;

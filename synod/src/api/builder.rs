@@ -1,0 +1,190 @@
+//! Chooses the parts of a node, and starts it.
+
+use std::error::Error;
+use std::fmt;
+use std::sync::Arc;
+
+use synod_membership::configuration::History;
+use synod_service::{App, Replica};
+use synod_tcp::Network;
+use synod_transport::replication::ReplicatedLog;
+use synod_transport::store::{LogStore, SnapshotStore};
+
+use super::node::Node;
+use crate::base::error::StartError;
+use crate::base::options::NodeOptions;
+use crate::cluster::bootstrap;
+use crate::cluster::entry::{Entry, Start};
+use crate::cluster::spec::{AnyApp, NodeSpec};
+use crate::net::memory::environment_of;
+use crate::replica::launch::Engine;
+use crate::services::backup::error::BackupError;
+use crate::services::groups::hosting::kind::Kind;
+use crate::storage::directory::Recovered;
+use crate::storage::{Storage, StoreContext};
+
+/// A node that is about to start; see [`Node::builder`]. `docs/compose.md` shows how to replace each part.
+#[must_use = "a node runs only after `start`"]
+pub struct NodeBuilder<A> {
+    app: A,
+    pub(crate) spec: NodeSpec,
+}
+
+impl<A: App> NodeBuilder<A> {
+    pub(crate) fn new(storage: Storage, app: A) -> Self {
+        Self { app, spec: NodeSpec::new(storage) }
+    }
+
+    /// Listens on this `host:port` for clients and other nodes. Default: `127.0.0.1:7000`.
+    pub fn listen(mut self, address: impl fmt::Display) -> Self {
+        self.spec.listen = Some(address.to_string());
+        self
+    }
+
+    /// Tells others to reach this node at this `host:port`. A name is stored, and resolved again whenever a connection fails. Default: the
+    /// address from [`listen`](Self::listen), or the node's own entry in the list for [`bootstrap`](Self::bootstrap).
+    pub fn advertise(mut self, address: impl fmt::Display) -> Self {
+        self.spec.advertise = Some(address.to_string());
+        self
+    }
+
+    /// Requires mutual TLS of peers and clients, which also allows other addresses than loopback: see `docs/security.md`.
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, tls: synod_tcp::Tls) -> Self {
+        self.spec.options.tls = Some(tls);
+        self
+    }
+
+    /// Changes other options.
+    pub fn options(mut self, change: impl FnOnce(&mut NodeOptions)) -> Self {
+        let before = self.spec.options.address;
+        change(&mut self.spec.options);
+        self.spec.listen.take_if(|_| self.spec.options.address != before);
+        self
+    }
+
+    /// Replaces the write-ahead log. `open` runs on a blocking thread, once the data directory is locked. Use the same store at every start.
+    ///
+    /// ```no_run
+    /// # fn example(builder: synod::NodeBuilder<synod::LockTable>) -> synod::NodeBuilder<synod::LockTable> {
+    /// use synod_redb::{Options, RedbStore};
+    ///
+    /// builder.log_store(|store| Ok(RedbStore::open(store.path("log.redb")?, &Options::default(), |work| store.spawn(work))?))
+    /// # }
+    /// ```
+    pub fn log_store<S: LogStore + Send + 'static>(
+        mut self,
+        open: impl FnOnce(&mut StoreContext) -> Result<S, Box<dyn Error + Send + Sync>> + Send + Sync + 'static,
+    ) -> Self {
+        self.spec.storage.log = Some(Box::new(|context| Ok(Box::new(open(context)?))));
+        self
+    }
+
+    /// Replaces the files that keep the latest snapshot, like [`log_store`](Self::log_store).
+    pub fn snapshot_store<S: SnapshotStore + Send + 'static>(
+        mut self,
+        open: impl FnOnce(&mut StoreContext) -> Result<S, Box<dyn Error + Send + Sync>> + Send + Sync + 'static,
+    ) -> Self {
+        self.spec.storage.snapshots = Some(Box::new(|context| Ok(Box::new(open(context)?))));
+        self
+    }
+
+    /// Replaces TCP, for consensus, clients, joining and gossip alike. Clients elsewhere use [`Remote::connect_on`](crate::Remote::connect_on).
+    pub fn network(mut self, network: impl Network) -> Self {
+        self.spec.environment = environment_of(&network);
+        self.spec.network = Arc::new(network);
+        self
+    }
+
+    /// Runs any protocol instead of [`NodeOptions::protocol`]. The cluster remembers the name, and refuses nodes with another one.
+    pub fn replicated_log<L: ReplicatedLog<History> + Send + 'static>(mut self, name: &str) -> Self {
+        self.spec.engine = Some(Engine::new::<L>(name));
+        self
+    }
+
+    /// Also runs the failure detector, on the same port: see [`Node::gossip`]. Use it on all nodes. `metadata` is what the others see of this
+    /// one, at most 512 bytes.
+    #[cfg(feature = "membership")]
+    pub fn gossip(mut self, metadata: impl Into<bytes::Bytes>) -> Self {
+        self.spec.extras.gossip = Some(metadata.into());
+        self
+    }
+
+    /// Lets this node host [groups](crate::groups) of a kind. `new` returns the state of a new group, which must be the same every time, and must be
+    /// in memory. Use the same kinds on all nodes.
+    pub fn group_kind<G: App>(mut self, kind: &str, new: impl Fn() -> G + Send + Sync + 'static) -> Self {
+        self.spec
+            .extras
+            .groups
+            .get_or_insert_default()
+            .kinds
+            .insert(kind.to_owned(), Arc::new(Kind::of(new)));
+        self
+    }
+
+    /// Doesn't execute the command in this log entry. This is the way back if [`App::apply`] panics on a command and you can't correct it:
+    /// start **all** members with the index from the error. Later members need it too, until a snapshot covers the entry. It does no harm
+    /// to keep it, because a cluster never uses an index twice.
+    pub fn skip(mut self, index: u64) -> Self {
+        self.spec.skipped.push(index);
+        self
+    }
+
+    /// Starts the node. Call it inside a tokio runtime. The node stops with [`Node::stop`], or when it and all its clients are dropped.
+    ///
+    /// A node that joins returns once it has caught up and votes. One that restarts doesn't wait for the others, but its first calls and reads do.
+    /// One with damaged files waits for a quorum of the others, and then replaces its former self: see `docs/recovery.md`.
+    ///
+    /// # Errors
+    /// See [`StartError`]. Nothing keeps running then, and a node that was joining has left the cluster again.
+    pub async fn start(self, start: Start) -> Result<Node<Replica<A>>, StartError> {
+        self.enter(Entry::Start(start)).await
+    }
+
+    /// Like [`start`](Self::start), with the same list of peers on every node and at every start. Each item is the `host:port` of one node, or several with
+    /// commas or spaces.
+    ///
+    /// - The peers create a cluster once **all** of them run and have no data, in any order. All of them vote.
+    /// - An empty node joins instead if a peer belongs to a cluster. It replaces its former self if it has lost its disk.
+    /// - A node with data just restarts.
+    ///
+    /// # Errors
+    /// See [`StartError`]. While a peer is missing, this waits and logs why.
+    pub async fn bootstrap(
+        self,
+        peers: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Node<Replica<A>>, StartError> {
+        let peers = bootstrap::sorted(peers.into_iter().map(Into::into).collect())?;
+        self.enter(Entry::Bootstrap(peers)).await
+    }
+
+    async fn enter(self, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
+        self.spec.start(AnyApp::new(self.app), entry).await.map(Node::new)
+    }
+
+    /// Turns the data of a stopped node into a new cluster with this node alone, with its locks and registers. Then start it as usual. Read
+    /// [`Folder::recover`](crate::Folder::recover) first: writes may be lost.
+    ///
+    /// # Errors
+    /// [`StartError::Missing`], [`StartError::Clock`], and errors of the stores and the application.
+    pub async fn recover(self) -> Result<Recovered, StartError> {
+        self.spec.recover(AnyApp::new(self.app)).await
+    }
+
+    /// Like [`backup::restore`](crate::backup::restore), into the stores of this builder. Then start the node as usual.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn restore(self, backup: impl Into<std::path::PathBuf>) -> Result<Recovered, BackupError> {
+        self.spec.restore(backup.into()).await
+    }
+}
+
+impl<A> fmt::Debug for NodeBuilder<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeBuilder")
+            .field("storage", &self.spec.storage)
+            .field("listen", &self.spec.listen)
+            .finish_non_exhaustive()
+    }
+}

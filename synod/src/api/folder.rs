@@ -1,0 +1,116 @@
+//! A data directory for programs that do each step themselves.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use synod_membership::configuration::StoreId;
+use synod_node::Service;
+use synod_transport::ids::{Incarnation, Position};
+
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::protocol::{Mark, Protocol};
+use crate::storage::directory::{Directory, Recovered};
+use crate::storage::record::Place;
+
+/// The data directory of a node with the default stores, for [`Node::start`](crate::Node::start). While it is open, no other process can use
+/// it. Its methods block.
+pub struct Folder {
+    path: PathBuf,
+    directory: Mutex<Directory>,
+}
+
+impl Folder {
+    /// Opens a folder, or creates it. A new folder belongs to no cluster until it [founds](Self::found) or [joins](Self::join) one.
+    ///
+    /// # Errors
+    /// [`StartError::Files`], [`StartError::Store`].
+    pub fn open(path: impl Into<PathBuf>) -> Result<Self, StartError> {
+        let path = path.into();
+        Ok(Self { directory: Mutex::new(Directory::open((&path).into(), Environment::default())?), path })
+    }
+
+    /// Which node this is. `None` if the folder is new.
+    pub fn place(&self) -> Option<Place> {
+        self.directory().record.place
+    }
+
+    /// A random number that was created with the folder.
+    pub fn store(&self) -> StoreId {
+        self.directory().record.store()
+    }
+
+    /// How often the folder was opened.
+    pub fn incarnation(&self) -> Incarnation {
+        self.directory().record.identity.incarnation
+    }
+
+    /// Makes this the first node of a new cluster. Do this on a single node, and let all others join it. Other nodes will reach
+    /// it at this address.
+    ///
+    /// # Errors
+    /// [`StartError::Taken`] if the folder isn't new, and errors of the disk.
+    pub fn found(&mut self, address: SocketAddr) -> Result<Place, StartError> {
+        self.found_with(Protocol::default(), address)
+    }
+
+    /// Like [`found`](Self::found), with another protocol than Raft.
+    ///
+    /// # Errors
+    /// Like [`found`](Self::found).
+    pub fn found_with(&mut self, protocol: Protocol, address: SocketAddr) -> Result<Place, StartError> {
+        self.directory().bootstrap(Mark::named(&protocol.to_string()), address)
+    }
+
+    /// Makes this a node of an existing cluster, which has given it this place: see [`Node::invite`](crate::Node::invite).
+    ///
+    /// # Errors
+    /// Like [`found`](Self::found).
+    pub fn join(&mut self, place: Place) -> Result<(), StartError> {
+        let mut directory = self.directory();
+        directory.prepare_join()?;
+        directory.set_place(place)
+    }
+
+    /// Turns what is left of a cluster into a new cluster with a single node, if a majority of the old nodes is lost for good, or to
+    /// restore a backup of a folder. Use the node with the [longest log](Self::last). Then add new, empty nodes.
+    ///
+    /// Writes that only the lost nodes had are lost. [`Recovered::certain`] says from where on. Never start other nodes of the old cluster
+    /// again: clients might use them.
+    ///
+    /// If this fails, repeat it. For an [`App`](crate::App), use [`NodeBuilder::recover`](crate::NodeBuilder::recover), which also keeps
+    /// its locks and registers.
+    ///
+    /// # Errors
+    /// [`StartError::New`], [`StartError::Clock`], and errors of the disk and the service.
+    pub fn recover(&mut self, service: impl Service, address: SocketAddr) -> Result<Recovered, StartError> {
+        self.directory().recover(service, address)
+    }
+
+    /// The last entry that this node has. After a disaster, compare terms first and then indexes to find the node with the most.
+    ///
+    /// # Errors
+    /// [`StartError::Files`], [`StartError::Store`].
+    pub fn last(&self) -> Result<Position, StartError> {
+        self.directory().last()
+    }
+
+    pub(super) fn into_directory(self) -> Directory {
+        self.directory.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn directory(&self) -> MutexGuard<'_, Directory> {
+        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Folder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Folder")
+            .field("path", &self.path)
+            .field("place", &self.place())
+            .finish_non_exhaustive()
+    }
+}

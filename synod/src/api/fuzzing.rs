@@ -1,0 +1,106 @@
+//! The decoders of RPC, for `fuzz/`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+
+use crate::base::message::backup::BackupRequest;
+use crate::base::message::{
+    Charter, Description, Greeting, MemberStatus, Overview, Refusal, Request, Response, Stage,
+};
+use crate::net::rpc::compat;
+use crate::net::rpc::dial::Target;
+use crate::net::rpc::known::Known;
+use crate::net::rpc::wire::{Frame, VERSION};
+use crate::net::security::Caller;
+use crate::services::permissions::authorize;
+
+const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7000);
+
+/// Decodes a frame, checks a request's role as a node would, and returns the frame's `Debug` text and its encoding. `None` if it is too short,
+/// or of a later version.
+///
+/// # Errors
+/// If it can't be encoded again.
+pub fn frame_again(bytes: &[u8]) -> io::Result<Option<(String, Vec<u8>)>> {
+    let frame = match Frame::decode(bytes) {
+        Err(_) | Ok(Frame::Unreadable { .. } | Frame::Unknown) => return Ok(None),
+        Ok(frame) => frame,
+    };
+    if let Frame::Request { request, .. } = &frame {
+        // This decodes the requests for locks and registers. Either outcome is valid.
+        drop(authorize(
+            &Caller { role: synod_tcp::Role::ReadOnly, name: Some("a".to_owned()) },
+            request.clone(),
+        ));
+    }
+    Ok(Some((format!("{frame:?}"), frame.encode()?)))
+}
+
+/// Decodes a greeting of either version, lets a client learn from it, and returns its encoding in the current version.
+///
+/// # Errors
+/// If it can't be encoded again.
+pub fn greeting_again(bytes: &[u8], is_version_1: bool) -> io::Result<Option<Vec<u8>>> {
+    let decoded =
+        if is_version_1 { compat::greeting(bytes).ok() } else { minicbor_serde::from_slice(bytes).ok() };
+    let Some(greeting) = decoded else { return Ok(None) };
+    // A client may refuse it.
+    drop(Known::default().learn(&Target::Address(ADDRESS), &greeting));
+    minicbor_serde::to_vec(greeting).map(Some).map_err(io::Error::other)
+}
+
+/// Valid frames of each kind.
+///
+/// # Errors
+/// If one can't be encoded.
+pub fn frames() -> io::Result<Vec<Vec<u8>>> {
+    let (name, body) = (Some("db-0:7000".to_owned()), Bytes::from_static(&[3, 2, 1, b'a']));
+    let requests = [
+        Request::Call(body.clone()),
+        Request::Locks(body.clone()),
+        Request::Register(body.clone()),
+        Request::Move { id: 1, store: 2, address: ADDRESS },
+        Request::Backup(BackupRequest::Read { id: 7 }),
+    ];
+    let member = MemberStatus { id: 1, address: ADDRESS, votes: true, matched: 9, name: None };
+    let overview = Overview { leader: 1, committed: 9, members: vec![member] };
+    let charter = Charter { cluster: [7; 16], founders: vec![(2, ADDRESS, name.clone())], uses_cbor: true };
+    let stage = Stage::Member { charter: Some(charter), has_led: true };
+    let responses = [
+        Response::Done(body),
+        Response::Refused("no".to_owned()),
+        Response::Overview(overview.clone()),
+        Response::NamedOverview(overview, vec![name.clone()]),
+        Response::Description(Box::new(Description {
+            is_full: true,
+            id: Some(1),
+            connected: vec![2],
+            store: 2,
+            names: BTreeMap::from([(2, name)]),
+            time: 5,
+            stage,
+        })),
+    ];
+    let requests = requests.map(|request| Frame::Request { id: 1, group: 0, request });
+    let responses = responses.map(|response| Frame::Response { id: 1, response });
+    requests
+        .iter()
+        .chain(&responses)
+        .chain(&[Frame::Cancel { id: 1 }, Frame::Heartbeat])
+        .map(Frame::encode)
+        .collect()
+}
+
+/// Valid greetings of the current version.
+///
+/// # Errors
+/// If one can't be encoded.
+pub fn greetings() -> io::Result<Vec<Vec<u8>>> {
+    let (members, names) = (vec![ADDRESS; 2], vec![None, Some("db-0:7000".to_owned())]);
+    let served = Greeting { version: VERSION, members, names, ..Greeting::default() };
+    let refused = Greeting { refusal: Some(Refusal::Busy("full".to_owned())), ..Greeting::default() };
+    [served, refused].iter().map(|it| minicbor_serde::to_vec(it).map_err(io::Error::other)).collect()
+}

@@ -1,0 +1,124 @@
+//! The status page. All text that isn't ours goes through [`Text`].
+
+use std::fmt::{self, Display, Formatter, Write as _};
+
+use synod_lease::table::Mode;
+
+use crate::cluster::health::{MemberReport, Report};
+use crate::services::locks::LockPage;
+
+const STYLE: &str = include_str!("page.css");
+
+/// Allows nothing but [`STYLE`]. The hash is from `openssl dgst -sha256 -binary page.css | base64`.
+pub(super) const POLICY: &str = "default-src 'none'; style-src 'sha256-Wgmx1WlQ/eXwXv/19M7dex3rPYj+dWqM4wzsMrrt+q0='; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+pub(super) struct Page<'a> {
+    pub(super) report: &'a Report,
+    pub(super) readiness: &'a Result<(), String>,
+}
+
+impl Display for Page<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Report { status, members, locks } = self.report;
+        writeln!(f, "<!doctype html>\n<html lang=en>\n<meta charset=utf-8>")?;
+        writeln!(f, "<meta name=viewport content='width=device-width, initial-scale=1'>")?;
+        writeln!(
+            f,
+            "<title>Synod node {0}</title>\n<style>{STYLE}</style>\n<h1>Synod node {0}</h1>",
+            status.id
+        )?;
+        match self.readiness {
+            Ok(()) => writeln!(f, "<p id=readiness><b>Ready</b></p>")?,
+            Err(why) => writeln!(f, "<p id=readiness class=bad><b>Not ready:</b> {}</p>", Text(why))?,
+        }
+        let leader = status.leader.map_or_else(|| "none".to_owned(), |id| format!("node {id}"));
+        writeln!(f, "<dl><dt>Cluster<dd>{}<dt>Leader<dd id=leader>{leader}", Text(&status.cluster))?;
+        writeln!(f, "<dt>Term<dd>{}<dt>Commit index<dd>{}", status.term, status.committed)?;
+        writeln!(f, "<dt>Applied index<dd>{}</dl>", status.applied)?;
+        writeln!(f, "<h2>Members</h2>\n<table id=members>")?;
+        writeln!(f, "<tr><th>Node<th>Address<th>Role<th>Connection<th class=number>Lag (entries)")?;
+        members.iter().try_for_each(|member| self.member(f, member))?;
+        writeln!(f, "</table>\n<h2>Locks</h2>")?;
+        match locks {
+            Ok(locks) => self.locks(f, locks),
+            Err(why) => writeln!(f, "<p>Unknown: {}</p>", Text(why)),
+        }
+    }
+}
+
+impl Page<'_> {
+    fn member(&self, f: &mut Formatter<'_>, member: &MemberReport) -> fmt::Result {
+        let MemberReport { id, address, votes, is_connected, lag } = member;
+        let role = match votes {
+            _ if self.report.status.leader == Some(*id) => "leader",
+            true => "voter",
+            false => "learner",
+        };
+        let connection = match is_connected {
+            _ if self.report.status.id == *id => "this node",
+            true => "connected",
+            false => "<b>unreachable</b>",
+        };
+        let lag = lag.map_or_else(|| "unknown".to_owned(), |entries| entries.to_string());
+        writeln!(f, "<tr><td>{id}<td>{}<td>{role}<td>{connection}<td class=number>{lag}", Text(address))
+    }
+
+    fn locks(&self, f: &mut Formatter<'_>, page: &LockPage) -> fmt::Result {
+        if self.readiness.is_err() {
+            writeln!(f, "<p>From this node's state, which may be outdated.</p>")?;
+        }
+        if page.locks.is_empty() {
+            return writeln!(f, "<p>No lock is held.</p>");
+        }
+        writeln!(f, "<table id=locks>\n<tr><th>Name<th>Holder<th>Mode<th class=number>Fencing token")?;
+        for lock in &page.locks {
+            let mode = if lock.mode == Mode::Exclusive { "exclusive" } else { "shared" };
+            let (name, holder) = (Text(&lock.name), Text(&lock.owner));
+            writeln!(f, "<tr><td>{name}<td>{holder}<td>{mode}<td class=number>{}", lock.token)?;
+        }
+        writeln!(f, "</table>")?;
+        if page.next.is_some() {
+            writeln!(f, "<p>There are more: see <code>synodctl locks</code>.</p>")?;
+        }
+        Ok(())
+    }
+}
+
+/// Stays text in HTML. Control characters are spelled out, including those that would reverse its direction.
+struct Text<'a>(&'a str);
+
+impl Display for Text<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("<bdi>")?;
+        for character in self.0.chars() {
+            match character {
+                '&' | '<' | '>' | '"' | '\'' => write!(f, "&#{};", u32::from(character))?,
+                '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => character.escape_unicode().fmt(f)?,
+                _ if character.is_control() => character.escape_default().fmt(f)?,
+                _ => f.write_char(character)?,
+            }
+        }
+        f.write_str("</bdi>")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    use ring::digest::{SHA256, digest};
+
+    use super::*;
+
+    #[test]
+    fn the_policy_allows_the_style() {
+        let hash = BASE64_STANDARD.encode(digest(&SHA256, STYLE.as_bytes()));
+        assert!(POLICY.contains(&format!("'sha256-{hash}'")), "the hash is {hash}");
+    }
+
+    #[test]
+    fn text_stays_text() {
+        let text = Text("</bdi>&'\"\0\n\u{202e}größe").to_string();
+        assert_eq!(text, r"<bdi>&#60;/bdi&#62;&#38;&#39;&#34;\u{0}\n\u{202e}größe</bdi>");
+    }
+}

@@ -1,0 +1,195 @@
+//! A running node: one port and one data directory for an application and the built-in services.
+
+mod app;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use synod_membership::configuration::{Configuration, StoreId};
+use synod_node::{Handle, Service};
+use synod_transport::ids::{Incarnation, LogIndex, NodeId};
+
+use super::folder::Folder;
+use crate::base::error::{OperationError, StartError};
+use crate::base::options::NodeOptions;
+use crate::cluster::running::RunningNode;
+use crate::cluster::startup;
+use crate::net::rpc::NodeStatus;
+use crate::replica::erased::AnyService;
+use crate::services::admin::Admin;
+use crate::storage::record::Place;
+
+/// A running node of a replicated service. It is cheap to clone.
+///
+/// - Start it: [`builder`](Self::builder), or [`start`](Self::start) if you write a [`Service`] yourself
+/// - Use the application: [`call`](Self::call), [`ask`](Self::ask), [`read`](Self::read), [`client`](Self::client)
+/// - Coordinate: [`while_leader`](Self::while_leader), [`locks`](Self::locks), [`registers`](Self::registers)
+/// - Change the members and the leader, from any node: [`admin`](Self::admin)
+/// - The same in single steps, on the leader: [`invite`](Self::invite), [`promote`](Self::promote), [`replace`](Self::replace),
+///   [`remove`](Self::remove), [`transfer`](Self::transfer)
+/// - Observe: [`status`](Self::status), [`members`](Self::members), [`progress`](Self::progress)
+/// - End: [`stop`](Self::stop), or drop the node, its clones, clients and handles
+pub struct Node<V> {
+    pub(crate) running: RunningNode,
+    handle: Handle<V>,
+}
+
+impl<V> Clone for Node<V> {
+    fn clone(&self) -> Self {
+        Self { running: self.running.clone(), handle: self.handle.clone() }
+    }
+}
+
+impl<V: Service + Send + 'static> Node<V> {
+    /// The node's service must be a `V`.
+    pub(super) fn new(running: RunningNode) -> Self {
+        Self { handle: running.group.handle.project(AnyService::downcast), running }
+    }
+
+    /// Starts a node with the state of its folder, and waits until the service is restored from the latest snapshot. Call it inside a tokio runtime.
+    ///
+    /// # Errors
+    /// See [`StartError`]. Nothing keeps running then.
+    pub async fn start(folder: Folder, service: V, options: NodeOptions) -> Result<Self, StartError> {
+        startup::bare(folder.into_directory(), AnyService::new(service), options).await.map(Self::new)
+    }
+
+    /// Sends commands and questions to the service.
+    pub fn handle(&self) -> &Handle<V> {
+        &self.handle
+    }
+
+    /// Which node this is.
+    pub fn place(&self) -> Place {
+        self.running.group.place
+    }
+
+    /// Where other nodes and clients reach this one.
+    pub fn address(&self) -> SocketAddr {
+        self.running.group.address
+    }
+
+    /// How often this node was started.
+    pub fn incarnation(&self) -> Incarnation {
+        self.running.group.incarnation
+    }
+
+    /// The members, as far as this node knows. A node that has just joined knows only itself.
+    pub fn members(&self) -> Configuration {
+        self.running.group.members()
+    }
+
+    /// Whether this node has finished joining: it has the data, has replaced its former self, and votes if it wants to.
+    pub fn is_joined(&self) -> bool {
+        *self.running.group.is_joined.borrow()
+    }
+
+    /// Waits until this node knows members that fulfil a condition, or has stopped.
+    pub async fn wait_for_members(&self, is_met: impl Fn(&Configuration) -> bool) {
+        // An error means that the node has stopped.
+        let _ = self.running.group.changes.view.clone().wait_for(|view| is_met(&view.members.1)).await;
+    }
+
+    /// On a leader: up to which index the log of each member is known to match. Empty on other nodes.
+    pub fn progress(&self) -> BTreeMap<NodeId, LogIndex> {
+        self.running.group.changes.progress()
+    }
+
+    /// Adds a new node as a learner, which receives the log but doesn't vote. Give the result to [`Folder::join`] on that node,
+    /// and start it there. `store` is that folder's [`Folder::store`]. If you ask again for the
+    /// same folder, the answer is the same, and the address can be a new one.
+    ///
+    /// # Errors
+    /// [`OperationError`].
+    pub async fn invite(&self, store: StoreId, address: SocketAddr) -> Result<Place, OperationError> {
+        Ok(Place { id: self.running.group.changes.invite(store, address).await?, ..self.place() })
+    }
+
+    /// Tells the cluster the current address of a node, which has moved. `store` is [`Folder::store`] on that node. If most nodes have
+    /// moved and there is no leader, tell every node.
+    ///
+    /// # Errors
+    /// [`OperationError::Removed`] if that node isn't a member any more, and others.
+    pub async fn relocate(&self, id: u64, store: StoreId, address: SocketAddr) -> Result<(), OperationError> {
+        self.running.group.changes.relocate(NodeId::new(id), store, address).await
+    }
+
+    /// Promotes a learner, once it has caught up.
+    ///
+    /// # Errors
+    /// [`OperationError`]. It is temporary while the node lacks too much.
+    pub async fn promote(&self, id: u64) -> Result<(), OperationError> {
+        self.running.group.changes.promote(NodeId::new(id)).await
+    }
+
+    /// Removes a member. When this returns, you can shut that node down for good. Its id is never used again.
+    ///
+    /// # Errors
+    /// [`OperationError`]. A leader that is asked to remove itself hands over, and the next one has to be asked again.
+    pub async fn remove(&self, id: u64) -> Result<(), OperationError> {
+        self.running.group.changes.remove(NodeId::new(id)).await
+    }
+
+    /// Gives the vote of a node, which may have failed, to a learner that has caught up, and removes the old node.
+    ///
+    /// # Errors
+    /// Like [`promote`](Self::promote) and [`remove`](Self::remove).
+    pub async fn replace(&self, old: u64, new: u64) -> Result<(), OperationError> {
+        self.running.group.changes.replace(NodeId::new(old), NodeId::new(new)).await
+    }
+
+    /// Makes this node the leader, or whichever has the longest log. Does nothing if that node leads already.
+    ///
+    /// # Errors
+    /// [`OperationError`].
+    pub async fn transfer(&self, to: Option<u64>) -> Result<(), OperationError> {
+        self.running.group.changes.transfer(to.map(NodeId::new)).await
+    }
+
+    /// What this node knows about itself.
+    pub fn status(&self) -> NodeStatus {
+        self.running.group.node_status()
+    }
+
+    /// Changes the members and the leader of the whole cluster, from any node.
+    pub fn admin(&self) -> Admin {
+        Admin::new(Arc::clone(&self.running.link.rpc), Arc::clone(&self.running.network))
+    }
+
+    /// Runs `work` whenever this node becomes the leader, and drops it when the node no longer leads. Returns the output once the work has
+    /// ended by itself, or `None` if the node has stopped.
+    ///
+    /// A deposed leader may take an election timeout to notice, or longer if it is paused. If two instances of the work must never
+    /// overlap, use a [lock](Self::locks) and fenced commands.
+    pub async fn while_leader<F: Future>(&self, mut work: impl FnMut() -> F) -> Option<F::Output> {
+        loop {
+            let term = self.running.group.elected().await?;
+            if let Some(output) = self.running.group.during(term, work()).await {
+                return Some(output);
+            }
+        }
+    }
+
+    /// Refuses new requests, answers the open ones for up to five seconds, hands over the leadership, and stops. The data directory and the
+    /// port are free afterwards.
+    pub async fn stop(&self) {
+        self.running.stop().await;
+    }
+
+    /// Waits until the node has stopped. Returns the reason, unless it was asked to stop.
+    pub async fn stopped(&self) -> Option<String> {
+        self.running.lifecycle.stopped().await;
+        self.running.group.failure()
+    }
+}
+
+impl<V> fmt::Debug for Node<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("place", &self.running.group.place)
+            .field("handle", &self.handle)
+            .finish_non_exhaustive()
+    }
+}

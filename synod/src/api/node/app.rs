@@ -1,0 +1,163 @@
+//! What a node with an [`App`] offers in its own process.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use synod_node::{Consistency, ReadError};
+use synod_service::{App, CallError, Client, Diverged, Fence, Query, Replica, Watch};
+
+use super::Node;
+use crate::api::builder::NodeBuilder;
+use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
+use crate::replica::erased::AnyService;
+use crate::services::groups::client::Groups;
+use crate::services::locks::Locks;
+use crate::services::registers::RegisterClient;
+use crate::storage::Storage;
+
+impl<A: App> Node<Replica<A>> {
+    /// Prepares a node that keeps its data in this directory, or in a [`MemoryStorage`](crate::MemoryStorage).
+    ///
+    /// ```no_run
+    /// # async fn start() -> Result<(), synod::StartError> {
+    /// use synod::{Node, Start};
+    ///
+    /// # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)] struct Queue;
+    /// # impl synod::App for Queue { type Command = (); type Reply = (); fn apply(&mut self, _: (), _: u64) {} }
+    /// let node = Node::builder("data/1", Queue::default()).listen("127.0.0.1:7001").start(Start::Found).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn builder(storage: impl Into<Storage>, app: A) -> NodeBuilder<A> {
+        NodeBuilder::new(storage.into(), app)
+    }
+
+    /// A client of the whole cluster. It finds the leader, also if that is another node. All clients of a node share one session.
+    pub fn client(&self) -> Client<A> {
+        Client::on(Arc::clone(&self.running.link.session))
+    }
+
+    /// Executes a command exactly once: see [`Client::call`].
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call(&self, command: &A::Command) -> Result<A::Reply, CallError> {
+        self.client().call(command).await
+    }
+
+    /// Executes a command only if a lock is still held: see [`Client::call_fenced`].
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call_fenced(
+        &self,
+        fence: impl Into<Fence>,
+        command: &A::Command,
+    ) -> Result<A::Reply, CallError> {
+        self.client().call_fenced(fence, command).await
+    }
+
+    /// Runs a typed query: see [`Client::ask`].
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn ask<Q: Query<A>>(&self, query: &Q) -> Result<Q::Reply, CallError> {
+        self.client().ask(query).await
+    }
+
+    /// The locks of this cluster. They are stored in the application's log, so they can [fence](Self::call_fenced) its commands.
+    pub fn locks(&self) -> Locks {
+        Locks::through(&self.running.link)
+    }
+
+    /// Snowflake ids with a leased node number: see [`Snowflakes`](crate::Snowflakes).
+    ///
+    /// # Errors
+    /// See [`LockError`](crate::LockError).
+    #[cfg(feature = "idgen")]
+    pub async fn snowflakes(
+        &self,
+        name: &str,
+    ) -> Result<crate::services::locks::Snowflakes, crate::services::locks::LockError> {
+        self.locks().snowflakes(name).await
+    }
+
+    /// The groups besides this application's, which is the default group: see [`groups`](crate::groups).
+    pub fn groups(&self) -> Groups {
+        Groups::through(&self.running.link)
+    }
+
+    /// Small values next to the application, in the same log.
+    pub fn registers(&self) -> RegisterClient {
+        RegisterClient::through(&self.running.link)
+    }
+
+    /// Which nodes are running, according to the failure detector. `None` without [`NodeBuilder::gossip`]. Each result gets all events from now
+    /// on, and dropping it changes nothing.
+    #[cfg(feature = "membership")]
+    pub fn gossip(&self) -> Option<crate::standalone::members::Members> {
+        self.running.gossip.as_deref().map(crate::standalone::members::Members::subscribe)
+    }
+
+    /// Looks at the application on this node. A linearizable read reflects every command that was acknowledged before. While there is no
+    /// leader, as after a restart, it waits for one for up to ten seconds.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn read<R: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        f: impl FnOnce(&A) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
+        self.read_replica(consistency, |replica| f(replica.app())).await
+    }
+
+    /// Like [`read`](Self::read), and follows all later commands. [`Watch::after`] is the index of the read.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn read_and_watch<R: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        f: impl FnOnce(&A) -> R + Send + 'static,
+    ) -> Result<(R, Watch<A>), ReadError> {
+        self.read_replica(consistency, |replica| (f(replica.app()), replica.watch(replica.last()))).await
+    }
+
+    /// Follows the commands that this node applies after a log index. The watch fails if the node has been cut off from the quorum for four
+    /// election timeouts. One from [`Client::watch`] moves to another node instead.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn watch(&self, after: u64) -> Result<Watch<A>, ReadError> {
+        self.read_replica(Consistency::Stale, move |replica| replica.watch(after)).await
+    }
+
+    /// Whether this node's state was found to differ from that of a leader; see [`NodeOptions::compare_every`](crate::NodeOptions::compare_every).
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn diverged(&self) -> Result<Option<Diverged>, ReadError> {
+        self.read_replica(Consistency::Stale, Replica::diverged).await
+    }
+
+    async fn read_replica<R: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        f: impl FnOnce(&Replica<A>) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
+        let _open = self.running.lifecycle.gate.enter().map_err(|_| ReadError::Stopped)?;
+        // An attempt that fails doesn't call it.
+        let (f, mut retry) = (Arc::new(Mutex::new(Some(f))), Retry::within(DEFAULT_TIMEOUT));
+        loop {
+            let f = Arc::clone(&f);
+            let read = move |service: &AnyService| {
+                let replica = service.downcast()?;
+                f.lock().unwrap_or_else(PoisonError::into_inner).take().map(|f| f(replica))
+            };
+            match self.running.group.handle.read(consistency, read).await {
+                Err(ReadError::NotLeader { .. } | ReadError::Unavailable | ReadError::Busy)
+                    if retry.pause().await => {}
+                read => return read?.ok_or(ReadError::Stopped),
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! A cluster in other processes.
+
+use std::fmt;
+use std::sync::Arc;
+
+use synod_service::{App, Client};
+use synod_tcp::{Network, Tcp};
+
+use crate::base::environment::Environment;
+use crate::net::memory::environment_of;
+use crate::net::rpc::{Link, Router};
+use crate::services::admin::Admin;
+use crate::services::groups::client::Groups;
+use crate::services::locks::Locks;
+use crate::services::registers::RegisterClient;
+
+/// A cluster in other processes. It offers the same clients as a [`Node`](crate::Node), and all of them share one connection to each node.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)] struct Queue;
+/// # impl synod::App for Queue { type Command = String; type Reply = (); fn apply(&mut self, _: String, _: u64) {} }
+/// let cluster = synod::Remote::connect(["127.0.0.1:7001", "127.0.0.1:7002"]);
+/// let lock = cluster.locks().lock("importer").await?;
+/// cluster.client::<Queue>().call_fenced(&lock, &"a job".to_owned()).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+pub struct Remote {
+    link: Link,
+    network: Arc<dyn Network>,
+}
+
+impl Remote {
+    /// One of these nodes, such as `db-0.db:7000`, must be reachable. Each may be a list with commas or spaces. It connects when there is a request, and then learns of the others.
+    pub fn connect(nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self::connect_on(Tcp::default(), nodes)
+    }
+
+    /// Like [`connect`](Self::connect), for nodes with another [network](crate::NodeBuilder::network).
+    pub fn connect_on(network: impl Network, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self::new(environment_of(&network), Arc::new(network), nodes)
+    }
+
+    /// Like [`connect`](Self::connect), with mutual TLS. The role in the certificate decides what this client may do: see `docs/security.md`.
+    #[cfg(feature = "tls")]
+    pub fn connect_tls(tls: synod_tcp::Tls, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let security = crate::net::security::Security { tls: Some(tls), ..Default::default() };
+        Self::new(Environment::default(), security.dialling(Arc::new(Tcp::default())), nodes)
+    }
+
+    fn new(
+        environment: Environment,
+        network: Arc<dyn Network>,
+        nodes: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let router = Router::new(Arc::clone(&network), nodes.into_iter().map(Into::into).collect(), None);
+        Self { link: Link::new(Arc::new(router), environment), network }
+    }
+
+    /// Commands, queries and watches.
+    pub fn client<A: App>(&self) -> Client<A> {
+        Client::on(Arc::clone(&self.link.session))
+    }
+
+    /// Locks, leader election and leased ids.
+    pub fn locks(&self) -> Locks {
+        Locks::through(&self.link)
+    }
+
+    /// Small shared values: those of a node with an application, or those of a cluster of `Registers`.
+    pub fn registers(&self) -> RegisterClient {
+        RegisterClient::through(&self.link)
+    }
+
+    /// The groups besides the default one.
+    pub fn groups(&self) -> Groups {
+        Groups::through(&self.link)
+    }
+
+    /// The members and the leader.
+    pub fn admin(&self) -> Admin {
+        Admin::new(Arc::clone(&self.link.rpc), Arc::clone(&self.network))
+    }
+}
+
+impl fmt::Debug for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Remote").finish_non_exhaustive()
+    }
+}
+
+/// Short for `Remote::connect(nodes).client()`.
+pub fn connect<A: App>(nodes: impl IntoIterator<Item = impl Into<String>>) -> Client<A> {
+    Remote::connect(nodes).client()
+}

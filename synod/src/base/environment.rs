@@ -1,0 +1,78 @@
+//! Randomness, clocks and threads: those of the system, or deterministic ones for a simulation.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use synod_lease::holder::Reading;
+use synod_transport::rng::Rng;
+use synod_transport::time::Instant;
+
+use super::clock;
+
+/// The system's wall clock, in microseconds since 1970. It is never simulated.
+pub(crate) fn wall_time() -> u64 {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// By default, the system's.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Environment(Option<Arc<Simulated>>);
+
+#[derive(Debug)]
+struct Simulated {
+    rng: Mutex<Rng>,
+    origin: tokio::time::Instant,
+}
+
+impl Environment {
+    /// Takes randomness from a seed and time from tokio, and starts no threads.
+    pub(crate) fn simulated(seed: u64) -> Self {
+        Self(Some(Arc::new(Simulated {
+            rng: Mutex::new(Rng::new(seed)),
+            origin: tokio::time::Instant::now(),
+        })))
+    }
+
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(crate) fn random(&self) -> io::Result<u64> {
+        match &self.0 {
+            None => getrandom::u64().map_err(|error| io::Error::other(format!("no random numbers: {error}"))),
+            Some(simulated) => Ok(simulated.rng.lock().unwrap_or_else(PoisonError::into_inner).next_u64()),
+        }
+    }
+
+    /// Reads the clocks that measure leases.
+    pub(crate) fn lease_clock(&self) -> Reading {
+        let Some(simulated) = &self.0 else { return clock::read() };
+        let now = Instant::ZERO.plus(simulated.origin.elapsed());
+        Reading { raw: now, uptime: now }
+    }
+
+    /// Runs something that waits for a disk, without blocking the runtime.
+    pub(crate) async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if self.is_simulated() {
+            return work();
+        }
+        let (sender, output) = tokio::sync::oneshot::channel();
+        // The caller may have gone.
+        run_blocking(Box::new(move || drop(sender.send(work())))).await;
+        match output.await {
+            Ok(output) => output,
+            // The runtime is shutting down, and is about to drop the caller.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+/// Passes a panic on. It isn't generic, because tokio's code for each type of task takes long to compile.
+async fn run_blocking(work: Box<dyn FnOnce() + Send>) {
+    let ended = tokio::task::spawn_blocking(work).await;
+    if let Err(Ok(panic)) = ended.map_err(tokio::task::JoinError::try_into_panic) {
+        std::panic::resume_unwind(panic);
+    }
+}

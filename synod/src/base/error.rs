@@ -1,0 +1,174 @@
+pub(crate) mod groups;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use synod_membership::configuration::ChangeError;
+use synod_raft::RestoreError;
+use synod_tcp::TcpError;
+use synod_transport::ids::{LogIndex, NodeId};
+use synod_transport::store::StoreError;
+use synod_wal::WalError;
+
+/// Why a node could not start, or its folder could not be used.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The folder or a file in it can't be used. Another process may be using it, or it is damaged.
+    #[error(transparent)]
+    Files(#[from] WalError),
+    /// Reading or writing failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The folder is new, so it belongs to no cluster.
+    #[error("the data folder is new; found a cluster or join one first")]
+    New,
+    /// The folder doesn't contain a node, although it should.
+    #[error(
+        "{0} contains no node; a new node needs `bootstrap`, or a cluster to join. If this node has lost its disk, let it join as a new one and replace the old member"
+    )]
+    Missing(PathBuf),
+    /// This isn't an address, or the name can't be resolved.
+    #[error("{0} is not an address such as 127.0.0.1:7000")]
+    Address(String),
+    /// The address isn't one that others can connect to.
+    #[error("others can't connect to {0}; advertise a name or an address of this host")]
+    Unspecified(SocketAddr),
+    /// The cluster doesn't accept this node.
+    #[error("the cluster doesn't accept this node: {0}")]
+    Refused(String),
+    /// The folder belongs to a cluster already.
+    #[error("the data folder already belongs to node {0}")]
+    Taken(NodeId),
+    /// The identity is gone, but the log or the snapshot isn't. Nothing was changed.
+    #[error(
+        "the folder `identity` or its file `node.state` is missing from the data folder, so it is unknown which node this is; restore it, or replace the member"
+    )]
+    IdentityLost,
+    /// The snapshot is gone that the log continues from.
+    #[error(
+        "the file `snapshot/snapshot` is missing or too old, so this node has lost data; replace the member with a new one"
+    )]
+    SnapshotLost,
+    /// The log is gone, and with it what this node has promised to the others. It must not continue under its old id.
+    #[error(
+        "the log is missing from the folder `log`, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
+    )]
+    LogLost,
+    /// A restore into this data directory was interrupted. Nothing was changed.
+    #[error("a restore into the data directory was interrupted; repeat it, or empty the directory")]
+    RestoreUnfinished,
+    /// The log contains something that this version can't continue from.
+    #[error("cannot continue from the log: {0}")]
+    Restore(#[from] RestoreError),
+    /// The cluster has another protocol than this node.
+    #[error("this cluster uses {0}; set `NodeOptions::protocol`")]
+    Protocol(&'static str),
+    /// The address can't be used.
+    #[error(transparent)]
+    Network(#[from] TcpError),
+    /// The system's clock is wrong. A recovered cluster continues at an index that follows from the time, so that it never uses an
+    /// index again.
+    #[error("the clock is wrong: the log would continue at index {next}, but it already ends at {last}")]
+    Clock {
+        /// The index that follows from the time.
+        next: LogIndex,
+        /// The last index in the log.
+        last: LogIndex,
+    },
+    /// The file for the trace can't be created.
+    #[error("the trace {0}: {1}")]
+    Trace(PathBuf, std::io::Error),
+    /// The system has no random numbers.
+    #[error("the system has no random numbers")]
+    Random,
+    /// The service can't be restored from the latest snapshot, or the node stopped for another reason while it started.
+    #[error("{0}")]
+    Failed(String),
+    /// An earlier run found that this directory is older than what the node has acknowledged, for example because it was restored from a
+    /// backup. The node's vote could make the cluster lose writes. If no majority is left, use [`Folder::recover`](crate::Folder::recover).
+    #[error(
+        "this node has lost entries that it had acknowledged, perhaps because its data directory is a restored backup, or a copy of it was started; let it join with an empty directory to replace this member, or recover the cluster if no majority is left"
+    )]
+    EntriesLost,
+    /// An option can have no effect, or contradicts another one.
+    #[error("invalid options: {0}")]
+    Option(&'static str),
+    /// A store from [`NodeBuilder::log_store`](crate::NodeBuilder::log_store) or
+    /// [`snapshot_store`](crate::NodeBuilder::snapshot_store) can't be opened.
+    #[error("cannot open a store: {0}")]
+    Open(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The advertised address or a peer's isn't `host:port`, or the advertised name can't be resolved.
+    #[error(transparent)]
+    InvalidAddress(std::io::Error),
+    /// The same node is running at this address, or was when this directory was started before. The directory lacks what that one has promised
+    /// since, so it never starts again.
+    #[error(
+        "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
+    )]
+    Copy(SocketAddr),
+}
+
+/// Shows the message, because `main` prints an error in this way if it returns one.
+impl fmt::Debug for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// Why a change of the members or the leader isn't done. Part of it may be. All these operations describe a goal, so you can always
+/// repeat them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OperationError {
+    /// Only the leader can do this. It may have changed during the operation.
+    #[error("this node is not the leader")]
+    NotLeader {
+        /// The leader, if this node knows it.
+        leader: Option<NodeId>,
+    },
+    /// The change isn't safe, or not yet; see [`OperationError::is_temporary`].
+    #[error(transparent)]
+    Refused(#[from] ChangeError),
+    /// This node was removed from the cluster, or has lost its disk. To return, it needs an empty folder, and gets a new id.
+    #[error(
+        "node {0} was removed from the cluster; to return, it must join as a new node with an empty folder"
+    )]
+    Removed(NodeId),
+    /// A node was asked to take its own place.
+    #[error("node {0} can't take its own place")]
+    Itself(NodeId),
+    /// Another change or a transfer is in progress, or the next leader hasn't taken over in time. Try again soon.
+    #[error("the leader is busy with another change, or the next leader does not answer")]
+    Busy,
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+impl OperationError {
+    /// Whether the same operation can succeed a little later.
+    pub fn is_temporary(&self) -> bool {
+        use ChangeError::{
+            DeadVoterStays, InProgress, JointNotCommitted, NewLeader, NoLiveQuorum, NotAMember, NotCaughtUp,
+            Stale, StillJoint,
+        };
+        match self {
+            Self::Busy | Self::NotLeader { .. } => true,
+            Self::Refused(reason) => matches!(
+                reason,
+                NewLeader
+                    | InProgress { .. }
+                    | JointNotCommitted { .. }
+                    | NoLiveQuorum
+                    | NotAMember(_)
+                    | NotCaughtUp(_)
+                    | DeadVoterStays(_)
+                    | Stale { .. }
+                    | StillJoint
+            ),
+            Self::Removed(_) | Self::Itself(_) | Self::Stopped => false,
+        }
+    }
+}

@@ -1,0 +1,39 @@
+use serde::{Deserialize, Serialize};
+
+/// Why an operation on [`Groups`](crate::services::groups::client::Groups) isn't done.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum GroupError {
+    /// There is no group with this name.
+    #[error("there is no group {0:?}")]
+    NotFound(String),
+    /// A group with this name exists, and has another kind, protocol or number of replicas.
+    #[error("the group {0:?} already exists with another kind, protocol or number of replicas")]
+    Exists(String),
+    /// The name or the number of replicas is out of range.
+    #[error("{0}")]
+    Invalid(String),
+    /// The nodes have no such [kind](crate::NodeBuilder::group_kind).
+    #[error("the nodes have no kind of group {0:?}; add it with `NodeBuilder::group_kind`")]
+    UnknownKind(String),
+    /// Too few nodes can take a replica: see [`GroupSpec::replicas`](crate::base::message::catalog::GroupSpec::replicas).
+    #[error("the group needs {wanted} nodes, and {available} are available")]
+    TooFewNodes {
+        /// The number of replicas.
+        wanted: usize,
+        /// The number of nodes.
+        available: usize,
+    },
+    /// Too many nodes have reached [`GroupOptions::max_replicas`](crate::base::options::groups::GroupOptions::max_replicas).
+    #[error("the nodes have reached their limit of replicas; add nodes, or raise `max_replicas`")]
+    Full,
+    /// No node with this id takes replicas.
+    #[error("there is no node {0} that takes replicas")]
+    UnknownNode(u64),
+    /// It wasn't possible in time. It may still happen, and you can repeat it.
+    #[error("not possible in time: {0}")]
+    Unavailable(String),
+    /// It will never be possible, for example because the caller's role doesn't allow it.
+    #[error("{0}")]
+    Refused(String),
+}

@@ -1,0 +1,44 @@
+//! How much a node takes from the network.
+
+use super::os;
+
+/// Limits for clients: see [`NodeOptions::limits`](crate::NodeOptions::limits). `docs/rpc.md` lists all limits, with their errors and metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Connections of clients. Default: a quarter of the files that this process may open, and at most 4096.
+    pub connections: usize,
+    /// Connections that haven't yet authenticated and chosen a protocol. Default: an eighth of the files, and at most 256.
+    pub handshakes: usize,
+    /// Watches of other processes. Default 16,384.
+    pub watchers: usize,
+    /// The bytes of all clients' requests and unsent responses. Default 256 MiB.
+    pub queued_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        // Enough must remain for the log.
+        let files = os::max_open_files().and_then(|it| usize::try_from(it).ok());
+        let files = files.unwrap_or(usize::MAX);
+        Self {
+            connections: (files / 4).clamp(8, 4096),
+            handshakes: (files / 8).clamp(8, 256),
+            watchers: 16_384,
+            queued_bytes: 256 << 20,
+        }
+    }
+}
+
+impl Limits {
+    pub(crate) fn check(&self, request_bytes: usize) -> Result<(), &'static str> {
+        match self {
+            Self { connections: 0, .. } => Err("`limits.connections` must be at least 1"),
+            Self { handshakes: 0, .. } => Err("`limits.handshakes` must be at least 1"),
+            _ if self.queued_bytes / 2 < request_bytes => {
+                Err("`limits.queued_bytes` must have room for two requests of the largest size")
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! What clients and nodes send each other. Postcard encodes variants by position, so they are only ever added at the end.
+
+pub(crate) mod backup;
+pub(crate) mod catalog;
+pub(crate) mod catalog_change;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::message::backup::BackupRequest;
+use super::message::catalog::CatalogRequest;
+
+/// What a node says first, in CBOR. Later versions may add fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Greeting {
+    /// The version that both sides use from here on.
+    pub(crate) version: u16,
+    /// The cluster's id, big-endian.
+    pub(crate) cluster: [u8; 16],
+    /// Where the current members are. All seeds of a client may have been replaced.
+    pub(crate) members: Vec<SocketAddr>,
+    /// The node closes the connection after a longer frame.
+    pub(crate) max_frame_bytes: usize,
+    /// The host name of each member, if it has one.
+    pub(crate) names: Vec<Option<String>>,
+    /// The node answers only [`Request::Describe`], and `cluster` means nothing.
+    pub(crate) is_starting: bool,
+    /// The node closes the connection, and the other fields mean nothing.
+    pub(crate) refusal: Option<Refusal>,
+}
+
+/// Why a connection isn't served.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Refusal {
+    /// It lacks credentials.
+    Denied(String),
+    /// The node has too many.
+    Busy(String),
+}
+
+/// A request to a cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Propose this, and return the service's reply.
+    Call(Bytes),
+    /// Answer this query with a linearizable read.
+    Query(Bytes),
+    /// Add the node with this data directory as a learner.
+    Join { store: u64, address: SocketAddr },
+    /// Member `id` has this address now.
+    Move { id: u64, store: u64, address: SocketAddr },
+    /// Promote this learner.
+    Promote { id: u64 },
+    /// Promote one member and remove another.
+    Replace { old: u64, new: u64 },
+    /// Remove this member.
+    Remove { id: u64 },
+    /// Make this member the leader, or any other than the current one.
+    Transfer { to: Option<u64> },
+    /// Describe the cluster.
+    Overview,
+    /// Answer this query from what this node has applied.
+    Stale(Bytes),
+    /// Describe this node.
+    Status,
+    /// For the lock server.
+    Locks(Bytes),
+    /// Confirm that this node's state works with CBOR. One of format version 2 closes the connection instead.
+    CanMigrate,
+    /// Switch the application to format version 3.
+    Migrate,
+    /// Return the changes after this index, once there are any or after a second.
+    Watch { after: u64 },
+    /// Read or change a register.
+    Register(Bytes),
+    /// Like `Call`, in a session of this identity. A node makes it from the call of an authenticated client.
+    CallAs { owner: String, request: Bytes },
+    /// Describe this node to a peer, which has this data directory and host name. It is confirming if it is about to create a cluster.
+    Describe { store: u64, name: Option<String>, is_confirming: bool },
+    /// For the backup server.
+    Backup(BackupRequest),
+    /// For the catalog of groups.
+    Catalog(Box<CatalogRequest>),
+    /// For another group than the default one. The id travels in the frame, so this stays the last variant.
+    #[serde(skip)]
+    InGroup(u64, Box<Request>),
+}
+
+impl Request {
+    /// Asks a node about itself, and tells it nothing about the caller.
+    pub(crate) const DESCRIBE: Self = Self::Describe { store: 0, name: None, is_confirming: false };
+
+    /// Whether it concerns the node that receives it, so that it isn't routed to the leader.
+    pub(crate) fn is_for_one_node(&self) -> bool {
+        matches!(self, Self::Stale(_) | Self::Status | Self::CanMigrate | Self::Describe { .. })
+    }
+}
+
+/// A node's response.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Response {
+    /// The service's reply, if there is one.
+    Done(Bytes),
+    /// The new node is a member.
+    Joined { cluster: u128, id: u64 },
+    /// The leader is there.
+    Redirect(SocketAddr),
+    /// Nothing happened. It can work later.
+    NotDone(String),
+    /// Nothing happened, and it never will.
+    Refused(String),
+    /// It may have happened, or may still happen.
+    InDoubt(String),
+    /// The node in question isn't a member any more.
+    Removed(String),
+    /// The members, the leader, and what it knows about the others.
+    Overview(Overview),
+    /// This node's state.
+    Status(NodeStatus),
+    /// This node no longer has the changes up to this index.
+    Missed(u64),
+    /// This node doesn't know the request. Nothing happened.
+    Unsupported(String),
+    /// The caller's credentials don't allow it. Nothing happened.
+    Denied(String),
+    /// This node has reached a limit. Nothing happened.
+    Busy(String),
+    /// The leader is there, and has this host name.
+    RedirectByName(SocketAddr, String),
+    /// How an `Overview` travels if members have host names: version 1 has no room for them in [`MemberStatus`].
+    NamedOverview(Overview, Vec<Option<String>>),
+    /// The response to [`Request::Describe`].
+    Description(Box<Description>),
+}
+
+/// What peers tell each other outside the log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) store: u64,
+    /// Its id, once it is a member.
+    pub(crate) id: Option<u64>,
+    /// The data directories of the members to which it is connected.
+    pub(crate) connected: Vec<u64>,
+    /// The host names of this node and the members, by data directory. `None` for one that is known to have none.
+    pub(crate) names: BTreeMap<u64, Option<String>>,
+    /// The node's wall clock, in microseconds since 1970.
+    pub(crate) time: u64,
+    pub(crate) stage: Stage,
+    /// Whether its disk is full. Earlier releases don't say.
+    #[serde(default)]
+    pub(crate) is_full: bool,
+}
+
+/// How far a node is; see `synod/spec/Bootstrap.tla`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// It confirms nothing.
+    Starting,
+    /// It has no data, and waits for a cluster of these peers. Others reach it at this address.
+    Empty { peers: Vec<String>, address: SocketAddr },
+    /// It belongs to a cluster, which may not have had a leader yet.
+    Member { charter: Option<Charter>, has_led: bool },
+}
+
+/// How a cluster was created from a list of peers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Charter {
+    /// Its id, big-endian.
+    pub(crate) cluster: [u8; 16],
+    /// The data directory, address and host name of each founder. Their ids count from 1.
+    pub(crate) founders: Vec<(u64, SocketAddr, Option<String>)>,
+    /// Whether it switches to format version 3 before its first command.
+    pub(crate) uses_cbor: bool,
+}
+
+impl Response {
+    /// Whether it travels in CBOR.
+    pub(crate) fn is_report(&self) -> bool {
+        matches!(self, Self::Overview(_) | Self::Status(_) | Self::Description(_))
+    }
+
+    /// The form in which it travels.
+    pub(crate) fn unfold(self) -> Self {
+        match self {
+            Self::Overview(overview) if overview.members.iter().any(|it| it.name.is_some()) => {
+                let names = overview.members.iter().map(|it| it.name.clone()).collect();
+                Self::NamedOverview(overview, names)
+            }
+            other => other,
+        }
+    }
+
+    pub(crate) fn fold(self) -> Self {
+        let Self::NamedOverview(mut overview, names) = self else { return self };
+        overview.members.iter_mut().zip(names).for_each(|(member, name)| member.name = name);
+        Self::Overview(overview)
+    }
+
+    /// Whether another attempt can have a better result.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::NotDone(_)
+                | Self::InDoubt(_)
+                | Self::Busy(_)
+                | Self::Redirect(_)
+                | Self::RedirectByName(..)
+        )
+    }
+}
+
+impl fmt::Display for Response {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotDone(why)
+            | Self::Refused(why)
+            | Self::InDoubt(why)
+            | Self::Removed(why)
+            | Self::Unsupported(why)
+            | Self::Denied(why)
+            | Self::Busy(why) => f.write_str(why),
+            Self::Redirect(leader) | Self::RedirectByName(leader, _) => {
+                write!(f, "the leader is at {leader}")
+            }
+            Self::Missed(through) => write!(f, "changes up to entry {through} are no longer kept"),
+            Self::Done(_)
+            | Self::Joined { .. }
+            | Self::Overview(_)
+            | Self::NamedOverview(..)
+            | Self::Status(_)
+            | Self::Description(_) => f.write_str("done"),
+        }
+    }
+}
+
+/// What a node knows about itself.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// Its id.
+    pub id: u64,
+    /// The cluster, in hexadecimal digits. It has a new one after a recovery.
+    pub cluster: String,
+    /// How often the node was started.
+    pub incarnation: u64,
+    /// The term, which grows with every election.
+    pub term: u64,
+    /// The id of the leader, if there is one.
+    pub leader: Option<u64>,
+    /// Everything up to this index is committed, as far as this node knows.
+    pub committed: u64,
+    /// The last index that this node has applied.
+    pub applied: u64,
+}
+
+/// What a leader knows about its cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Overview {
+    /// The id of the leader.
+    pub leader: u64,
+    /// Everything up to this index is committed.
+    pub committed: u64,
+    /// All members, by id.
+    pub members: Vec<MemberStatus>,
+}
+
+/// A member, as the leader sees it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberStatus {
+    /// Its id.
+    pub id: u64,
+    /// Where others reach it.
+    pub address: SocketAddr,
+    /// Whether it votes.
+    pub votes: bool,
+    /// How much of the log it is known to have.
+    pub matched: u64,
+    #[serde(skip)]
+    pub(crate) name: Option<String>,
+}
+
+impl MemberStatus {
+    /// The `host:port` that it advertises, if that isn't an IP address.
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+}

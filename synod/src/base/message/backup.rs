@@ -1,0 +1,36 @@
+//! How a client fetches a backup from the leader, in postcard. Variants are only ever added at the end.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum BackupRequest {
+    /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if
+    /// that takes another pass over the state. It is unsupported if the state's catalog has groups, which the client would leave out.
+    Begin { measure: bool },
+    /// Return the next [`Chunk`]. It is empty if there was none for a second.
+    Read { id: u64 },
+    /// Release the frozen state.
+    Cancel { id: u64 },
+    /// Like `Begin`. If the state's catalog has groups with replicas, their ids follow the [`Origin`].
+    BeginWithGroups { measure: bool },
+}
+
+/// Where and when a state was frozen.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub(crate) cluster: u128,
+    /// No entry has a higher one. Neither has the grantor of locks, which ignores lower ones.
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+    pub(crate) time_us: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Chunk {
+    pub(crate) bytes: Bytes,
+    /// The state has at least this many bytes.
+    pub(crate) total: u64,
+    /// In the last chunk: the CRC-32C of the whole state.
+    pub(crate) checksum: Option<u32>,
+}

@@ -1,0 +1,147 @@
+//! The settings of a node.
+
+pub(crate) mod groups;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use synod_membership::autopilot::Goal;
+use synod_service::Format;
+use synod_tcp::Plaintext;
+use synod_transport::ids::NodeId;
+use synod_transport::replication::Config;
+
+use super::limits::Limits;
+use super::options::groups::GroupOptions;
+use super::protocol::Protocol;
+
+/// Options of a [`Node`](crate::Node). Start with [`NodeOptions::new`] and change fields.
+#[non_exhaustive]
+pub struct NodeOptions {
+    /// The address to listen on for clients and other nodes.
+    pub address: SocketAddr,
+    /// The address where others can reach this node, if it isn't `address`. For a host name, see [`NodeBuilder::advertise`](crate::NodeBuilder::advertise).
+    pub advertise: Option<SocketAddr>,
+    /// How the nodes agree. Use the same on all nodes, and never change it for a folder that exists. Default Raft.
+    pub protocol: Protocol,
+    /// Settings of the protocol, such as the election timeout. Leave `id`, `seed` and `auto_campaign` alone: the data directory determines the
+    /// first two, and a node always starts its own elections.
+    pub consensus: Config,
+    /// Settings of the driver, such as its limits, and when to take a snapshot.
+    pub driver: synod_node::Options,
+    /// Whether unencrypted messages may leave this computer.
+    pub plaintext: Plaintext,
+    /// Mutual TLS for peers and clients: see `docs/security.md`. Default none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<synod_tcp::Tls>,
+    /// How many connections, watchers and bytes the node takes from clients.
+    pub limits: Limits,
+    /// The longest snapshot that this node accepts. Default 16 GiB.
+    pub max_snapshot_bytes: u64,
+    /// Whether a node that [joins](crate::Start::Join) asks for a vote once it has caught up. A node without one has all data, but the
+    /// cluster doesn't depend on it. Default true.
+    pub votes: bool,
+    /// Lets the leader decide who votes. It keeps the number of voters, replaces dead ones by spare nodes, and removes those from the cluster.
+    /// Start more nodes than that, and use the same options on all of them. Default none: then every node that joins gets a vote, and you
+    /// replace dead ones with [`Admin::replace`](crate::Admin::replace).
+    pub autopilot: Option<Goal>,
+    /// How often the leader lets all nodes compare their states. This finds applications that aren't deterministic, and costs as much as a
+    /// snapshot. Default: an hour.
+    pub compare_every: Duration,
+    /// The format of the application's data if this node bootstraps a cluster; see `docs/formats.md`. Default CBOR. Choose postcard if nodes
+    /// of release 9fda05c will join.
+    pub format: Format,
+    /// Records every step of the node in this file, as lines of JSON. `docs/trace.md` describes them. The node waits for these
+    /// writes, so use it for debugging only.
+    pub trace: Option<PathBuf>,
+    /// The scrub, and when the disk counts as full: see `docs/recovery.md`.
+    pub disk: DiskOptions,
+    /// The zone and the limits of a node with [groups](crate::groups).
+    pub groups: GroupOptions,
+}
+
+/// How a node looks after its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DiskOptions {
+    /// The disk is full once less is available than this and room for one more snapshot. The reserve is for elections, locks, deletions and
+    /// administration. Default none: 128 MiB, but at most a quarter of the file system without the log's 64 MiB.
+    pub reserve_bytes: Option<u64>,
+    /// How fast the scrub verifies the log and the snapshot. Zero turns it off. Default 4 MiB, which takes 68 minutes for 16 GiB.
+    pub scrub_bytes_per_second: u64,
+    /// The pause before each pass of the scrub. Default: a minute.
+    pub scrub_interval: Duration,
+}
+
+impl Default for DiskOptions {
+    fn default() -> Self {
+        Self { reserve_bytes: None, scrub_bytes_per_second: 4 << 20, scrub_interval: Duration::from_secs(60) }
+    }
+}
+
+impl NodeOptions {
+    /// Default options for a node that listens on this address.
+    pub fn new(address: SocketAddr) -> Self {
+        Self {
+            address,
+            advertise: None,
+            protocol: Protocol::default(),
+            consensus: Config::new(NodeId::ZERO),
+            driver: synod_node::Options::default(),
+            plaintext: Plaintext::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
+            limits: Limits::default(),
+            max_snapshot_bytes: 16 << 30,
+            votes: true,
+            autopilot: None,
+            compare_every: Duration::from_secs(3600),
+            format: Format::Cbor,
+            trace: None,
+            disk: DiskOptions::default(),
+            groups: GroupOptions::default(),
+        }
+    }
+
+    pub(crate) fn asks_for_vote(&self) -> bool {
+        self.votes && self.autopilot.is_none()
+    }
+
+    /// The settings that can have no effect, each with the reason. `is_bare` is for a node from [`Node::start`](crate::Node::start).
+    pub(crate) fn ineffective(&self, is_bare: bool) -> Vec<&'static str> {
+        let (own, default) = (&self.consensus, Self::new(self.address));
+        let all = [
+            (own.id != default.consensus.id, "`consensus.id` has no effect: the cluster assigns the id"),
+            (
+                own.seed != default.consensus.seed,
+                "`consensus.seed` has no effect: each start has another seed",
+            ),
+            (
+                !own.auto_campaign,
+                "`consensus.auto_campaign` has no effect: a node always starts its own elections",
+            ),
+            (
+                !self.votes && self.autopilot.is_some(),
+                "`votes` has no effect: the autopilot decides who votes",
+            ),
+            (
+                is_bare && !self.votes,
+                "`votes` has no effect: a node from `Node::start` never asks for a promotion",
+            ),
+            (
+                is_bare && self.compare_every != default.compare_every,
+                "`compare_every` has no effect on a bare `Service`",
+            ),
+            (is_bare && self.format != default.format, "`format` has no effect on a bare `Service`"),
+        ];
+        all.into_iter().filter_map(|(applies, why)| applies.then_some(why)).collect()
+    }
+}
+
+impl fmt::Debug for NodeOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeOptions").field("address", &self.address).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,107 @@
+//! Which protocol a cluster runs. Its id says so, because the log of one protocol means nothing to another.
+
+use std::fmt;
+use std::str::FromStr;
+
+use synod_transport::ids::ClusterId;
+
+use super::environment::Environment;
+use super::error::StartError;
+
+/// A protocol that replicates the log of a [`Node`](crate::Node). For others, see
+/// [`NodeBuilder::replicated_log`](crate::NodeBuilder::replicated_log).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Protocol {
+    /// The usual choice.
+    #[default]
+    Raft,
+    /// Any node that reaches a majority can lead, even if it lacks entries. `docs/raft-or-paxos.md` compares the two.
+    #[cfg(feature = "paxos")]
+    Paxos,
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Raft => "raft",
+            #[cfg(feature = "paxos")]
+            Self::Paxos => "paxos",
+        })
+    }
+}
+
+impl FromStr for Protocol {
+    type Err = UnknownProtocol;
+
+    fn from_str(name: &str) -> Result<Self, UnknownProtocol> {
+        match name {
+            "raft" => Ok(Self::Raft),
+            #[cfg(feature = "paxos")]
+            "paxos" => Ok(Self::Paxos),
+            _ => Err(UnknownProtocol(name.to_owned())),
+        }
+    }
+}
+
+/// There is no such [`Protocol`], or its feature isn't enabled.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("there is no protocol {0:?}")]
+pub struct UnknownProtocol(pub String);
+
+/// The first bytes of a cluster's id.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mark {
+    /// Any others.
+    Raft,
+    /// `PAXO`.
+    Paxos,
+    /// `OWNLOG`, and the checksum of the protocol's name.
+    Other([u8; 4]),
+}
+
+impl Mark {
+    pub(crate) fn named(name: &str) -> Self {
+        match name {
+            "raft" => Self::Raft,
+            "paxos" => Self::Paxos,
+            _ => Self::Other(synod_transport::store::snapshot::crc32c(0, name.as_bytes()).to_be_bytes()),
+        }
+    }
+
+    pub(crate) fn of(cluster: ClusterId) -> Self {
+        match cluster.0.to_be_bytes() {
+            [b'P', b'A', b'X', b'O', ..] => Self::Paxos,
+            [b'O', b'W', b'N', b'L', b'O', b'G', a, b, c, d, ..] => Self::Other([a, b, c, d]),
+            _ => Self::Raft,
+        }
+    }
+
+    /// A random id for a new cluster.
+    pub(crate) fn new_cluster(self, environment: &Environment) -> Result<ClusterId, StartError> {
+        let half = || environment.random().map(u128::from).map_err(|_| StartError::Random);
+        Ok(self.apply(ClusterId(half()? << 64 | half()?)))
+    }
+
+    fn apply(self, random: ClusterId) -> ClusterId {
+        let mark = match self {
+            // So that chance can't produce another mark.
+            Self::Raft if Self::of(random) != Self::Raft => vec![0],
+            Self::Raft => Vec::new(),
+            Self::Paxos => b"PAXO".to_vec(),
+            Self::Other(checksum) => [b"OWNLOG".as_slice(), &checksum].concat(),
+        };
+        let mut id = random.0.to_be_bytes();
+        id.iter_mut().zip(mark).for_each(|(byte, mark)| *byte = mark);
+        ClusterId(u128::from_be_bytes(id))
+    }
+
+    pub(crate) fn check(self, cluster: ClusterId) -> Result<(), StartError> {
+        Err(StartError::Protocol(match Self::of(cluster) {
+            actual if actual == self => return Ok(()),
+            Self::Raft => "raft",
+            Self::Paxos => "paxos",
+            Self::Other(_) => "another protocol, from `NodeBuilder::replicated_log`",
+        }))
+    }
+}

@@ -1,0 +1,15 @@
+//! How a node starts and stops, and how it bootstraps, joins or repairs its way into a cluster.
+
+pub(crate) mod bootstrap;
+pub(crate) mod entry;
+#[cfg(feature = "membership")]
+mod gossip;
+#[cfg(feature = "http")]
+pub(crate) mod health;
+mod joining;
+mod lobby;
+pub(crate) mod repair;
+pub(crate) mod running;
+mod serve;
+pub(crate) mod spec;
+pub(crate) mod startup;

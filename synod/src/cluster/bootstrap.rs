@@ -1,0 +1,329 @@
+//! Finds or creates the cluster of a list of peers, which is the same on every node. `synod/spec/Bootstrap.tla` specifies it.
+//!
+//! An empty node probes all peers in rounds. If one belongs to a cluster, the node takes its seat as a founder, or joins. The first peer
+//! creates the cluster once two rounds in a row have found the same empty directories everywhere: then there was a moment without any data.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod_service::Format;
+use synod_tcp::{Network, parse_address, split_addresses};
+use tokio::time::{Instant, sleep};
+
+use super::lobby::Lobby;
+use crate::address::resolve_all;
+use crate::base::error::StartError;
+use crate::net::rpc::{Charter, Connection, Description, Request, Response, Stage, Target};
+use crate::replica::launch::Launch;
+
+/// A configuration has room for this many members.
+const MAX_NODES: usize = 64;
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+/// A node that still waits after this time says why, and does so again after six times as long.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
+/// For how long a list that seems wrong is blamed on stale DNS records.
+const STALE_RECORDS: Duration = Duration::from_secs(60);
+/// After this many rounds, the names are resolved again.
+const ROUNDS_PER_CONNECTION: u64 = 10;
+const UNLOCATED: &str = "can't tell which peer this node is: each name in the list must lead to a node of its own, and a node outside it needs `advertise`";
+
+/// How an empty node gets into the cluster.
+pub(super) enum Decision {
+    Found(Charter),
+    /// It passes the charter on, because a founder may start late.
+    Join(Option<Charter>),
+}
+
+/// The peers, in the order that all nodes agree on.
+pub(crate) fn sorted(peers: Vec<String>) -> Result<Vec<String>, StartError> {
+    let peers = split_addresses(peers).iter().map(|peer| parse_address(peer)).collect::<Result<Vec<_>, _>>();
+    let mut peers = peers.map_err(StartError::InvalidAddress)?;
+    peers.sort();
+    peers.dedup();
+    match peers.len() {
+        0 => Err(StartError::Option("the list for `bootstrap` is empty")),
+        1..=MAX_NODES if peers.iter().any(|peer| peer.ends_with(":0")) => {
+            Err(StartError::Option("the list for `bootstrap` has port 0"))
+        }
+        1..=MAX_NODES => Ok(peers),
+        _ => Err(StartError::Option("the list for `bootstrap` has more than 64 peers")),
+    }
+}
+
+/// A node that looks for its peers, and for itself among them.
+pub(super) struct Search<'a> {
+    launch: &'a mut Launch,
+    lobby: &'a Lobby,
+    store: u64,
+    peers: &'a [String],
+    probes: Vec<Probe>,
+    /// What each peer has said in the last round, or why it hasn't.
+    answers: Vec<Result<Description, String>>,
+    warn_at: Instant,
+    rounds: u64,
+    /// Since when the list has seemed wrong.
+    doubted: Option<Instant>,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(
+        launch: &'a mut Launch,
+        lobby: &'a Lobby,
+        store: u64,
+        peers: &'a [String],
+    ) -> Result<Self, StartError> {
+        let network = &launch.endpoint.ports().network;
+        let probe = |peer: &String| Ok(Probe::new(network, Target::parse(peer)?));
+        let probes = peers.iter().map(probe).collect::<Result<_, _>>().map_err(StartError::InvalidAddress)?;
+        Ok(Self {
+            launch,
+            lobby,
+            store,
+            peers,
+            probes,
+            answers: Vec::new(),
+            warn_at: Instant::now() + WARNING_DELAY,
+            rounds: 0,
+            doubted: None,
+        })
+    }
+
+    /// For a node that has run before, and was listed under `earlier` then.
+    pub(crate) async fn relocate(mut self, earlier: Option<String>) -> Result<(), StartError> {
+        if self.launch.is_advertised() {
+            return Ok(());
+        }
+        // After a move, the list may still name the old place. Nobody would ever reach the node there.
+        let own = self.launch.address;
+        let fits = |name: &String| {
+            let is_other_ip = |listed: SocketAddr| !own.ip().is_unspecified() && listed.ip() != own.ip();
+            name.ends_with(&format!(":{}", own.port())) && !name.parse().is_ok_and(is_other_ip)
+        };
+        if let Some(name) = earlier.filter(|name| self.peers.contains(name) && fits(name)) {
+            return self.launch.advertise(name).await;
+        }
+        self.round(false).await;
+        while !self.locate().await? && self.launch.address.ip().is_unspecified() {
+            self.pause(UNLOCATED).await;
+            self.round(false).await;
+        }
+        Ok(())
+    }
+
+    /// For an empty node.
+    pub(super) async fn decide(mut self) -> Result<Decision, StartError> {
+        let mut earlier = None;
+        loop {
+            self.round(earlier.is_some()).await;
+            if !self.locate().await? {
+                self.pause(UNLOCATED).await;
+                continue;
+            }
+            let founders = self.founders();
+            if founders.is_some() && self.has_shared_name().await {
+                self.doubt(StartError::Option(
+                    "a name in the list for `bootstrap` belongs to several nodes",
+                ))?;
+                self.pause("a name in the list belongs to several nodes").await;
+                continue;
+            }
+            let decision = match self.membership() {
+                None if founders.is_some() && founders == earlier => {
+                    founders.clone().map(|it| self.charter(it)).transpose()?
+                }
+                found => found,
+            };
+            self.doubted = None;
+            if let Some(decision) = decision.filter(|_| self.lobby.decide()) {
+                return Ok(decision);
+            }
+            if self.own_seat().is_some() {
+                self.check_vote()?;
+                let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.launch.address };
+                self.lobby.confirm(stage, self.launch.name.clone());
+            }
+            earlier = founders;
+            if earlier.is_none() {
+                self.pause("waiting for a cluster, or for all peers to confirm that they are empty").await;
+            }
+        }
+    }
+
+    async fn round(&mut self, is_confirming: bool) {
+        self.lobby.begin_round();
+        self.rounds += 1;
+        if self.rounds % ROUNDS_PER_CONNECTION == 0 {
+            self.probes.iter_mut().for_each(|probe| probe.connection = None);
+        }
+        let request = Request::Describe { store: self.store, name: self.launch.name.clone(), is_confirming };
+        self.answers = join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))).await;
+    }
+
+    /// Where this node is in the list, if it has reached itself.
+    fn own_seat(&self) -> Option<usize> {
+        self.answers.iter().position(|answer| answer.as_ref().is_ok_and(|it| it.store == self.store))
+    }
+
+    /// Fails once the list has seemed wrong for long.
+    fn doubt(&mut self, error: StartError) -> Result<(), StartError> {
+        if self.doubted.get_or_insert_with(Instant::now).elapsed() < STALE_RECORDS {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    }
+
+    /// Whether the records of one name lead to different nodes. Each of them could take itself for the first peer.
+    async fn has_shared_name(&self) -> bool {
+        let network = &self.launch.endpoint.ports().network;
+        let request = Request::Describe { store: self.store, name: None, is_confirming: false };
+        let is_shared = async |peer: &String| {
+            // The next round reports a lookup that fails.
+            let records =
+                resolve_all(&**network, peer).await.ok().filter(|it| it.len() > 1).unwrap_or_default();
+            let ask =
+                async |address| Probe::new(network, Target::Address(address)).ask(request.clone()).await;
+            let answers = join_all(records.into_iter().map(ask)).await;
+            answers.iter().flatten().map(|it| it.store).collect::<BTreeSet<_>>().len() > 1
+        };
+        join_all(self.peers.iter().map(is_shared)).await.contains(&true)
+    }
+
+    /// Whether the members are connected to another node with this name.
+    fn is_taken(&self, name: &str) -> bool {
+        let mut members = self.answers.iter().flatten().filter(|it| it.id.is_some()).peekable();
+        let has_name = |it: &Description, store: &u64| {
+            *store != self.store && it.names.get(store).and_then(Option::as_deref) == Some(name)
+        };
+        members.peek().is_some() && members.all(|it| it.connected.iter().any(|store| has_name(it, store)))
+    }
+
+    /// Returns whether this node knows how others reach it. Without its name, it couldn't replace its former self.
+    async fn locate(&mut self) -> Result<bool, StartError> {
+        let stores = || self.answers.iter().flatten().map(|it| it.store);
+        if stores().collect::<BTreeSet<_>>().len() < stores().count() {
+            return self
+                .doubt(StartError::Option("the list for `bootstrap` names a node twice"))
+                .map(|()| false);
+        }
+        if self.launch.is_advertised() {
+            return Ok(true);
+        }
+        if let Some(name) = self.own_seat().and_then(|at| self.peers.get(at)) {
+            if self.is_taken(name) {
+                return Ok(false);
+            }
+            return self.launch.advertise(name.clone()).await.map(|()| true);
+        }
+        let own = self.launch.address;
+        let is_elsewhere = |peer: &String| {
+            peer.parse::<SocketAddr>().is_ok() || !peer.ends_with(&format!(":{}", own.port()))
+        };
+        let is_specific = !own.ip().is_unspecified();
+        let is_unlisted = self
+            .peers
+            .iter()
+            .zip(&self.answers)
+            .all(|(peer, it)| it.is_ok() || (is_specific && is_elsewhere(peer)));
+        if is_unlisted && !is_specific {
+            self.doubt(StartError::Unspecified(own)).map(|()| false)
+        } else {
+            Ok(is_unlisted)
+        }
+    }
+
+    fn check_vote(&self) -> Result<(), StartError> {
+        match self.launch.options.votes {
+            true => Ok(()),
+            false => Err(StartError::Option(
+                "`votes` has no effect on a node in the list for `bootstrap`: all of those vote",
+            )),
+        }
+    }
+
+    /// `None` unless a peer belongs to a cluster. One that has had no leader may still vanish, and a joiner would block its successor.
+    fn membership(&self) -> Option<Decision> {
+        let members = || {
+            self.answers.iter().flatten().filter_map(|answer| match &answer.stage {
+                Stage::Member { charter, has_led } => Some((charter.clone(), *has_led)),
+                _ => None,
+            })
+        };
+        let has_seat = |charter: &Charter| charter.founders.iter().any(|(store, ..)| *store == self.store);
+        let led =
+            members().filter_map(|(charter, has_led)| has_led.then_some(charter)).max_by_key(Option::is_some);
+        members()
+            .filter_map(|(charter, _)| charter)
+            .find(has_seat)
+            .map(Decision::Found)
+            .or(led.map(Decision::Join))
+    }
+
+    /// The founders, if this is the first peer and all have confirmed that they are empty.
+    fn founders(&self) -> Option<Vec<Founder>> {
+        let founder = |answer: &Result<Description, String>| match answer.as_ref().ok()? {
+            Description { store, names, stage: Stage::Empty { peers, address }, .. }
+                if peers == self.peers =>
+            {
+                Some((*store, *address, names.get(store).cloned().flatten()))
+            }
+            _ => None,
+        };
+        self.answers.iter().map(founder).collect::<Option<_>>().filter(|_| self.own_seat() == Some(0))
+    }
+
+    fn charter(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
+        let Launch { engine, environment, options, .. } = &*self.launch;
+        let cluster = engine.mark.new_cluster(environment)?.0.to_be_bytes();
+        Ok(Decision::Found(Charter { cluster, founders, uses_cbor: options.format == Format::Cbor }))
+    }
+
+    async fn pause(&mut self, state: &str) {
+        let obstacle = |(peer, answer): (&String, &Result<Description, String>)| match answer
+            .as_ref()
+            .map(|it| &it.stage)
+        {
+            Err(why) => Some(why.clone()),
+            Ok(Stage::Starting) => Some(format!("{peer} is starting, or joins a cluster")),
+            Ok(Stage::Empty { peers, .. }) if peers != self.peers => {
+                Some(format!("{peer} has the list {}", peers.join(",")))
+            }
+            Ok(Stage::Member { .. }) => Some(format!("{peer} belongs to a cluster that has no leader")),
+            Ok(_) => None,
+        };
+        if Instant::now() >= self.warn_at {
+            self.warn_at = Instant::now() + WARNING_DELAY * 6;
+            let obstacles: Vec<_> = self.peers.iter().zip(&self.answers).filter_map(obstacle).collect();
+            tracing::warn!("{state}: {}", obstacles.join("; "));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+type Founder = (u64, SocketAddr, Option<String>);
+
+/// A connection to a peer, whatever its cluster.
+struct Probe {
+    network: Arc<dyn Network>,
+    target: Target,
+    connection: Option<Connection>,
+}
+
+impl Probe {
+    fn new(network: &Arc<dyn Network>, target: Target) -> Self {
+        Self { network: Arc::clone(network), target, connection: None }
+    }
+
+    async fn ask(&mut self, request: Request) -> Result<Description, String> {
+        self.connection.take_if(|connection| connection.is_closed());
+        let open = || Connection::open(Arc::clone(&self.network), self.target.clone(), |_, _| Ok(()), |_| ());
+        match self.connection.get_or_insert_with(open).request(request).await.map_err(|unsent| unsent.why)? {
+            Response::Description(description) => Ok(*description),
+            response => Err(format!("{}: {response}", self.target)),
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Gives a data directory its place in a cluster: as a founder, as a new learner, or the one that it has.
+
+use synod_tcp::{parse_address, split_addresses};
+use synod_transport::ids::{ClusterId, NodeId};
+
+use super::bootstrap::{Decision, Search};
+use super::joining::Joiner;
+use super::lobby::Lobby;
+use crate::base::error::StartError;
+use crate::replica::launch::Launch;
+use crate::replica::peers::StoredPeers;
+use crate::storage::directory::Directory;
+use crate::storage::record::Joining;
+
+/// How a node starts, unless it uses [`NodeBuilder::bootstrap`](crate::NodeBuilder::bootstrap). [`Found`](Self::Found) and [`Join`](Self::Join)
+/// also start a node that has run before, so you can use the same arguments every time. A node that was interrupted while it joined finishes that
+/// with any of them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Start {
+    /// Create a cluster with this node as its only member. Do this on a single node, and let all others join it.
+    ///
+    /// If a disk is replaced, this would create a second, empty cluster. Use [`Existing`](Self::Existing) to rule that out.
+    Found,
+    /// Become a member of the cluster to which one of these nodes belongs, such as `10.0.0.1:7000`. Waits until that is possible, until
+    /// this node has the data, and for up to four election timeouts until it votes: see [`Node::is_joined`](crate::Node::is_joined).
+    /// A new node with the name or address of a member takes the place of that member, which has lost its data.
+    Join(Vec<String>),
+    /// Start only if the data directory contains a node.
+    Existing,
+}
+
+impl Start {
+    /// Become a member of the cluster to which one of these nodes belongs.
+    pub fn join<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Self {
+        Self::Join(nodes.into_iter().map(Into::into).collect())
+    }
+}
+
+pub(crate) enum Entry {
+    Start(Start),
+    /// The sorted list of peers.
+    Bootstrap(Vec<String>),
+}
+
+impl Entry {
+    /// The nodes that may belong to the same cluster. A list for a single node names only that one.
+    pub(crate) fn seeds(&self) -> Vec<String> {
+        match self {
+            Self::Start(Start::Join(seeds)) => seeds.clone(),
+            Self::Bootstrap(peers) if peers.len() > 1 => peers.clone(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// What is left to do once the node runs.
+pub(super) struct Plan {
+    pub(crate) seeds: Vec<String>,
+    pub(crate) wants_vote: bool,
+    pub(crate) joining: Option<Joining>,
+    /// Whether it has just become one of several founders.
+    pub(super) is_founding: bool,
+    /// The ids that it had before a repair.
+    pub(crate) former: Vec<NodeId>,
+}
+
+/// Returns the joiner if the node hasn't caught up yet. `name` is the `host:port` that it advertises.
+pub(super) async fn enter(
+    launch: &mut Launch,
+    directory: Directory,
+    name: Option<String>,
+    entry: Entry,
+) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
+    let lobby = Lobby::open(launch.endpoint.ports(), directory.record.store().0);
+    let read =
+        move || (directory.record.joining(), directory.record.names(), directory.record.address(), directory);
+    let (stored, names, address, mut directory) = launch.environment.blocking(read).await;
+    launch.last_address = address?;
+    if let Some(name) = name {
+        let port = launch.address.port();
+        launch
+            .advertise(name.strip_suffix(":0").map_or(name.clone(), |host| format!("{host}:{port}")))
+            .await?;
+    }
+    let peers = match entry {
+        Entry::Start(start) => return begin(launch, directory, start, stored?).await,
+        Entry::Bootstrap(peers) => peers,
+    };
+    let (stored, store) = (stored?, directory.record.store().0);
+    let search = Search::new(launch, &lobby, store, &peers)?;
+    if directory.record.place.is_some() || stored.is_some() {
+        search.relocate(names?.remove(&store).flatten()).await?;
+        let start = if stored.is_some() { Start::Join(peers.clone()) } else { Start::Existing };
+        let (directory, plan, joiner) = begin(launch, directory, start, stored).await?;
+        return Ok((directory, Plan { seeds: peers, ..plan }, joiner));
+    }
+    let charter = match search.decide().await? {
+        Decision::Found(charter) => charter,
+        Decision::Join(charter) => {
+            let note =
+                move || charter.map_or(Ok(()), |it| directory.record.set_charter(&it)).map(|()| directory);
+            let directory = launch.environment.blocking(note).await?;
+            return begin(launch, directory, Start::Join(peers), None).await;
+        }
+    };
+    tracing::info!("creating a cluster of {} nodes, because all of them were empty", charter.founders.len());
+    launch.engine.mark.check(ClusterId(u128::from_be_bytes(charter.cluster)))?;
+    let directory =
+        launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
+    let plan = Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true, former: Vec::new() };
+    Ok((directory, plan, None))
+}
+
+/// Creates or joins a cluster, unless that has happened.
+async fn begin(
+    launch: &Launch,
+    mut directory: Directory,
+    start: Start,
+    stored: Option<Joining>,
+) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
+    let Launch { options, environment, address, .. } = launch;
+    let (mark, address, place) = (launch.engine.mark, *address, directory.record.place);
+    let may_vote = options.asks_for_vote();
+    let has_data = stored.as_ref().map_or(place.is_some(), |joining| joining.has_data);
+    let is_joining = stored.is_some() || (place.is_none() && matches!(start, Start::Join(_)));
+    let mut former = Vec::new();
+    if stored.is_some() {
+        (directory, former) = environment.blocking(move || with_former_ids(directory)).await?;
+    }
+    let (seeds, wants_vote) = match (start, stored) {
+        // A repair has found the current members, and knows whether this node had a vote.
+        (Start::Join(seeds), _) if former.is_empty() => (seeds, may_vote),
+        (_, Some(joining)) => (joining.seeds, joining.wants_vote && may_vote),
+        (_, None) => (Vec::new(), false),
+    };
+    let joining = is_joining.then(|| Joining { seeds: seeds.clone(), wants_vote, has_data });
+    let network = launch.endpoint.ports().network.clone();
+    let joiner = joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, place));
+    if let Some(joiner) = &joiner {
+        let is_own = |seed: &String| {
+            parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == launch.name)
+        };
+        if place.is_none() && split_addresses(&seeds).iter().all(is_own) {
+            return Err(StartError::Refused("the only node that was given is this one".to_owned()));
+        }
+        directory = joiner.join(directory, mark, address, environment).await?;
+    } else if place.is_none() {
+        directory =
+            environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
+    }
+    if !former.is_empty() {
+        // They mean nothing if the node has ended up in another cluster.
+        (directory, former) = environment.blocking(move || with_former_ids(directory)).await?;
+    }
+    Ok((directory, Plan { seeds, wants_vote, joining, is_founding: false, former }, joiner))
+}
+
+fn with_former_ids(directory: Directory) -> Result<(Directory, Vec<NodeId>), StartError> {
+    let ids = StoredPeers::load(&directory.record)?.into_iter().flat_map(|peers| peers.ids).map(NodeId::new);
+    let former = ids.filter(|id| directory.record.place.is_none_or(|own| own.id != *id)).collect();
+    Ok((directory, former))
+}

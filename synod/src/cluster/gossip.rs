@@ -1,0 +1,52 @@
+//! The failure detector among the members of a cluster, on the node's port.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_membership::gossip::Options;
+use synod_tcp::{Progress, TcpTransport};
+
+use crate::base::error::StartError;
+use crate::net::endpoint::Channel;
+use crate::replica::connected::point_to;
+use crate::replica::launch::Launched;
+use crate::replica::probe::stay_introduced;
+use crate::standalone::members::Members;
+
+/// It probes one peer in each election timeout, and leaves when the node stops.
+pub(crate) async fn start(node: &Launched, metadata: Bytes) -> Result<Members, StartError> {
+    let group = Arc::clone(&node.group);
+    // Gossip stores nothing, so it has no progress to compare.
+    let mut tcp = node.tcp.clone();
+    tcp.progress = Some(Progress::default());
+    let network = TcpTransport::bind_on(node.ports.channel(Channel::Gossip), tcp).await?;
+    let (id, peers) = (group.place.id, network.peers());
+    let mut options = Options::new(id, group.incarnation, group.address);
+    (options.cluster, options.metadata, options.period) =
+        (group.place.cluster, metadata, group.election_timeout);
+    for (other, member) in group.members().iter().filter(|(other, _)| *other != id) {
+        point_to(&peers, other, member.address);
+        options.seeds.push(other);
+    }
+    node.lifecycle.spawn(stay_introduced(peers.clone(), group.election_timeout));
+    let members = Members::run(options, network, Box::new(peers.clone()), node.environment.is_simulated());
+
+    let (named, named_peers) = (Arc::clone(&group), peers.clone());
+    node.lifecycle.spawn(async move { named.changes.follow_names(&named_peers).await });
+    // Gossip can't tell anybody of a new address if all nodes have moved.
+    node.lifecycle.spawn(async move {
+        loop {
+            let version = group.changes.version();
+            for (other, member) in group.members().iter().filter(|(other, _)| *other != id) {
+                point_to(&peers, other, member.address);
+            }
+            let Some(()) = group.changes.changed(version).await else { return };
+        }
+    });
+    let (own, shutdown) = (members.subscribe(), node.lifecycle.shutdown.clone());
+    node.lifecycle.spawn_graceful(async move {
+        shutdown.cancelled().await;
+        own.leave().await;
+    });
+    Ok(members)
+}

@@ -1,0 +1,253 @@
+//! How a node becomes a member, and stays one.
+//!
+//! | Step | Stored before it | If the node restarts there |
+//! |---|---|---|
+//! | ask to be added as a learner | the seeds | It asks again. The store's id makes that idempotent |
+//! | catch up | the node's id | The same, so a node that was removed meanwhile gets a new id. Without a response, it keeps the old one |
+//! | replace its predecessors, ask for a vote | that it has caught up | It continues in the background |
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_membership::configuration::{Configuration, Seat};
+use synod_tcp::Network;
+use synod_transport::ids::{ClusterId, NodeId};
+use tokio::time::{sleep, timeout};
+
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::protocol::Mark;
+use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
+use crate::net::rpc::{Request, Response, Router, Rpc as _, until_final};
+use crate::replica::group::Group;
+use crate::replica::probe;
+use crate::storage::directory::Directory;
+use crate::storage::record::{Joining, Place, SharedRecord};
+
+/// After this many election timeouts without a leader, a node asks whether it was removed. The others don't always tell it.
+const LONELY_TIMEOUTS: u32 = 5;
+
+/// How long a node that has an id asks whether that is still valid, before it starts with it.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A node that asks a cluster for a place.
+pub(super) struct Joiner {
+    cluster: Router,
+    joining: Joining,
+}
+
+impl Joiner {
+    pub(crate) fn new(network: Arc<dyn Network>, joining: Joining, earlier: Option<Place>) -> Self {
+        Self {
+            cluster: Router::new(network, joining.seeds.clone(), earlier.map(|place| place.cluster)),
+            joining,
+        }
+    }
+
+    /// Waits until the node is a learner.
+    pub(crate) async fn join(
+        &self,
+        mut directory: Directory,
+        mark: Mark,
+        address: SocketAddr,
+        environment: &Environment,
+    ) -> Result<Directory, StartError> {
+        let request = Request::Join { store: directory.record.store().0, address };
+        let response = if directory.record.place.is_some() {
+            // It may have been promoted already, and then there may be no leader until it runs.
+            let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request)).await else {
+                return Ok(directory);
+            };
+            response?
+        } else {
+            // Nothing is stored before a cluster has answered, so that a wrong address has no consequences.
+            self.insist(&Request::Status).await?;
+            self.cluster.cluster().map_or(Ok(()), |cluster| mark.check(cluster))?;
+            let joining = self.joining.clone();
+            let prepare = move || {
+                directory.prepare_join()?;
+                directory.record.set_joining(Some(&joining))?;
+                Ok::<_, StartError>(directory)
+            };
+            directory = environment.blocking(prepare).await?;
+            self.insist(&request).await?
+        };
+        let Response::Joined { cluster, id } = response else {
+            return Err(StartError::Refused(format!("unexpected response: {response}")));
+        };
+        let place = Place { cluster: ClusterId(cluster), id: NodeId::new(id) };
+        let stored = environment.blocking(move || directory.set_place(place).map(|()| directory)).await;
+        if stored.is_err() {
+            self.withdraw(place.id).await;
+        }
+        stored
+    }
+
+    /// Leaves the cluster after the start has failed. The next start joins again.
+    pub(super) async fn withdraw(&self, id: NodeId) {
+        let response = until_final(&self.cluster, &Request::Remove { id: id.get() }, DEFAULT_TIMEOUT).await;
+        if !matches!(response, Response::Done(_)) {
+            tracing::warn!(
+                "this node is still learner {id} of the cluster; start it again, or remove it: {response}"
+            );
+        }
+    }
+
+    async fn insist(&self, request: &Request) -> Result<Response, StartError> {
+        let (mut retry, mut warned) = (Retry::forever(), Vec::new());
+        loop {
+            match self.cluster.request(request.clone()).await {
+                Response::Refused(why) | Response::Unsupported(why) | Response::Denied(why) => {
+                    return Err(StartError::Refused(why));
+                }
+                // It was removed while it moved, and will get a new id.
+                Response::Removed(_) => {}
+                response if !response.is_temporary() => return Ok(response),
+                response if warned.len() < 16 && !warned.contains(&response) => {
+                    tracing::warn!("can't join the cluster yet: {response}");
+                    warned.push(response);
+                }
+                _ => {}
+            }
+            retry.pause().await;
+        }
+    }
+}
+
+/// How a running node stays in touch with its cluster.
+pub(super) struct Contact {
+    pub(crate) group: Arc<Group>,
+    /// Has the seeds, in case all members that this node knows have moved.
+    pub(crate) router: Router,
+    pub(crate) wants_vote: bool,
+    /// Where the join is recorded, until it is finished.
+    pub(super) unfinished: Option<SharedRecord>,
+    /// The ids that it had before a repair. It may have had another address then.
+    pub(crate) former: Vec<NodeId>,
+    /// The autopilot replaces dead voters itself.
+    pub(super) has_autopilot: bool,
+}
+
+impl Contact {
+    /// Tells the cluster where this node is now, and finishes its join. Returns if the node has stopped, or stops it if it was removed.
+    pub(crate) async fn keep(mut self) {
+        let group = Arc::clone(&self.group);
+        if self.unfinished.is_some() {
+            // Its predecessor may be known by name only.
+            probe::round(&group, &self.router).await;
+        }
+        // What this node knows from its log may be outdated.
+        let mut is_confirmed = false;
+        loop {
+            let (version, members) = (group.changes.version(), group.members());
+            let me = members.get(group.place.id);
+            // If an operator demotes this node later, it doesn't ask again.
+            self.wants_vote &= me.is_none_or(|me| me.seat == Seat::Learner);
+            is_confirmed &= me.is_some_and(|me| me.address == group.address);
+            let Some(request) = self.next_request(&members, is_confirmed) else {
+                self.finish_join().await;
+                let Some(()) = self.until_lonely().await else { return };
+                is_confirmed = false;
+                continue;
+            };
+            match self.ask_everyone(&request).await {
+                Response::Done(_) if !is_confirmed && me.is_some_and(|me| me.address == group.address) => {
+                    is_confirmed = true;
+                    continue;
+                }
+                Response::Removed(why) => {
+                    tracing::error!("{why}");
+                    return group.end(why).await;
+                }
+                response => tracing::debug!("asked the cluster for {request:?}: {response}"),
+            }
+            if timeout(group.election_timeout / 2, group.changes.changed(version)).await == Ok(None) {
+                return;
+            }
+        }
+    }
+
+    fn next_request(&self, members: &Configuration, is_confirmed: bool) -> Option<Request> {
+        let id = self.group.place.id;
+        let announce = Request::Move { id: id.get(), store: self.group.store.0, address: self.group.address };
+        if !is_confirmed {
+            return Some(announce);
+        }
+        let former = || self.former.iter().copied().filter(|old| *old != id && members.get(*old).is_some());
+        if self.wants_vote {
+            let replace = |old: NodeId| Request::Replace { old: old.get(), new: id.get() };
+            return Some(
+                former().find(|old| members.votes(*old)).map_or(Request::Promote { id: id.get() }, replace),
+            );
+        }
+        let is_ghost =
+            |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
+        let ghost =
+            self.group.changes.predecessors(members, id).into_iter().chain(former()).find(is_ghost)?;
+        // Until a connection has failed, it may only be slow.
+        Some(
+            self.group
+                .changes
+                .peers
+                .last_error(ghost)
+                .map_or(announce, |_| Request::Remove { id: ghost.get() }),
+        )
+    }
+
+    /// If nobody leads, this tells every node, because they may have lost each other.
+    async fn ask_everyone(&self, request: &Request) -> Response {
+        let own = self.group.request(request.clone()).await;
+        if !own.is_temporary() {
+            return own;
+        }
+        self.router.set_members(self.group.others());
+        self.router.request_everywhere(request).await
+    }
+
+    async fn finish_join(&mut self) {
+        let Some(record) = self.unfinished.take() else { return };
+        if let Err(error) = record.with(|record| record.set_joining(None)).await {
+            tracing::warn!(%error, "cannot record that the join is finished; the next start will check it again");
+        }
+        tracing::info!("joined the cluster as node {}", self.group.place.id);
+        self.group.is_joined.send_replace(true);
+    }
+
+    /// Waits until this node hasn't heard from a leader for long, or is listed at another address. `None` if it has stopped.
+    async fn until_lonely(&self) -> Option<()> {
+        let (mut quiet, mut frames) = (0, 0);
+        while quiet < LONELY_TIMEOUTS {
+            sleep(self.group.election_timeout).await;
+            // A copy of this node may have announced itself before it was refused.
+            if self
+                .group
+                .members()
+                .get(self.group.place.id)
+                .is_some_and(|me| me.address != self.group.address)
+            {
+                return Some(());
+            }
+            let status = self.group.status.borrow();
+            // A learner starts no elections, so it keeps its leader however long that is silent.
+            let has_heard = std::mem::replace(&mut frames, status.counters.frames_in) != frames;
+            let has_leader = status.leader.is_some_and(|leader| leader == status.id || has_heard);
+            quiet = if has_leader { 0 } else { quiet + 1 };
+            if status.stopped {
+                return None;
+            }
+        }
+        Some(())
+    }
+}
+
+/// Does what the autopilot suggests, until the node stops.
+pub(crate) async fn follow_advice(group: Arc<Group>) {
+    while let Some(done) = group.changes.follow_advice().await {
+        match done {
+            Ok(()) => tracing::info!("changed the members"),
+            Err(error) => tracing::debug!("can't change the members yet: {error}"),
+        }
+        sleep(group.election_timeout / 2).await;
+    }
+}

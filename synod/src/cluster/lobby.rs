@@ -1,0 +1,95 @@
+//! Answers peers while a node has no cluster yet.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use async_trait::async_trait;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::base::environment::wall_time;
+use crate::net::endpoint::Ports;
+use crate::net::rpc::{Description, Request, Response, Rpc, Server, Stage, serve};
+use crate::services::permissions::authorize;
+use crate::storage::record::Book;
+
+/// Answers until it is dropped.
+pub(super) struct Lobby {
+    answers: Arc<Answers>,
+    _server: AbortOnDropHandle<()>,
+}
+
+struct Answers {
+    store: u64,
+    state: Mutex<State>,
+}
+
+struct State {
+    stage: Stage,
+    name: Option<String>,
+    /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
+    is_outdated: bool,
+}
+
+impl Lobby {
+    pub(crate) fn open(ports: &Ports, store: u64) -> Self {
+        let state = State { stage: Stage::Starting, name: None, is_outdated: false };
+        let answers = Arc::new(Answers { store, state: Mutex::new(state) });
+        let server = Server {
+            handler: answers.clone(),
+            authorize,
+            cluster: None,
+            members: Box::new(Vec::new),
+            max_command_bytes: 0,
+            shutdown: CancellationToken::new(),
+        };
+        Self { answers, _server: AbortOnDropHandle::new(tokio::spawn(serve(ports.clients(), server))) }
+    }
+
+    /// From now on, confirms that this node is empty.
+    pub(crate) fn confirm(&self, stage: Stage, name: Option<String>) {
+        let mut state = self.answers.lock();
+        (state.stage, state.name) = (stage, name);
+    }
+
+    pub(super) fn begin_round(&self) {
+        self.answers.lock().is_outdated = false;
+    }
+
+    /// Stops confirming, so that the node can act on what its round has found. Returns false if it must not: the first peer may create a cluster
+    /// on the strength of this node's answer, and the responses of the round may come from disks that are gone.
+    pub(super) fn decide(&self) -> bool {
+        let mut state = self.answers.lock();
+        if !state.is_outdated {
+            state.stage = Stage::Starting;
+        }
+        !state.is_outdated
+    }
+}
+
+impl Answers {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[async_trait]
+impl Rpc for Answers {
+    async fn request(&self, request: Request) -> Response {
+        let Request::Describe { store: caller, is_confirming, .. } = request else {
+            return Response::NotDone("this node is starting".to_owned());
+        };
+        let mut state = self.lock();
+        state.is_outdated |= is_confirming && caller != self.store;
+        let names = Book::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
+        let stage = state.stage.clone();
+        Response::Description(Box::new(Description {
+            store: self.store,
+            id: None,
+            connected: Vec::new(),
+            names,
+            time: wall_time(),
+            stage,
+            is_full: false,
+        }))
+    }
+}

@@ -1,0 +1,227 @@
+//! Heals a node whose files are damaged when it starts. `synod/spec/Repair.tla` specifies it.
+//!
+//! The node may have lost votes and acknowledgements, and can't tell which. So it never runs under its id again.
+//!
+//! | Step | If the node restarts after it |
+//! |---|---|
+//! | wait until a quorum confirms a leader, and answer peers with "starting" | Nothing has changed |
+//! | link all files into the quarantine | The same |
+//! | record a join | It is still damaged. From here on, the directory never counts as empty |
+//! | remove the log, the snapshot and the identity | It is still damaged, or it joins |
+//! | join under a new id, and replace the old one | See [`joining`](super::joining) |
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_tcp::Superseded;
+use synod_transport::ids::ClusterId;
+use synod_transport::store::StoreError;
+use synod_wal::WalError;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::lobby::Lobby;
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::net::rpc::{Charter, MemberStatus, Overview, Request, Response, Router, Rpc as _, Stage, Target};
+use crate::replica::introduction::store_verdict;
+use crate::replica::launch::Launch;
+use crate::replica::peers::{PEERS, StoredPeers};
+use crate::storage::copies::Lineage;
+use crate::storage::directory::{Directory, RESTORING, is_bad_sector};
+use crate::storage::record::{JOINING, Joining, Record};
+use crate::storage::{Location, MAX_INCIDENTS};
+
+/// The pause between two attempts to reach the cluster.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How long one attempt may take.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that still waits after this time says why, and does so again after six times as long.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
+
+/// A locked data directory that is damaged, and belongs to a cluster with other voters.
+pub(super) struct Repair {
+    damage: StartError,
+    location: Location,
+    /// The records that are intact.
+    record: Record,
+    peers: StoredPeers,
+}
+
+/// A cluster that works without this node.
+struct Source {
+    overview: Overview,
+    charter: Option<Charter>,
+}
+
+enum Found {
+    Source(Source),
+    /// The directory is a copy of the node that runs there.
+    Original(SocketAddr),
+}
+
+impl Repair {
+    /// Returns the error again unless it is damage that peers may heal. `seeds` are the other nodes that the program has named. This blocks.
+    pub(crate) fn after(
+        damage: StartError,
+        location: Location,
+        seeds: Vec<String>,
+        environment: &Environment,
+    ) -> Result<Self, StartError> {
+        use StartError::{Files, IdentityLost, LogLost, SnapshotLost, Store};
+        if !matches!(
+            damage,
+            Files(WalError::Corrupt(_))
+                | Store(StoreError::Damaged(_))
+                | IdentityLost
+                | LogLost
+                | SnapshotLost
+        ) && !is_bad_sector(&damage)
+        {
+            return Err(damage);
+        }
+        let record = Record::load(location.salvage()?, None, environment)?;
+        let own = record.place.map(|place| StoredPeers {
+            cluster: place.cluster.0,
+            store: record.store().0,
+            ids: vec![place.id.get()],
+            ..StoredPeers::default()
+        });
+        let Some(mut peers) = StoredPeers::load(&record)?.or(own) else { return Err(damage) };
+        peers.ids.extend(record.place.map(|place| place.id.get()).filter(|id| !peers.ids.contains(id)));
+        peers.others.extend(seeds);
+        peers.others.extend(record.joining()?.into_iter().flat_map(|joining| joining.seeds));
+        let is_restoring = record.identity.state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty());
+        let is_refused = record.is_outdated()? || Lineage::load(&record.identity)?.is_copy();
+        if peers.is_only_voter || peers.others.is_empty() || is_restoring || is_refused {
+            return Err(damage);
+        }
+        Ok(Self { damage, location, record, peers })
+    }
+
+    /// Returns an empty directory that is about to join.
+    pub(crate) async fn run(mut self, launch: &Launch) -> Result<Directory, StartError> {
+        let cluster = ClusterId(self.peers.cluster);
+        launch.engine.mark.check(cluster)?;
+        tracing::error!("{}; repairing this node from its peers", self.damage);
+        let _lobby = Lobby::open(launch.endpoint.ports(), self.peers.store);
+        let network = Arc::clone(&launch.endpoint.ports().network);
+        let router = Router::new(network, self.peers.others.clone(), Some(cluster));
+        let mut warn_at = Instant::now() + WARNING_DELAY;
+        let source = loop {
+            let attempt = find_source(&router, &self.peers, &self.location, &launch.environment);
+            match timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(no_quorum("no response"))) {
+                Ok(Found::Source(source)) => break source,
+                Ok(Found::Original(at)) => {
+                    let refuse = move || store_verdict(&mut self.record, Superseded::Running(at));
+                    return Err(launch.environment.blocking(refuse).await?);
+                }
+                Err(why) if Instant::now() >= warn_at => {
+                    warn_at = Instant::now() + WARNING_DELAY * 6;
+                    tracing::warn!(
+                        "waiting to repair this node, whose files stay as they are: {why}. The damage: {}",
+                        self.damage
+                    );
+                }
+                Err(_) => {}
+            }
+            sleep(PAUSE).await;
+        };
+        if !source.overview.members.iter().any(|member| self.peers.ids.contains(&member.id)) {
+            tracing::error!("this node isn't repaired, because it was removed from the cluster");
+            return Err(self.damage);
+        }
+        let environment = launch.environment.clone();
+        launch.environment.blocking(move || self.set_aside(source, environment)).await
+    }
+
+    fn set_aside(self, source: Source, environment: Environment) -> Result<Directory, StartError> {
+        let Self { location, mut record, mut peers, .. } = self;
+        let failed = |error| StoreError::Fatal(format!("cannot set the damaged files aside: {error}"));
+        let (own, others): (Vec<_>, Vec<_>) =
+            source.overview.members.iter().partition(|member| peers.ids.contains(&member.id));
+        let name = record.names()?.remove(&peers.store).flatten();
+        let name = name.or_else(|| own.iter().find_map(|member| member.name.clone()));
+        let wants_vote =
+            own.iter().any(|member| member.votes) || record.joining()?.is_some_and(|it| it.wants_vote);
+        peers.ids = own.iter().map(|member| member.id).collect();
+        peers.others = others.iter().map(|member| target(member).to_string()).collect();
+
+        let kept = location.keep_all().map_err(failed)?;
+        peers.save(&mut record)?;
+        let joining = Joining { seeds: peers.others, wants_vote, has_data: false };
+        record.set_joining(Some(&joining))?;
+        location.clear(&[PEERS, JOINING]).map_err(failed)?;
+        tracing::warn!("this node's files are kept in {}; it joins under a new id", kept.display());
+
+        drop(record);
+        let mut directory = Directory::open(location.into_storage(), environment)?;
+        let store = directory.record.store().0;
+        directory.record.set_names([(store, name)].into())?;
+        source.charter.map_or(Ok(()), |charter| directory.record.set_charter(&charter))?;
+        Ok(directory)
+    }
+}
+
+/// One attempt. The error says what the node waits for.
+async fn find_source(
+    router: &Router,
+    own: &StoredPeers,
+    location: &Location,
+    environment: &Environment,
+) -> Result<Found, String> {
+    // A linearizable read needs a quorum, even if the application then refuses the query.
+    match router.request(Request::Query(Bytes::new())).await {
+        Response::Done(_) | Response::Refused(_) => {}
+        response => return Err(no_quorum(response)),
+    }
+    let overview = match router.request(Request::Overview).await {
+        Response::Overview(overview) => overview,
+        response => return Err(no_quorum(response)),
+    };
+    if let Some(original) = find_original(router, &overview, &own.ids).await {
+        return Ok(Found::Original(original));
+    }
+    let leader = overview.members.iter().find(|it| it.id == overview.leader);
+    let charter =
+        match router.request_to(&target(leader.ok_or("the leader is leaving")?), Request::DESCRIBE).await {
+            Response::Description(leader) if leader.connected.contains(&own.store) => {
+                return Err(
+                    "the leader is connected to this node's data directory, so this may be a copy".to_owned()
+                );
+            }
+            Response::Description(leader) => match leader.stage {
+                Stage::Member { charter, .. } => charter,
+                _ => return Err(no_quorum("the leader is restarting")),
+            },
+            Response::Unsupported(_) => None,
+            response => return Err(no_quorum(response)),
+        };
+    let location = location.clone();
+    match environment.blocking(move || location.incidents()).await {
+        Ok(..MAX_INCIDENTS) => Ok(Found::Source(Source { overview, charter })),
+        Ok(count) => Err(format!("`damaged` in the data directory holds {count} incidents; delete them")),
+        Err(error) => Err(format!("cannot list `damaged` in the data directory: {error}")),
+    }
+}
+
+/// Where a process runs with one of these ids. Copying the files of a running node can easily look like damage.
+async fn find_original(router: &Router, overview: &Overview, ids: &[u64]) -> Option<SocketAddr> {
+    for member in overview.members.iter().filter(|member| ids.contains(&member.id)) {
+        // A node that waits for its repair answers without an id.
+        let response = router.request_to(&target(member), Request::DESCRIBE).await;
+        if matches!(response, Response::Description(it) if it.id == Some(member.id)) {
+            return Some(member.address);
+        }
+    }
+    None
+}
+
+fn no_quorum(why: impl std::fmt::Display) -> String {
+    format!("no quorum of intact nodes is reachable ({why})")
+}
+
+fn target(member: &MemberStatus) -> Target {
+    Target::new(member.address, member.name())
+}

@@ -1,0 +1,37 @@
+//! A node that answers requests, whatever the type of its service.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use synod_tcp::Network;
+
+use crate::net::rpc::Link;
+use crate::replica::group::Group;
+use crate::replica::lifecycle::Lifecycle;
+
+/// A [`Node`](crate::Node) without its type parameter. The node stops when all clones and clients are dropped.
+#[derive(Clone)]
+pub(crate) struct RunningNode {
+    pub(crate) group: Arc<Group>,
+    pub(crate) link: Link,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) network: Arc<dyn Network>,
+    #[cfg(feature = "membership")]
+    pub(crate) gossip: Option<Arc<crate::standalone::members::Members>>,
+}
+
+impl RunningNode {
+    /// See [`Node::stop`](crate::Node::stop).
+    pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.lifecycle.drain().await;
+            if self.group.require_leader().is_ok() {
+                if let Err(error) = self.group.changes.transfer(None).await {
+                    tracing::debug!("nobody has taken over the leadership: {error}");
+                }
+            }
+            self.group.handle.stop().await;
+            self.lifecycle.stopped().await;
+        })
+    }
+}

@@ -1,0 +1,142 @@
+//! Connects a node to its callers: those on the network, and those in this process.
+
+use std::any::Any;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+
+use crate::net::rpc::{Link, Request, Response, Router, Rpc, Server, Target, serve};
+use crate::replica::group::Group;
+use crate::replica::launch::Launched;
+use crate::replica::lifecycle::{Gate, Lifecycle};
+use crate::services::permissions::authorize;
+
+/// Begins to answer remote callers with this handler, and returns the link for local ones.
+pub(crate) fn open(node: &Launched, handler: Arc<dyn Rpc>) -> Link {
+    let Launched { group, lifecycle, options, ports, .. } = node;
+    let (gate, roster) = (Arc::clone(&lifecycle.gate), Arc::clone(group));
+    let server = Server {
+        handler: Arc::new(Gated { handler: Arc::clone(&handler), group: Arc::clone(group), gate }),
+        authorize,
+        cluster: Some(group.place.cluster),
+        members: Box::new(move || roster.changes.roster()),
+        max_command_bytes: options.driver.max_frame_bytes,
+        shutdown: lifecycle.shutdown.clone(),
+    };
+    lifecycle.spawn_graceful(serve(ports.clients(), server));
+    let router = Router::new(Arc::clone(&ports.network), Vec::new(), Some(group.place.cluster));
+    let local = Local { handler, group: Arc::clone(group), router, lifecycle: Arc::clone(lifecycle) };
+    Link::new(Arc::new(local), node.environment.clone())
+}
+
+/// Lets a node that stops answer the open requests first.
+struct Gated {
+    handler: Arc<dyn Rpc>,
+    group: Arc<Group>,
+    gate: Arc<Gate>,
+}
+
+impl Gated {
+    /// A client elsewhere may reach the leader only by its name.
+    fn redirect(&self, address: SocketAddr) -> Response {
+        let leader = self.group.status.borrow().leader;
+        match leader.and_then(|id| self.group.changes.locate(id)) {
+            Some((address, Some(name))) => Response::RedirectByName(address, name),
+            _ => Response::Redirect(address),
+        }
+    }
+}
+
+#[async_trait]
+impl Rpc for Gated {
+    async fn request(&self, request: Request) -> Response {
+        // Long polls would delay the stop, and leases must be renewed until the leadership is handed over.
+        let (inner, is_default) =
+            if let Request::InGroup(_, inner) = &request { (&**inner, false) } else { (&request, true) };
+        let is_counted = !matches!(inner, Request::Watch { .. } | Request::Locks(_));
+        match is_counted.then(|| self.gate.enter()).transpose() {
+            Ok(_open) => match self.handler.request(request).await {
+                Response::Redirect(leader) if is_default => self.redirect(leader),
+                response => response,
+            },
+            Err(why) => Response::NotDone(why),
+        }
+    }
+}
+
+/// The cluster of a node in this process. All requests that it forwards share one connection, so they travel in batches.
+struct Local {
+    handler: Arc<dyn Rpc>,
+    group: Arc<Group>,
+    router: Router,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Local {
+    async fn send_to(&self, node: &Target, request: Request) -> Response {
+        let response = self.router.request_to(node, request).await;
+        let own = || {
+            self.group.changes.locate(self.group.place.id).map(|(at, name)| Target::new(at, name.as_deref()))
+        };
+        match response.target() {
+            // The next attempt needs no connection.
+            Some(next) if Some(&next) == own().as_ref() => {
+                Response::NotDone("the leader has changed".to_owned())
+            }
+            _ => response,
+        }
+    }
+
+    async fn forward(&self, leader: SocketAddr, request: Request) -> Response {
+        match self.router.request_at(leader, request).await {
+            // This node will hear of the new leader, too.
+            Response::Redirect(_) | Response::RedirectByName(..) => {
+                Response::NotDone("the leader has changed".to_owned())
+            }
+            response => response,
+        }
+    }
+}
+
+#[async_trait]
+impl Rpc for Local {
+    async fn request(&self, request: Request) -> Response {
+        // Leases are renewed while the node drains, so they don't pass the gate.
+        if matches!(request, Request::Locks(_)) && self.lifecycle.shutdown.is_cancelled() {
+            return Response::Refused("the node has stopped".to_owned());
+        }
+        // Commands are many, and a follower has nothing to check in them.
+        let redirect =
+            matches!(request, Request::Call(_)).then(|| self.group.require_leader().err()).flatten();
+        let own = match redirect {
+            Some(response) => response,
+            None => self.handler.request(request.clone()).await,
+        };
+        match own {
+            Response::Redirect(leader) => self.forward(leader, request).await,
+            own @ (Response::NotDone(_) | Response::Missed(_))
+                if matches!(request, Request::Watch { .. }) =>
+            {
+                self.router.set_members(self.group.others());
+                match self.router.request(request).await {
+                    response @ (Response::Done(_) | Response::Missed(_)) => response,
+                    _ => own,
+                }
+            }
+            response => response,
+        }
+    }
+
+    fn request_via<'a>(&'a self, node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
+        match node {
+            None => self.handler.request(request),
+            Some(node) => Box::pin(self.send_to(node, request)),
+        }
+    }
+
+    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
+        Ok(Some(self.lifecycle.gate.enter()?))
+    }
+}

@@ -1,0 +1,226 @@
+//! What a [`NodeBuilder`](crate::NodeBuilder) has collected. This checks it, opens the data directory, and binds the port.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use synod_service::internal::Feed;
+use synod_service::{App, Replica, StoreError};
+use synod_tcp::{Network, Tcp, parse_address, split_addresses};
+
+use super::entry::{Entry, Start};
+use super::repair::Repair;
+use super::running::RunningNode;
+use super::startup::{Extras, Found, Startup};
+use crate::address::resolve_all;
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::options::NodeOptions;
+use crate::base::protocol::Protocol;
+use crate::replica::erased::{AnyService, AppType};
+use crate::replica::launch::{Engine, Launch};
+use crate::services::backup::error::BackupError;
+use crate::services::backup::restore::restore_with;
+use crate::services::builtin::Builtins;
+use crate::storage::Storage;
+use crate::storage::directory::{Directory, Recovered};
+
+/// Everything that a node is started with, except for its application.
+pub(crate) struct NodeSpec {
+    pub(crate) storage: Storage,
+    pub(crate) options: NodeOptions,
+    /// Takes the place of `options.address` once it is resolved.
+    pub(crate) listen: Option<String>,
+    pub(crate) advertise: Option<String>,
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) environment: Environment,
+    pub(crate) engine: Option<Engine>,
+    pub(crate) skipped: Vec<u64>,
+    pub(crate) extras: Extras,
+    /// Whether an option without effect is an error. Programs of earlier releases get a warning.
+    pub(crate) is_strict: bool,
+}
+
+/// An application of any type, before it is wrapped in a [`Replica`].
+pub(crate) struct AnyApp {
+    app_type: AppType,
+    wrap: Box<Wrap>,
+}
+
+/// Takes the built-in services and the entries to skip. It blocks if the application has a database.
+type Wrap = dyn FnOnce(Builtins, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send;
+
+impl AnyApp {
+    pub(crate) fn new<A: App>(app: A) -> Self {
+        let wrap = move |builtins: Builtins, skipped: Vec<u64>| {
+            let replica =
+                skipped.into_iter().fold(Replica::new(app)?.with_extension(builtins)?, Replica::skip);
+            let feed = replica.feed();
+            Ok((AnyService::new(replica), feed))
+        };
+        Self { app_type: AppType::of::<A>(), wrap: Box::new(wrap) }
+    }
+}
+
+impl NodeSpec {
+    pub(crate) fn new(storage: Storage) -> Self {
+        Self {
+            storage,
+            options: NodeOptions::new(SocketAddr::from(([127, 0, 0, 1], 7000))),
+            listen: None,
+            advertise: None,
+            network: Arc::new(Tcp::default()),
+            environment: Environment::default(),
+            engine: None,
+            skipped: Vec::new(),
+            extras: Extras::default(),
+            is_strict: true,
+        }
+    }
+
+    pub(crate) fn start(
+        self,
+        app: AnyApp,
+        entry: Entry,
+    ) -> BoxFuture<'static, Result<RunningNode, StartError>> {
+        Box::pin(async move {
+            let directory = self.storage.directory().map(Path::to_owned);
+            self.run(app, entry)
+                .await
+                .map_err(|error| crate::replica::space::explain(error, directory.as_deref()))
+        })
+    }
+
+    pub(crate) fn recover(mut self, app: AnyApp) -> BoxFuture<'static, Result<Recovered, StartError>> {
+        Box::pin(async move {
+            // With a name, the node tells the cluster its address at the next start.
+            if self.prepare().await?.is_none() {
+                self.check_reachable()?;
+            }
+            let Self { storage, options, environment, skipped, .. } = self;
+            let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
+            let recover = move || {
+                let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
+                let (replica, _) = (app.wrap)(Builtins::default(), skipped)?;
+                directory.recover(replica, address)
+            };
+            environment.blocking(recover).await
+        })
+    }
+
+    pub(crate) fn restore(self, backup: PathBuf) -> BoxFuture<'static, Result<Recovered, BackupError>> {
+        let Self { storage, environment, .. } = self;
+        let inner = environment.clone();
+        let restore = move || restore_with(&backup, storage, inner, &mut |_, _| ());
+        Box::pin(async move { environment.blocking(restore).await })
+    }
+
+    async fn run(mut self, app: AnyApp, entry: Entry) -> Result<RunningNode, StartError> {
+        let name = self.prepare().await?;
+        if name.is_none() && !matches!(entry, Entry::Bootstrap(_)) {
+            self.check_reachable()?;
+        }
+        if matches!(&entry, Entry::Start(Start::Join(seeds)) if split_addresses(seeds).is_empty()) {
+            return Err(StartError::Refused("no node of the cluster was given".to_owned()));
+        }
+        let Self { storage, options, network, environment, engine, skipped, extras, .. } = self;
+        let (must_exist, seeds) = (matches!(entry, Entry::Start(Start::Existing)), entry.seeds());
+        let (AnyApp { app_type, wrap }, inner, builtins) = (app, environment.clone(), extras.builtins());
+        let open = move || {
+            Ok::<_, StartError>((find(storage, must_exist, seeds, &inner)?, wrap(builtins, skipped)?))
+        };
+        let (found, (replica, feed)) = environment.blocking(open).await?;
+        let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
+        let launch = Launch::bind(network, engine, options, environment).await?;
+        Box::pin(Startup { launch, found, replica, app_type, feed, extras }.run(name, entry)).await
+    }
+
+    /// Checks the options, and resolves the address to listen on. Returns the node's host name, if it has one.
+    async fn prepare(&mut self) -> Result<Option<String>, StartError> {
+        if self.engine.is_some() && self.options.protocol != Protocol::default() {
+            return Err(StartError::Option("`protocol` has no effect together with `replicated_log`"));
+        }
+        self.extras.check()?;
+        self.options.groups.check().map_err(StartError::Option)?;
+        for why in self.options.ineffective(false) {
+            if self.is_strict {
+                return Err(StartError::Option(why));
+            }
+            tracing::warn!("{why}");
+        }
+        let mut is_own_name = false;
+        if let Some(name) = &self.listen {
+            let found = local_address(&*self.network, name).await;
+            (self.options.address, is_own_name) =
+                found.ok_or_else(|| StartError::Address(format!("{name:?}")))?;
+        }
+        let advertised = match (&self.advertise, self.options.advertise) {
+            (Some(_), Some(_)) => return Err(StartError::Option("the node has two advertised addresses")),
+            (Some(name), None) => name,
+            (None, None) if !self.options.address.ip().is_unspecified() => {
+                let name = self.listen.as_deref().and_then(|name| parse_address(name).ok());
+                return Ok(name.filter(|name| is_own_name && name.parse::<SocketAddr>().is_err()));
+            }
+            (None, _) => {
+                return self.options.advertise.map_or(Ok(()), |_| self.check_reachable()).map(|()| None);
+            }
+        };
+        let name = parse_address(advertised).map_err(StartError::InvalidAddress)?;
+        self.options.advertise = name.parse().ok();
+        match self.options.advertise {
+            Some(_) => self.check_reachable().map(|()| None),
+            None => Ok(Some(name)),
+        }
+    }
+
+    fn check_reachable(&self) -> Result<(), StartError> {
+        let here = self.options.advertise.unwrap_or(self.options.address);
+        if here.ip().is_unspecified() { Err(StartError::Unspecified(here)) } else { Ok(()) }
+    }
+}
+
+/// The first record that belongs to this host, and whether the name seems to have no other hosts.
+async fn local_address(network: &dyn Network, name: &str) -> Option<(SocketAddr, bool)> {
+    let found = resolve_all(network, name).await.ok()?;
+    let is_alone = |own: &SocketAddr| found.iter().all(|it| it == own || it.is_ipv4() != own.is_ipv4());
+    for address in found.iter().filter(|_| found.len() > 1) {
+        if network.listen(SocketAddr::new(address.ip(), 0)).await.is_ok() {
+            return Some((*address, is_alone(address)));
+        }
+    }
+    found.first().map(|address| (*address, is_alone(address)))
+}
+
+/// Opens the directory of a node that starts.
+fn find(
+    storage: Storage,
+    must_exist: bool,
+    seeds: Vec<String>,
+    environment: &Environment,
+) -> Result<Found, StartError> {
+    let Some(location) = storage.repairable()? else {
+        return open(storage, must_exist, |it| Directory::open(it, environment.clone())).map(Found::Intact);
+    };
+    match open(storage, must_exist, |_| Directory::open_verified(&location, environment.clone())) {
+        Ok(directory) => Ok(Found::Intact(directory)),
+        Err(error) => Repair::after(error, location, seeds, environment).map(Found::Damaged),
+    }
+}
+
+fn open(
+    storage: Storage,
+    must_exist: bool,
+    open: impl FnOnce(Storage) -> Result<Directory, StartError>,
+) -> Result<Directory, StartError> {
+    let path = storage.directory().map(Path::to_owned);
+    let missing = || StartError::Missing(path.clone().unwrap_or_else(|| "the `MemoryStorage`".into()));
+    if must_exist && path.as_ref().is_some_and(|path| !path.exists()) {
+        return Err(missing());
+    }
+    let directory = open(storage)?;
+    if must_exist && directory.record.place.is_none() && directory.record.joining()?.is_none() {
+        return Err(missing());
+    }
+    Ok(directory)
+}

@@ -1,0 +1,330 @@
+//! From a locked directory and an open port to a node that answers requests.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use synod_node::Consistency;
+use synod_service::Format;
+use synod_service::internal::Feed;
+use synod_tcp::Tcp;
+
+use super::entry::{Entry, Plan, enter};
+use super::joining::{Contact, follow_advice};
+use super::repair::Repair;
+use super::running::RunningNode;
+use super::serve;
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::message::catalog::check_name;
+use crate::base::options::NodeOptions;
+use crate::base::retry::Retry;
+use crate::net::rpc::{Request, Response, Router, Rpc, until_final};
+use crate::replica::erased::{AnyService, AppType, migration};
+use crate::replica::launch::{Engine, Launch, Launched};
+use crate::replica::probe;
+use crate::services::backup::restore::take_address;
+use crate::services::backup::server::BackupServer;
+use crate::services::builtin::Builtins;
+use crate::services::dispatch::{Services, compare_states, count_sessions, guard_watches};
+use crate::services::groups::hosting::{GroupServer, Hosting};
+use crate::services::locks::server::LockServer;
+use crate::services::shared_log::SharedLog;
+use crate::storage::directory::Directory;
+use crate::storage::record::Joining;
+
+/// For how many election timeouts a new node waits for its vote. It may need an operator, for example if a voter is dead.
+const VOTE_TIMEOUTS: u32 = 4;
+
+/// What a node runs only if it is asked to.
+#[derive(Default)]
+pub(crate) struct Extras {
+    /// The node's metadata.
+    #[cfg(feature = "membership")]
+    pub(crate) gossip: Option<bytes::Bytes>,
+    pub(crate) groups: Option<Hosting>,
+}
+
+impl Extras {
+    pub(crate) fn check(&self) -> Result<(), StartError> {
+        #[cfg(feature = "membership")]
+        if self.gossip.as_ref().is_some_and(|it| it.len() > synod_membership::gossip::MAX_METADATA) {
+            return Err(StartError::Option("the metadata for `gossip` is longer than 512 bytes"));
+        }
+        if self.groups.iter().flat_map(|it| it.kinds.keys()).any(|kind| check_name(kind).is_err()) {
+            return Err(StartError::Option("a kind of group has 1 to 255 bytes, and no control characters"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn builtins(&self) -> Builtins {
+        Builtins::new(self.groups.as_ref().map(|it| Arc::clone(&it.catalog)))
+    }
+}
+
+/// What a data directory has turned out to be.
+pub(super) enum Found {
+    Intact(Directory),
+    Damaged(Repair),
+}
+
+/// The start of a node with an application.
+pub(super) struct Startup {
+    pub(crate) launch: Launch,
+    pub(crate) found: Found,
+    pub(crate) replica: AnyService,
+    pub(super) app_type: AppType,
+    pub(crate) feed: Feed,
+    pub(crate) extras: Extras,
+}
+
+impl Startup {
+    pub(crate) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
+        let Self { mut launch, found, replica, app_type, feed, extras } = self;
+        let entered = async {
+            let directory = match found {
+                Found::Intact(directory) => directory,
+                Found::Damaged(repair) => repair.run(&launch).await?,
+            };
+            enter(&mut launch, directory, name, entry).await
+        };
+        let (directory, plan, joiner) = match entered.await {
+            Ok(entered) => entered,
+            Err(error) => {
+                launch.endpoint.close().await;
+                return Err(error);
+            }
+        };
+        let place = directory.record.place;
+        let started = match launch.run(directory, replica).await {
+            Ok(launched) => or_stop(&launched, complete(&launched, app_type, feed, plan, extras)).await,
+            Err(error) => Err(error),
+        };
+        // A copy would remove the original.
+        let joiner = joiner.filter(|_| !matches!(started, Err(StartError::Copy(_))));
+        if let Some((joiner, place)) = joiner.zip(place).filter(|_| started.is_err()) {
+            joiner.withdraw(place.id).await;
+        }
+        started
+    }
+}
+
+/// Starts a node that has no application, and does nothing about its membership.
+pub(crate) fn bare(
+    directory: Directory,
+    service: AnyService,
+    options: NodeOptions,
+) -> BoxFuture<'static, Result<RunningNode, StartError>> {
+    Box::pin(async move {
+        for why in options.ineffective(true) {
+            tracing::warn!("{why}");
+        }
+        directory.record.place.ok_or(StartError::New)?;
+        let engine = Engine::of(options.protocol);
+        let launch = Launch::bind(Arc::new(Tcp::default()), engine, options, Environment::default()).await?;
+        let node = launch.run(directory, service).await?;
+        let started = async {
+            restored(&node).await?;
+            Ok(expose(&node, node.group.clone(), Vec::new()))
+        };
+        or_stop(&node, started).await
+    })
+}
+
+async fn complete(
+    node: &Launched,
+    app_type: AppType,
+    feed: Feed,
+    plan: Plan,
+    extras: Extras,
+) -> Result<RunningNode, StartError> {
+    let Launched { group, lifecycle, options, environment, .. } = node;
+    restored(node).await?;
+    let members = group.members();
+    // The first snapshot can list several members, and only one of them will lead.
+    if node.is_unused && options.format == Format::Cbor && members.iter().count() == 1 {
+        let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
+        until(node, migrate).await.map_err(StartError::Failed)?;
+    }
+    let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
+    let groups = match extras.groups {
+        Some(hosting) => Some(host_groups(node, hosting, &log, &plan).await?),
+        None => require_no_groups(node, app_type).await.map(|()| None)?,
+    };
+    let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
+    let registered = registered.map(GroupServer::registered);
+    let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
+    let (backups, released) =
+        BackupServer::new(group.place.cluster, environment.clone(), lifecycle.shutdown.clone());
+    lifecycle.spawn_graceful(released);
+    let services = Services {
+        group: Arc::clone(group),
+        log: Arc::clone(&log),
+        locks,
+        backups,
+        groups,
+        feed: feed.clone(),
+        environment: environment.clone(),
+    };
+    group.is_joined.send_replace(plan.joining.is_none());
+    let started = expose(node, Arc::new(services), plan.seeds.clone());
+    lifecycle.spawn(grantor);
+    lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
+    lifecycle.spawn(guard_watches(Arc::clone(group), feed));
+    lifecycle.spawn(count_sessions(log));
+    settle(node, &*started.link.rpc, plan).await?;
+    if let Some(registered) = registered {
+        // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
+        drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
+    }
+    #[cfg(feature = "membership")]
+    if let Some(metadata) = extras.gossip {
+        return Ok(RunningNode {
+            gossip: Some(Arc::new(super::gossip::start(node, metadata).await?)),
+            ..started
+        });
+    }
+    Ok(started)
+}
+
+async fn host_groups(
+    node: &Launched,
+    hosting: Hosting,
+    log: &Arc<SharedLog>,
+    plan: &Plan,
+) -> Result<GroupServer, StartError> {
+    // Only the catalog can tell whether a node on its own has lost groups, or was recovered.
+    if is_alone(node) {
+        let is_current = async || {
+            let read = node.group.handle.read(Consistency::Linearizable, |_| ()).await;
+            read.is_ok() && node.group.require_leader().is_ok()
+        };
+        until(node, is_current).await.map_err(StartError::Failed)?;
+    }
+    hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
+}
+
+/// Only the first start of a recovered or restored node can take over its groups.
+async fn require_no_groups(node: &Launched, app_type: AppType) -> Result<(), StartError> {
+    let cluster = node.group.place.cluster.0;
+    let awaits_recovery = move |service: &AnyService| {
+        let catalog = (app_type.replica)(service).and_then(Builtins::of).map(Builtins::catalog);
+        catalog.is_some_and(|it| !it.groups.is_empty() && it.cluster != cluster)
+    };
+    match node.group.handle.read(Consistency::Stale, awaits_recovery).await {
+        Ok(true) => {
+            Err(StartError::Option("the recovered cluster has groups; add their kinds with `group_kind`"))
+        }
+        Ok(false) => Ok(()),
+        Err(_) => Err(StartError::Failed(stop(node).await)),
+    }
+}
+
+fn is_alone(node: &Launched) -> bool {
+    let members = node.group.members();
+    members.ids().len() == 1 && members.votes(node.group.place.id)
+}
+
+/// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
+async fn settle(node: &Launched, cluster: &dyn Rpc, plan: Plan) -> Result<(), StartError> {
+    let Launched { group, lifecycle, options, ports, .. } = node;
+    let (id, members) = (group.place.id, group.members());
+    let contact = |wants_vote, unfinished| Contact {
+        group: Arc::clone(group),
+        router: Router::new(Arc::clone(&ports.network), plan.seeds.clone(), Some(group.place.cluster)),
+        wants_vote,
+        unfinished,
+        former: plan.former.clone(),
+        has_autopilot: options.autopilot.is_some(),
+    };
+    let is_current = || async { group.handle.read(Consistency::Linearizable, |_| ()).await.is_ok() };
+    let joining = plan.joining.clone().filter(|joining| !joining.has_data);
+    if joining.is_some() || plan.is_founding {
+        let caught_up = tokio::select! {
+            biased;
+            caught_up = until(node, is_current) => caught_up,
+            () = contact(false, None).keep() => Err(stop(node).await),
+        };
+        caught_up.map_err(StartError::Refused)?;
+    } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
+        // The only voter needs nobody else, so it can be as ready as after its first start.
+        // With Multi-Paxos, a read can succeed before the node leads.
+        until(node, || async { group.require_leader().is_ok() }).await.map_err(StartError::Failed)?;
+        until(node, is_current).await.map_err(StartError::Failed)?;
+        until(node, || take_address(group)).await.map_err(StartError::Failed)?;
+    }
+    let is_new = joining.is_some();
+    if let Some(joining) = joining {
+        node.record
+            .with(move |record| record.set_joining(Some(&Joining { has_data: true, ..joining })))
+            .await?;
+    }
+    lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
+    if is_new && plan.wants_vote {
+        let (mut is_joined, limit) = (group.is_joined.subscribe(), group.election_timeout * VOTE_TIMEOUTS);
+        let promoted = tokio::time::timeout(limit, async {
+            drop(is_joined.wait_for(|is_joined| *is_joined).await);
+            // This changes nothing, and returns once the configuration is committed.
+            until_final(cluster, &Request::Promote { id: id.get() }, limit).await
+        });
+        if !matches!(promoted.await, Ok(Response::Done(_))) {
+            tracing::warn!("node {id} has no vote yet, and keeps asking for one");
+        }
+    }
+    Ok(())
+}
+
+/// Begins to answer requests.
+fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> RunningNode {
+    let Launched { group, lifecycle, ports, .. } = node;
+    if node.options.autopilot.is_some() {
+        lifecycle.spawn(follow_advice(Arc::clone(group)));
+    }
+    let router = Router::new(Arc::clone(&ports.network), seeds, Some(group.place.cluster));
+    lifecycle.spawn(probe::keep(Arc::clone(group), router));
+    RunningNode {
+        link: serve::open(node, handler),
+        group: Arc::clone(group),
+        lifecycle: Arc::clone(lifecycle),
+        network: Arc::clone(&ports.network),
+        #[cfg(feature = "membership")]
+        gossip: None,
+    }
+}
+
+/// The driver restores the service from the latest snapshot before it runs any read.
+async fn restored(node: &Launched) -> Result<(), StartError> {
+    match node.group.handle.read(Consistency::Stale, |_| ()).await {
+        Ok(()) => Ok(()),
+        Err(_) => Err(StartError::Failed(stop(node).await)),
+    }
+}
+
+/// Retries until there is a success. The error is the reason why the node has stopped.
+async fn until<F: Future<Output = bool>>(node: &Launched, attempt: impl Fn() -> F) -> Result<(), String> {
+    let mut retry = Retry::forever();
+    while !attempt().await {
+        if node.group.status.borrow().stopped {
+            return Err(stop(node).await);
+        }
+        retry.pause().await;
+    }
+    Ok(())
+}
+
+async fn or_stop<T>(
+    node: &Launched,
+    start: impl Future<Output = Result<T, StartError>>,
+) -> Result<T, StartError> {
+    let started = start.await;
+    if started.is_err() {
+        stop(node).await;
+    }
+    started
+}
+
+/// Stops everything, and returns why the node has failed.
+async fn stop(node: &Launched) -> String {
+    node.group.handle.stop().await;
+    node.lifecycle.stopped().await;
+    node.group.failure().unwrap_or_default()
+}

@@ -1,6 +1,0 @@
-//! Locks: those of the standard library, or loom's under `--cfg synod_loom`.
-
-#[cfg(synod_loom)]
-pub(super) use loom::sync::{Mutex, MutexGuard};
-#[cfg(not(synod_loom))]
-pub(super) use std::sync::{Mutex, MutexGuard};

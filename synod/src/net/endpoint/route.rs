@@ -1,0 +1,126 @@
+//! Finds out who is calling, and for which protocol. The first byte selects it, also inside TLS.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use synod_tcp::{Refusal, Role, Stream};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy, sink};
+use tokio::sync::mpsc;
+
+use crate::net::refusals::Refusals;
+use crate::net::rpc;
+use crate::net::security::{Caller, Client, Security, TLS_HANDSHAKE};
+
+const NEEDS_TLS: &str = "the node requires TLS, and this connection is plaintext";
+const NOT_HTTP: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
+This is the port of a Synod node for its peers and clients. It doesn't speak HTTP.\n";
+
+pub(crate) type Accepted = (Box<dyn Stream>, SocketAddr);
+
+/// A protocol between peers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Channel {
+    /// Raft, Multi-Paxos or registers.
+    Consensus,
+    /// The member list.
+    Gossip,
+    /// All groups but the default one.
+    Groups,
+}
+
+impl Channel {
+    /// What comes before the handshake of `synod-tcp`, which begins with `S`.
+    pub(super) fn prefix(self) -> &'static [u8] {
+        match self {
+            Self::Consensus => b"",
+            Self::Gossip => b"M",
+            Self::Groups => b"R",
+        }
+    }
+}
+
+pub(super) struct Routes {
+    security: Security,
+    pub(super) refusals: Arc<Refusals>,
+    peers: Mutex<BTreeMap<Channel, mpsc::Sender<Accepted>>>,
+    clients: Mutex<Option<mpsc::Sender<Client>>>,
+}
+
+impl Routes {
+    pub(super) fn new(security: Security) -> Self {
+        Self { security, refusals: Arc::default(), peers: Mutex::default(), clients: Mutex::default() }
+    }
+
+    pub(super) fn set_peers(&self, channel: Channel, listener: mpsc::Sender<Accepted>) {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner).insert(channel, listener);
+    }
+
+    pub(super) fn set_clients(&self, listener: mpsc::Sender<Client>) {
+        *self.clients.lock().unwrap_or_else(PoisonError::into_inner) = Some(listener);
+    }
+
+    pub(super) async fn route(&self, (stream, from): Accepted) -> io::Result<()> {
+        let ((mut first, mut stream), mut caller) = (peek(stream).await?, Caller::PLAINTEXT);
+        if first == TLS_HANDSHAKE {
+            let (inner, known) = self.security.accept(Box::new(stream)).await.inspect_err(|error| {
+                if error.kind() == io::ErrorKind::PermissionDenied {
+                    self.refusals.note("tls", from, error);
+                }
+            })?;
+            ((first, stream), caller) = (peek(inner).await?, known);
+        }
+        let lacks_tls = self.security.requires_tls() && caller.name.is_none();
+        let channel = match first {
+            b'S' => Channel::Consensus,
+            b'M' => Channel::Gossip,
+            b'R' => Channel::Groups,
+            b'g' if lacks_tls => {
+                self.refusals.note("plaintext", from, &NEEDS_TLS);
+                return rpc::refuse(Box::new(stream), rpc::Refusal::Denied(NEEDS_TLS.to_owned())).await;
+            }
+            b'g' => {
+                let listener = self.clients.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                return pass(listener, Client { stream: Box::new(stream), from, caller }).await;
+            }
+            _ => {
+                self.refusals.note("protocol", from, &"it speaks another protocol, such as HTTP");
+                return answer_http(stream).await;
+            }
+        };
+        stream.consume(channel.prefix().len());
+        let (reason, refusal) = match caller.role {
+            _ if lacks_tls => ("plaintext", Refusal::Plaintext),
+            Role::Peer => {
+                let listener =
+                    self.peers.lock().unwrap_or_else(PoisonError::into_inner).get(&channel).cloned();
+                return pass(listener, (Box::new(stream), from)).await;
+            }
+            _ => ("role", Refusal::Role),
+        };
+        self.refusals.note(reason, from, &format_args!("it {refusal}"));
+        synod_tcp::refuse(&mut stream, refusal).await;
+        Ok(())
+    }
+}
+
+/// The first byte, and a stream that still has it.
+async fn peek(stream: Box<dyn Stream>) -> io::Result<(u8, BufReader<Box<dyn Stream>>)> {
+    // Later reads bypass a buffer as short as this.
+    let mut stream = BufReader::with_capacity(1, stream);
+    let first = *stream.fill_buf().await?.first().ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok((first, stream))
+}
+
+/// Closing with unread input would reset the connection, which could discard the response.
+async fn answer_http(mut stream: impl Stream) -> io::Result<()> {
+    stream.write_all(NOT_HTTP).await?;
+    stream.shutdown().await?;
+    copy(&mut stream.take(64 << 10), &mut sink()).await.map(drop)
+}
+
+async fn pass<T>(listener: Option<mpsc::Sender<T>>, connection: T) -> io::Result<()> {
+    let not_served = || io::Error::other("its protocol isn't served at the moment");
+    listener.ok_or_else(not_served)?.send(connection).await.map_err(|_| not_served())
+}

@@ -1,0 +1,159 @@
+//! Requests of clients, operators, joining nodes and forwarding followers. `docs/rpc.md` specifies the wire format.
+
+pub(crate) mod compat;
+mod connection;
+pub(crate) mod dial;
+pub(crate) mod known;
+mod router;
+mod server;
+pub(crate) mod wire;
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use synod_service::internal::Connection as Session;
+use synod_service::{Answer, Ask, Cluster, WatchError};
+use synod_transport::time::Instant;
+
+use super::security::Caller;
+use crate::base::environment::Environment;
+pub(crate) use crate::base::message::{
+    Charter, Description, MemberStatus, NodeStatus, Overview, Refusal, Request, Response, Stage,
+};
+use crate::base::retry::Retry;
+pub(crate) use connection::Connection;
+pub(crate) use dial::Target;
+pub(crate) use router::Router;
+pub(crate) use server::{Clients, Roster, Server, refuse, serve};
+
+/// Returns the request to execute for a caller, or why the caller may not make it.
+pub(crate) type Authorize = fn(&Caller, Request) -> Result<Request, String>;
+
+/// Somebody who answers requests: a node in this process, or a cluster elsewhere.
+#[async_trait]
+pub(crate) trait Rpc: Send + Sync {
+    /// Doesn't retry, and has no deadline. But it ends soon after the node that works on it has failed.
+    async fn request(&self, request: Request) -> Response;
+
+    /// Like [`request`](Self::request), but to this node or any, and it follows no redirect.
+    fn request_via<'a>(&'a self, _node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
+        self.request(request)
+    }
+
+    /// See [`Cluster::enter`].
+    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
+        Ok(None)
+    }
+}
+
+impl Response {
+    /// Where it redirects to.
+    pub(crate) fn target(&self) -> Option<Target> {
+        match self {
+            Self::Redirect(address) => Some(Target::Address(*address)),
+            Self::RedirectByName(address, name) => Some(Target::new(*address, Some(name))),
+            _ => None,
+        }
+    }
+}
+
+/// A way to a cluster, from which all kinds of clients are made.
+#[derive(Clone)]
+pub(crate) struct Link {
+    pub(crate) rpc: Arc<dyn Rpc>,
+    pub(crate) session: Arc<Session>,
+    pub(crate) environment: Environment,
+}
+
+impl Link {
+    pub(crate) fn new(rpc: Arc<dyn Rpc>, environment: Environment) -> Self {
+        let cluster = Application { rpc: Arc::clone(&rpc), origin: tokio::time::Instant::now() };
+        Self { rpc, session: Session::new(Arc::new(cluster)), environment }
+    }
+}
+
+/// Repeats an idempotent request until the response is final, or the time is up.
+pub(crate) fn until_final<'a>(
+    rpc: &'a dyn Rpc,
+    request: &'a Request,
+    timeout: Duration,
+) -> BoxFuture<'a, Response> {
+    Box::pin(async move {
+        let (mut retry, mut earlier) = (Retry::within(timeout), String::new());
+        loop {
+            let response = retry.attempt(rpc.request(request.clone())).await;
+            let response = response
+                .unwrap_or_else(|| Response::InDoubt(format!("no response within {timeout:?}{earlier}")));
+            if !response.is_temporary() || !retry.pause().await {
+                return response;
+            }
+            earlier = format!(", after: {response}");
+        }
+    })
+}
+
+/// The cluster, as the clients of its application see it.
+struct Application {
+    rpc: Arc<dyn Rpc>,
+    origin: tokio::time::Instant,
+}
+
+#[async_trait]
+impl Cluster for Application {
+    async fn ask(&self, ask: &Ask) -> Answer {
+        let request = match ask {
+            Ask::Call(request) => Request::Call(request.clone()),
+            Ask::Query(query) => Request::Query(query.clone()),
+            Ask::Stale(query) => Request::Stale(query.clone()),
+        };
+        match self.rpc.request(request).await {
+            Response::Done(reply) => Answer::Done(reply),
+            Response::NotDone(why) | Response::Busy(why) => Answer::NotDone(why),
+            Response::Refused(why)
+            | Response::Removed(why)
+            | Response::Unsupported(why)
+            | Response::Denied(why) => Answer::Refused(why),
+            Response::InDoubt(why) => Answer::InDoubt(why),
+            response => Answer::InDoubt(format!("unexpected response: {response}")),
+        }
+    }
+
+    fn now(&self) -> Instant {
+        Instant::ZERO.plus(self.origin.elapsed())
+    }
+
+    async fn sleep(&self, time: Duration) {
+        tokio::time::sleep(time).await;
+    }
+
+    async fn changes(&self, after: u64) -> Result<Bytes, WatchError> {
+        match self.rpc.request(Request::Watch { after }).await {
+            Response::Done(batch) => Ok(batch),
+            Response::Missed(through) => Err(WatchError::Missed(through)),
+            response => {
+                let error = match &response {
+                    Response::Busy(_) => WatchError::TooManyWatchers,
+                    Response::Denied(_) => WatchError::Denied,
+                    Response::Removed(_) => WatchError::Deleted,
+                    response if response.is_temporary() => WatchError::NoQuorum,
+                    _ => WatchError::Unsupported,
+                };
+                match error {
+                    WatchError::Denied | WatchError::Unsupported => {
+                        tracing::warn!("a watch has failed: {response}");
+                    }
+                    _ => tracing::debug!("a watch can't continue: {response}"),
+                }
+                Err(error)
+            }
+        }
+    }
+
+    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
+        self.rpc.enter()
+    }
+}

@@ -1,0 +1,260 @@
+//! The client's side of a connection: one task that carries any number of requests to one node.
+//!
+//! Requests have no timeout here. Instead, a node sends heartbeats while it works, and the connection fails when they stop.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt as _;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use synod_tcp::Network;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
+
+use super::compat;
+use super::dial::{Target, dial, handshake};
+use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, Wire};
+use crate::base::message::{Greeting, Request, Response};
+
+/// After this many heartbeat intervals without a byte, the node counts as failed. They are counted, so a pause of this process isn't blamed
+/// on the node.
+const MAX_SILENT_TICKS: u32 = 4;
+/// An unused connection is closed after this many, before the node would do it.
+const MAX_IDLE_TICKS: u32 = 40;
+/// How many requests may wait for the task. Further callers wait for a place.
+const QUEUE: usize = 4096;
+/// It takes no requests while this many bytes wait for the socket.
+const MAX_QUEUED_BYTES: usize = 256 << 10;
+/// The most connections to a node that speaks version 1.
+const MAX_OLD_CONNECTIONS: usize = 256;
+
+/// Why a request wasn't sent.
+#[derive(Clone, Debug)]
+pub(crate) struct Unsent {
+    pub(super) kind: io::ErrorKind,
+    pub(crate) why: String,
+}
+
+type Caller = oneshot::Sender<Result<Response, Unsent>>;
+
+/// The way to the task. That ends when the connection fails, is idle, or all clones of this are dropped.
+#[derive(Clone)]
+pub(crate) struct Connection(mpsc::Sender<(Request, Caller)>);
+
+impl Connection {
+    /// Starts to connect. No request is sent unless `check` accepts the greeting. `ended` is called even if no caller waits any more.
+    pub(crate) fn open(
+        network: Arc<dyn Network>,
+        target: Target,
+        check: impl Fn(&Target, &Greeting) -> io::Result<()> + Send + Sync + 'static,
+        ended: impl FnOnce(&Target) + Send + 'static,
+    ) -> Self {
+        let (sender, mut requests) = mpsc::channel::<(Request, Caller)>(QUEUE);
+        tokio::spawn(async move {
+            let error = match dial(&*network, &target, |greeting| check(&target, greeting)).await {
+                Ok((wire, greeting, address)) if greeting.version == compat::VERSION => {
+                    run_old(&*network, (address, greeting.cluster), wire, &mut requests).await
+                }
+                Ok((wire, greeting, _)) => {
+                    Multiplexer::new(wire, &greeting).run(&target, &mut requests).await
+                }
+                Err(error) => error,
+            };
+            ended(&target);
+            let unsent = Unsent { kind: error.kind(), why: format!("{target}: {error}") };
+            requests.close();
+            while let Some((_, caller)) = requests.recv().await {
+                answer(caller, Err(unsent.clone()));
+            }
+        });
+        Self(sender)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    pub(crate) async fn request(&self, request: Request) -> Result<Response, Unsent> {
+        let (caller, response) = oneshot::channel();
+        let closed =
+            |_| Unsent { kind: io::ErrorKind::NotConnected, why: "the connection was closed".to_owned() };
+        self.0.send((request, caller)).await.map_err(closed)?;
+        response
+            .await
+            .unwrap_or_else(|_| Ok(Response::InDoubt("the connection's runtime has ended".to_owned())))
+    }
+}
+
+fn answer(caller: Caller, response: Result<Response, Unsent>) {
+    // The caller may have gone.
+    let _ = caller.send(response);
+}
+
+fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::NotConnected, "the connection was closed")
+}
+
+struct Multiplexer {
+    wire: Wire,
+    max_frame_bytes: usize,
+    waiting: BTreeMap<u64, Caller>,
+    next_id: u64,
+    ticks: Interval,
+    /// What had been received at the last tick, and for how many ticks that hasn't changed.
+    received: (u64, usize),
+    quiet_ticks: u32,
+    /// Whether something was sent that the node hasn't reacted to.
+    expects_input: bool,
+}
+
+impl Multiplexer {
+    fn new(wire: Wire, greeting: &Greeting) -> Self {
+        let mut ticks = interval(HEARTBEAT);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (max_frame_bytes, received, waiting) =
+            (greeting.max_frame_bytes, wire.received(), BTreeMap::new());
+        Self {
+            wire,
+            max_frame_bytes,
+            waiting,
+            next_id: 0,
+            ticks,
+            received,
+            quiet_ticks: 0,
+            expects_input: false,
+        }
+    }
+
+    /// Returns why the connection has ended.
+    async fn run(mut self, target: &Target, requests: &mut mpsc::Receiver<(Request, Caller)>) -> io::Error {
+        let mut batch = Vec::new();
+        let error =
+            poll_fn(|cx| self.step(cx, requests, &mut batch).err().map_or(Poll::Pending, Poll::Ready)).await;
+        requests.close();
+        for caller in self.waiting.into_values() {
+            answer(caller, Ok(Response::InDoubt(format!("{target}: {error}"))));
+        }
+        error
+    }
+
+    /// Does everything that is ready. Every source that could make more progress will wake the task.
+    fn step(
+        &mut self,
+        cx: &mut Context<'_>,
+        requests: &mut mpsc::Receiver<(Request, Caller)>,
+        batch: &mut Vec<(Request, Caller)>,
+    ) -> io::Result<()> {
+        while let Poll::Ready(frame) = self.wire.poll_receive(cx)? {
+            self.receive(Frame::decode(&frame)?);
+        }
+        while self.ticks.poll_tick(cx).is_ready() {
+            self.tick()?;
+        }
+        loop {
+            let is_full = loop {
+                if self.wire.queued() >= MAX_QUEUED_BYTES {
+                    break true;
+                }
+                match requests.poll_recv_many(cx, batch, 64) {
+                    Poll::Ready(0) => return Err(closed()),
+                    Poll::Ready(_) => {
+                        batch.drain(..).try_for_each(|(request, caller)| self.send(request, caller))?;
+                    }
+                    Poll::Pending => break false,
+                }
+            };
+            if self.wire.poll_send(cx)?.is_pending() || !is_full {
+                return Ok(());
+            }
+        }
+    }
+
+    fn send(&mut self, request: Request, caller: Caller) -> io::Result<()> {
+        if caller.is_closed() {
+            return Ok(());
+        }
+        self.next_id += 1;
+        let (group, request) = match request {
+            Request::InGroup(group, request) => (group, *request),
+            request => (DEFAULT_GROUP, request),
+        };
+        let frame = Frame::Request { id: self.next_id, group, request };
+        // The node would close the connection, and all other requests on it would fail.
+        if let Err(len) = self.wire.queue_within(&frame, self.max_frame_bytes)? {
+            let why = format!("a request of {len} bytes is over the limit of {}", self.max_frame_bytes);
+            answer(caller, Ok(Response::Refused(why)));
+            return Ok(());
+        }
+        if !std::mem::replace(&mut self.expects_input, true) {
+            self.quiet_ticks = 0;
+        }
+        self.waiting.insert(self.next_id, caller);
+        Ok(())
+    }
+
+    fn receive(&mut self, frame: Frame) {
+        let (id, response) = match frame {
+            Frame::Response { id, response } => (id, Some(response)),
+            Frame::Unreadable { id } => (id, None),
+            _ => (0, None),
+        };
+        if let Some(caller) = self.waiting.remove(&id) {
+            let unreadable = || Response::InDoubt("this version can't read the response".to_owned());
+            answer(caller, Ok(response.unwrap_or_else(unreadable)));
+        }
+        self.expects_input = !self.waiting.is_empty();
+    }
+
+    fn tick(&mut self) -> io::Result<()> {
+        let received = self.wire.received();
+        self.quiet_ticks = if received == self.received { self.quiet_ticks + 1 } else { 0 };
+        self.received = received;
+        if self.expects_input && self.quiet_ticks > MAX_SILENT_TICKS {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the node has stopped responding"));
+        }
+        if self.quiet_ticks > MAX_IDLE_TICKS {
+            return Err(closed());
+        }
+        let cancelled: Vec<u64> =
+            self.waiting.iter().filter(|(_, it)| it.is_closed()).map(|(id, _)| *id).collect();
+        for id in cancelled {
+            self.waiting.remove(&id);
+            self.wire.queue_frame(&Frame::Cancel { id })?;
+        }
+        Ok(())
+    }
+}
+
+/// Uses a pool of connections instead. It ends after any failure, because the node may have been upgraded.
+async fn run_old(
+    network: &dyn Network,
+    node: (SocketAddr, [u8; 16]),
+    first: Wire,
+    requests: &mut mpsc::Receiver<(Request, Caller)>,
+) -> io::Error {
+    let (mut idle, mut running) = (vec![first], FuturesUnordered::new());
+    loop {
+        tokio::select! {
+            biased;
+            Some(wire) = running.next() => match wire {
+                Some(wire) => idle.push(wire),
+                None => break,
+            },
+            next = requests.recv(), if running.len() < MAX_OLD_CONNECTIONS => {
+                let Some((request, caller)) = next else { break };
+                running.push(compat::exchange(node, idle.pop(), handshake(network, node.0), request).map(|(response, wire)| {
+                    answer(caller, Ok(response));
+                    wire
+                }));
+            }
+            () = sleep(HEARTBEAT * MAX_IDLE_TICKS) => break,
+        }
+    }
+    requests.close();
+    running.count().await;
+    closed()
+}

@@ -1,0 +1,172 @@
+//! Connects to a node by its name or address, and says why if that fails.
+
+use std::fmt;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_tcp::{Network, Stream};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::time::timeout;
+
+use super::compat;
+use super::wire::{HTTP_PROBE, MAGIC, MAX_RESPONSE_BYTES, VERSION, Wire, within};
+use crate::address::{canonical, resolve_all};
+use crate::base::message::{Greeting, Refusal};
+
+/// How long connecting to one address may take, with TLS. The greeting gets as long again.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long looking up a name may take. Resolvers repeat a lost query after five seconds.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
+/// After this time, the last known address is used instead.
+const SLOW_LOOKUP: Duration = Duration::from_millis(200);
+/// How long a silent server gets to show that it speaks HTTP.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Where a node is.
+#[derive(Clone, Debug)]
+pub(crate) enum Target {
+    Address(SocketAddr),
+    /// Resolved for each connection. The address is for a client that can't resolve the cluster's names.
+    Name(Arc<str>, Option<SocketAddr>),
+}
+
+impl Target {
+    pub(crate) fn new(address: SocketAddr, name: Option<&str>) -> Self {
+        match name.filter(|name| name.parse::<SocketAddr>().is_err()) {
+            Some(name) => Self::Name(name.into(), Some(address)),
+            None => Self::Address(address),
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> io::Result<Self> {
+        let name = canonical(text)?;
+        Ok(name.parse().map_or_else(|_| Self::Name(name.into(), None), Self::Address))
+    }
+}
+
+impl PartialEq for Target {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Address(own), Self::Address(other)) => own == other,
+            (Self::Name(own, _), Self::Name(other, _)) => own == other,
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Name(name, _) => name.fmt(f),
+        }
+    }
+}
+
+/// Whether another attempt would fail in the same way: the credentials are wrong, or something else listens there.
+pub(super) fn is_permanent(error: io::ErrorKind) -> bool {
+    matches!(error, io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
+}
+
+/// Tries all addresses of the target, until `check` accepts a greeting.
+pub(super) async fn dial(
+    network: &dyn Network,
+    target: &Target,
+    check: impl Fn(&Greeting) -> io::Result<()>,
+) -> io::Result<(Wire, Greeting, SocketAddr)> {
+    let attempt = async |address| {
+        let (wire, greeting) = handshake(network, address).await?;
+        check(&greeting).map(|()| (wire, greeting, address))
+    };
+    let (name, known) = match target {
+        Target::Address(address) => return attempt(*address).await,
+        Target::Name(name, known) => (name, *known),
+    };
+    // An outage of DNS must not delay a failover. If the node has moved, a redirect or a seed leads to it.
+    let limit = if known.is_some() { SLOW_LOOKUP } else { LOOKUP_TIMEOUT };
+    let addresses = match within(limit, resolve_all(network, name)).await {
+        Ok(found) => found.iter().copied().chain(known.filter(|it| !found.contains(it))).collect(),
+        Err(error) => vec![known.ok_or(error)?],
+    };
+    let mut failure: Option<io::Error> = None;
+    for address in addresses {
+        match attempt(address).await {
+            Ok(dialled) => return Ok(dialled),
+            // That nobody listens at a further address says least.
+            Err(error) => {
+                failure = failure.filter(|it| it.kind() != io::ErrorKind::ConnectionRefused).or(Some(error));
+            }
+        }
+    }
+    Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+}
+
+pub(super) async fn handshake(network: &dyn Network, address: SocketAddr) -> io::Result<(Wire, Greeting)> {
+    let open = async |version| greet(within(CONNECT_TIMEOUT, network.connect(address)).await?, version).await;
+    let is_closed =
+        |it: &io::Error| matches!(it.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
+    let (wire, greeting) = match open(VERSION).await {
+        // A node of release 9fda05c doesn't negotiate. But a newer one also closes connections for a moment while it starts.
+        Err(error) if is_closed(&error) => {
+            let (old, greeting) = open(compat::VERSION).await?;
+            match open(VERSION).await {
+                Err(error) if is_closed(&error) => return Ok((old, compat::greeting(&greeting)?)),
+                opened => opened?,
+            }
+        }
+        opened => opened?,
+    };
+    let greeting: Greeting = minicbor_serde::from_slice(&greeting).map_err(io::Error::other)?;
+    match greeting.refusal {
+        Some(Refusal::Denied(why)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, why)),
+        Some(Refusal::Busy(why)) => Err(io::Error::new(io::ErrorKind::ResourceBusy, why)),
+        None if greeting.version == VERSION => Ok((wire, greeting)),
+        None => Err(io::Error::other(format!(
+            "it speaks version {}, and this client {VERSION}",
+            greeting.version
+        ))),
+    }
+}
+
+/// Sends the hello, and returns the greeting.
+async fn greet(stream: Box<dyn Stream>, version: u16) -> io::Result<(Wire, bytes::BytesMut)> {
+    // Later reads bypass a buffer as short as this.
+    let mut stream = BufReader::with_capacity(8, stream);
+    stream.write_all(&[MAGIC.as_slice(), &version.to_le_bytes()].concat()).await?;
+    stream.flush().await?;
+    let Ok(first) = timeout(CONNECT_TIMEOUT, stream.fill_buf()).await else {
+        return Err(diagnose(stream).await);
+    };
+    check_protocol(first?)?;
+    let mut wire = Wire::new(Box::new(stream), MAX_RESPONSE_BYTES);
+    let greeting = within(CONNECT_TIMEOUT, wire.receive()).await?;
+    Ok((wire, greeting))
+}
+
+/// Most HTTP servers say nothing before the end of a line.
+async fn diagnose(mut stream: BufReader<Box<dyn Stream>>) -> io::Error {
+    let provoked = within(DIAGNOSIS_TIMEOUT, async {
+        stream.write_all(HTTP_PROBE).await?;
+        stream.flush().await?;
+        check_protocol(stream.fill_buf().await?)
+    });
+    let silent =
+        || io::Error::new(io::ErrorKind::TimedOut, format!("no greeting within {CONNECT_TIMEOUT:?}"));
+    provoked.await.err().filter(|error| is_permanent(error.kind())).unwrap_or_else(silent)
+}
+
+/// A greeting begins with its length, which is below 64 KiB.
+fn check_protocol(first: &[u8]) -> io::Result<()> {
+    let what = match first {
+        [b'H', b'T', b'T', b'P', ..] | [b'<', b'!' | b'h' | b'H', 1..=255, ..] => "an HTTP server",
+        [0x15, 3, 1..=4, ..] => "a TLS server",
+        [_, _, 1..=255, ..] | [_, _, _, 1..=255, ..] => "another program",
+        _ => return Ok(()),
+    };
+    Err(io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("this is the port of {what}, and not that of a Synod node"),
+    ))
+}

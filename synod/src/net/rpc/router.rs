@@ -1,0 +1,288 @@
+//! Finds the node that can answer a request. It keeps one connection to each.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use synod_tcp::{Network, split_addresses};
+use synod_transport::ids::ClusterId;
+use tokio::runtime;
+use tokio::time::timeout;
+
+use super::Rpc;
+use super::connection::{Connection, Unsent};
+use super::dial::{Target, is_permanent};
+use super::known::Known;
+use crate::base::message::{Greeting, Request, Response};
+use crate::base::retry::Retry;
+
+/// How many nodes one attempt may go to, following redirects or refused connections.
+const MAX_HOPS: usize = 4;
+/// For how long a watch hopes that an unavailable node has the changes that the others have dropped.
+const MISSED_GRACE: Duration = Duration::from_secs(3);
+/// How long the first request waits for the other seeds, once one has answered.
+const SEED_GRACE: Duration = Duration::from_millis(200);
+
+/// A cluster somewhere else.
+pub(crate) struct Router {
+    network: Arc<dyn Network>,
+    known: Arc<Mutex<Known>>,
+    /// For each runtime, because a task doesn't run while nobody drives its runtime.
+    connections: Mutex<Vec<(runtime::Id, Target, Connection)>>,
+    /// What is wrong with a seed.
+    malformed: Option<String>,
+    /// Whether the seeds have been compared. Requests wait for that in turn.
+    has_met: AtomicBool,
+    meeting: tokio::sync::Mutex<()>,
+}
+
+impl Router {
+    /// Each seed may be a list.
+    pub(crate) fn new(network: Arc<dyn Network>, seeds: Vec<String>, cluster: Option<ClusterId>) -> Self {
+        let parsed: Vec<_> = split_addresses(seeds).iter().map(|seed| Target::parse(seed)).collect();
+        let malformed = parsed.iter().find_map(|it| Some(it.as_ref().err()?.to_string()));
+        let seeds: Vec<_> = parsed.into_iter().flatten().collect();
+        Self {
+            network,
+            malformed,
+            has_met: AtomicBool::new(cluster.is_some() || seeds.len() < 2),
+            known: Arc::new(Mutex::new(Known::new(seeds, cluster))),
+            connections: Mutex::default(),
+            meeting: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Known once a node has answered.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        lock(&self.known).cluster
+    }
+
+    pub(crate) fn set_members(&self, members: impl IntoIterator<Item = Target>) {
+        lock(&self.known).members = members.into_iter().collect();
+    }
+
+    /// Sends a request to one node, and follows no redirect.
+    pub(crate) async fn request_at(&self, address: SocketAddr, request: Request) -> Response {
+        self.request_to(&Target::Address(address), request).await
+    }
+
+    /// Like [`request_at`](Self::request_at).
+    pub(crate) async fn request_to(&self, target: &Target, request: Request) -> Response {
+        self.send(target, request).await.unwrap_or_else(|unsent| Response::NotDone(unsent.why))
+    }
+
+    /// Sends a request to one node after the other, until a response is final. Without a leader, all of them get it.
+    pub(crate) async fn request_everywhere(&self, request: &Request) -> Response {
+        let mut response = no_node();
+        for target in self.all() {
+            response = self.request_to(&target, request.clone()).await;
+            if let Some(leader) = self.leader_in(&response, &target) {
+                response = self.request_to(&leader, request.clone()).await;
+            }
+            if !response.is_temporary() {
+                break;
+            }
+        }
+        response
+    }
+
+    /// The seeds, and the members as far as they are known.
+    pub(crate) fn all(&self) -> Vec<Target> {
+        lock(&self.known).all()
+    }
+
+    /// Greets all seeds before the first request, so that a client never picks one of two clusters by chance.
+    async fn meet(&self) -> Result<(), Response> {
+        let _turn = self.meeting.lock().await;
+        if self.has_met.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (seeds, mut failure) = (lock(&self.known).seeds.clone(), no_node());
+        let greet = async |seed: Target| (self.send(&seed, Request::Status).await, seed);
+        let mut greetings: FuturesUnordered<_> = seeds.iter().cloned().map(greet).collect();
+        while self.cluster().is_none() {
+            match greetings.next().await.ok_or_else(|| failure.clone())? {
+                (Err(unsent), seed) => failure = self.not_sent(&seed, unsent),
+                (Ok(response), _) => failure = response,
+            }
+        }
+        // A seed that answers later only causes a warning.
+        drop(timeout(SEED_GRACE, greetings.count()).await);
+        let Some(conflict) = lock(&self.known).conflict.clone() else {
+            self.has_met.store(true, Ordering::Relaxed);
+            return Ok(());
+        };
+        lock(&self.connections).clear();
+        *lock(&self.known) = Known::new(seeds, None);
+        Err(Response::Refused(conflict))
+    }
+
+    /// See [`Rpc::request_via`].
+    async fn request_once(&self, node: Option<&Target>, request: Request) -> Response {
+        let Some(target) = node.cloned().or_else(|| lock(&self.known).next(true)) else { return no_node() };
+        let response = self.send(&target, request).await.unwrap_or_else(|it| self.not_sent(&target, it));
+        match response {
+            Response::NotDone(_) | Response::InDoubt(_) if node.is_none() => lock(&self.known).avoid(&target),
+            Response::Done(_) if node.is_none() => {
+                lock(&self.known).preferred.get_or_insert_with(|| target.clone());
+            }
+            _ => {}
+        }
+        match self.leader_in(&response, &target) {
+            Some(Target::Address(address)) => Response::Redirect(address),
+            _ => response,
+        }
+    }
+
+    /// Where this response of `from` redirects to.
+    fn leader_in(&self, response: &Response, from: &Target) -> Option<Target> {
+        let (address, leader) = match response {
+            Response::Redirect(address) => return Some(Target::Address(*address)),
+            Response::RedirectByName(address, name) => (*address, Target::new(*address, Some(name))),
+            _ => return None,
+        };
+        if leader != *from {
+            return Some(leader);
+        }
+        // A stale record has led to another node.
+        lock(&self.connections).retain(|(_, to, _)| to != from);
+        Some(Target::Address(address))
+    }
+
+    /// A permanent failure ends a call only once all nodes have shown one.
+    fn not_sent(&self, target: &Target, unsent: Unsent) -> Response {
+        match lock(&self.known).give_up(target, is_permanent(unsent.kind)) {
+            true if unsent.kind == io::ErrorKind::PermissionDenied => Response::Denied(unsent.why),
+            true => Response::Refused(unsent.why),
+            false => Response::NotDone(unsent.why),
+        }
+    }
+
+    /// Any node can serve a watch, but each keeps other changes. So it fails only when all of them have.
+    async fn watch(&self, request: Request) -> Response {
+        let mut retry = Retry::within(MISSED_GRACE);
+        loop {
+            match self.watch_each(&request).await {
+                Ok(done) => return done,
+                Err((Some(_), Some(failure))) if failure.is_temporary() && retry.pause().await => {}
+                Err((missed, failure)) => {
+                    return missed.map(Response::Missed).or(failure).unwrap_or_else(no_node);
+                }
+            }
+        }
+    }
+
+    /// The error is the lowest index that a node has dropped, and the most hopeful other failure.
+    async fn watch_each(&self, request: &Request) -> Result<Response, (Option<u64>, Option<Response>)> {
+        let (mut missed, mut failure) = (None, None);
+        for target in self.all() {
+            match self.send(&target, request.clone()).await.unwrap_or_else(|it| self.not_sent(&target, it)) {
+                done @ Response::Done(_) => {
+                    lock(&self.known).preferred.get_or_insert(target);
+                    return Ok(done);
+                }
+                Response::Missed(through) => missed = Some(through.min(missed.unwrap_or(u64::MAX))),
+                // All nodes have failed in the same way.
+                denied @ Response::Denied(_) => failure = Some(denied),
+                other => failure = failure.filter(Response::is_temporary).or(Some(other)),
+            }
+            lock(&self.known).avoid(&target);
+        }
+        Err((missed, failure))
+    }
+
+    async fn send(&self, target: &Target, request: Request) -> Result<Response, Unsent> {
+        self.connection(target).request(request).await
+    }
+
+    fn connection(&self, target: &Target) -> Connection {
+        let (mut connections, own) = (lock(&self.connections), runtime::Handle::current().id());
+        connections.retain(|(.., connection)| !connection.is_closed());
+        if let Some((.., connection)) = connections.iter().find(|(id, to, _)| (*id, to) == (own, target)) {
+            return connection.clone();
+        }
+        let known = Arc::clone(&self.known);
+        let check = move |target: &Target, greeting: &Greeting| lock(&known).learn(target, greeting);
+        let known = Arc::clone(&self.known);
+        let ended = move |target: &Target| lock(&known).avoid(target);
+        let connection = Connection::open(Arc::clone(&self.network), target.clone(), check, ended);
+        connections.push((own, target.clone(), connection.clone()));
+        connection
+    }
+}
+
+#[async_trait]
+impl Rpc for Router {
+    fn request_via<'a>(&'a self, node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
+        Box::pin(self.request_once(node, request))
+    }
+
+    async fn request(&self, request: Request) -> Response {
+        if let Some(why) = &self.malformed {
+            return Response::Refused(why.clone());
+        }
+        if !self.has_met.load(Ordering::Relaxed) {
+            if let Err(failure) = Box::pin(self.meet()).await {
+                return failure;
+            }
+        }
+        if matches!(request, Request::Watch { .. }) {
+            // Boxed, so that this future stays small.
+            return Box::pin(self.watch(request)).await;
+        }
+        let is_routed = !request.is_for_one_node();
+        let mut response = no_node();
+        for _ in 0..MAX_HOPS {
+            let Some(target) = lock(&self.known).next(is_routed) else { break };
+            let mut abandoned =
+                Abandoned(matches!(request, Request::Query(_)).then_some((&self.known, &target)));
+            let sent = self.send(&target, request.clone()).await;
+            abandoned.0 = None;
+            drop(abandoned);
+            // It fails at once, and others may know more.
+            let is_quick = sent.as_ref().is_err_and(|it| {
+                use io::ErrorKind::{ConnectionRefused, NotConnected, ResourceBusy};
+                matches!(it.kind, ConnectionRefused | NotConnected | ResourceBusy)
+            });
+            response = sent.unwrap_or_else(|unsent| self.not_sent(&target, unsent));
+            if let Some(leader) = self.leader_in(&response, &target) {
+                lock(&self.known).preferred = Some(leader);
+                response = Response::NotDone("the nodes don't agree on who leads".to_owned());
+                continue;
+            }
+            match response {
+                Response::NotDone(_) | Response::InDoubt(_) => lock(&self.known).avoid(&target),
+                Response::Done(_) if is_routed => drop(lock(&self.known).preferred.get_or_insert(target)),
+                _ => {}
+            }
+            if !is_quick {
+                break;
+            }
+        }
+        response
+    }
+}
+
+/// If a caller gives up on a read, the next one goes to another node. This one may be alive, but far behind.
+struct Abandoned<'a>(Option<(&'a Arc<Mutex<Known>>, &'a Target)>);
+
+impl Drop for Abandoned<'_> {
+    fn drop(&mut self) {
+        if let Some((known, target)) = self.0 {
+            lock(known).avoid(target);
+        }
+    }
+}
+
+fn no_node() -> Response {
+    Response::NotDone("no node is known".to_owned())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

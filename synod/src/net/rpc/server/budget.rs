@@ -1,0 +1,138 @@
+//! What the connections of a node share, and what each of them uses.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use metrics::{Gauge, gauge};
+use tokio::time::Instant;
+
+use crate::base::limits::Limits;
+use crate::net::refusals::Refusals;
+
+/// The sums over all connections.
+pub(super) struct Budget {
+    pub(super) limits: Limits,
+    pub(super) refusals: Arc<Refusals>,
+    connections: AtomicUsize,
+    bytes: AtomicUsize,
+    watchers: AtomicUsize,
+}
+
+impl Budget {
+    pub(super) fn new(limits: Limits, refusals: Arc<Refusals>) -> Self {
+        let [connections, bytes, watchers] = [0; 3].map(AtomicUsize::new);
+        Self { limits, refusals, connections, bytes, watchers }
+    }
+}
+
+/// One connection's part of the budget.
+pub(super) struct Share<'a> {
+    pub(super) budget: &'a Budget,
+    bytes: usize,
+    watchers: usize,
+    bytes_gauge: Gauge,
+    watchers_gauge: Gauge,
+}
+
+impl<'a> Share<'a> {
+    pub(super) fn new(budget: &'a Budget) -> Self {
+        budget.connections.fetch_add(1, Relaxed);
+        let (bytes_gauge, watchers_gauge) = (gauge!("synod_queued_bytes"), gauge!("synod_watchers"));
+        Self { budget, bytes: 0, watchers: 0, bytes_gauge, watchers_gauge }
+    }
+
+    pub(super) fn set_bytes(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if before != bytes {
+            // The sum wraps back.
+            self.budget.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+            self.bytes_gauge.increment(bytes as f64 - before as f64);
+        }
+    }
+
+    /// Whether the node is over its limit, and this connection has more than an equal share.
+    pub(super) fn is_excessive(&self) -> bool {
+        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
+        bytes.load(Relaxed) > limit && self.bytes > limit / connections.load(Relaxed).max(1)
+    }
+
+    /// Whether the connection may take this much more at once. A reply can be longer than the limit, so this looks only at what is held now.
+    pub(super) fn has_room_for(&self, more: usize) -> bool {
+        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
+        bytes.load(Relaxed) / 2 <= limit || more <= limit / connections.load(Relaxed).max(1)
+    }
+
+    /// Whether the connection may have this many watches.
+    pub(super) fn reserve_watchers(&mut self, count: usize) -> bool {
+        let (more, limit) = (count.saturating_sub(self.watchers), self.budget.limits.watchers);
+        let add = |all: usize| Some(all + more).filter(|all| more == 0 || *all <= limit);
+        let is_granted = self.budget.watchers.fetch_update(Relaxed, Relaxed, add).is_ok();
+        if is_granted {
+            self.watchers += more;
+            self.watchers_gauge.increment(more as f64);
+        }
+        is_granted
+    }
+
+    /// Gives back the places for more than this many watches.
+    pub(super) fn keep_watchers(&mut self, count: usize) {
+        let fewer = self.watchers.saturating_sub(count);
+        self.watchers -= fewer;
+        self.budget.watchers.fetch_sub(fewer, Relaxed);
+        self.watchers_gauge.decrement(fewer as f64);
+    }
+}
+
+impl Drop for Share<'_> {
+    fn drop(&mut self) {
+        self.set_bytes(0);
+        self.keep_watchers(0);
+        self.budget.connections.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Whether a connection is in use.
+#[derive(Clone)]
+pub(super) struct Activity(Arc<Mutex<Option<Idle>>>);
+
+#[derive(Clone, Copy)]
+struct Idle {
+    has_worked: bool,
+    since: Instant,
+}
+
+/// Which connections give way first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Unused,
+    Idle,
+    /// Its first request may be on the way.
+    New,
+}
+
+/// How long a connection is new, and after how long without a request one that has made some is idle.
+const NEW: Duration = Duration::from_millis(250);
+const IDLE: Duration = Duration::from_secs(1);
+
+impl Activity {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Mutex::new(Some(Idle { has_worked: false, since: Instant::now() }))))
+    }
+
+    pub(super) fn set_busy(&self, is_busy: bool) {
+        let idle = (!is_busy).then(|| Idle { has_worked: true, since: Instant::now() });
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = idle;
+    }
+
+    /// `None` if it must not be closed for the sake of another one.
+    pub(super) fn idleness(&self) -> Option<(Rank, Instant)> {
+        let Idle { has_worked, since } = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let rank = match has_worked {
+            true => (since.elapsed() >= IDLE).then_some(Rank::Idle)?,
+            false if since.elapsed() >= NEW => Rank::Unused,
+            false => Rank::New,
+        };
+        Some((rank, since))
+    }
+}

@@ -1,0 +1,380 @@
+//! The node's side of one connection: works on its requests concurrently, within the limits.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use futures_util::FutureExt as _;
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, Either, abortable};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::task::unconstrained;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio_util::codec::LengthDelimitedCodecError;
+
+use super::budget::{Activity, Budget, Share};
+use crate::base::message::{Request, Response};
+use crate::net::rpc::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, MAX_RESPONSE_BYTES, Wire};
+use crate::net::rpc::{Authorize, Rpc};
+use crate::net::security::Caller;
+
+/// After this many heartbeat intervals, a connection is closed if it is unused, or if its client takes no responses.
+const MAX_STALLED_TICKS: u32 = 80;
+/// The same for a connection that holds too many bytes while the node is over its limit.
+const MAX_EXCESSIVE_TICKS: u32 = 2;
+/// A connection isn't read while it has this many requests in progress, or this many bytes of requests and unsent responses.
+const MAX_REQUESTS: usize = 16_384;
+const MAX_BYTES: usize = 16 << 20;
+/// Responses are encoded while less than this waits for the socket.
+const WRITE_BYTES: usize = 1 << 20;
+/// What a request in progress costs besides its bytes, roughly.
+const REQUEST_BYTES: usize = 512;
+/// A query reserves room for a reply like the connection's last one, and at least this much. The application answers many in one go.
+const MIN_REPLY_BYTES: usize = 64 << 10;
+const FIRST_REPLY_BYTES: usize = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Call,
+    /// With the bytes that it has reserved.
+    Query(usize),
+    Watch,
+    Other,
+}
+
+/// A call or a query to another group than the default one. That has a limit of its own, and must not block the connection if it is slow. So the
+/// request counts only during the tick in which it began.
+#[derive(Clone, Copy)]
+struct InGroup {
+    bytes: usize,
+    tick: u64,
+}
+
+/// A request in progress.
+struct Running<'a> {
+    id: u64,
+    bytes: usize,
+    in_group: Option<InGroup>,
+    kind: Kind,
+    response: Either<BoxFuture<'a, Response>, Abortable<BoxFuture<'a, Response>>>,
+}
+
+impl Future for Running<'_> {
+    type Output = Finished;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Finished> {
+        let response = match &mut self.response {
+            Either::Left(response) => Some(ready!(response.poll_unpin(cx))),
+            Either::Right(cancellable) => ready!(cancellable.poll_unpin(cx)).ok(),
+        };
+        Poll::Ready(Finished {
+            id: self.id,
+            bytes: self.bytes,
+            in_group: self.in_group,
+            kind: self.kind,
+            response,
+        })
+    }
+}
+
+/// A request that has ended.
+struct Finished {
+    id: u64,
+    bytes: usize,
+    in_group: Option<InGroup>,
+    kind: Kind,
+    /// `None` if it was cancelled.
+    response: Option<Response>,
+}
+
+pub(super) struct Session<'a> {
+    wire: Wire,
+    handler: &'a dyn Rpc,
+    authorize: Authorize,
+    from: SocketAddr,
+    caller: Caller,
+    running: FuturesUnordered<Running<'a>>,
+    /// Requests are always polled to their end, because they hold places in the node's queues. Their responses wait here.
+    finished: VecDeque<Finished>,
+    /// Of both.
+    held_bytes: usize,
+    reply_bytes: usize,
+    /// The bytes of this tick's requests [in groups](InGroup), and how many of any tick are running.
+    group_bytes: usize,
+    group_requests: usize,
+    tick_count: u64,
+    /// All requests but calls. Those are many, and cancelling one would save nothing.
+    cancellable: BTreeMap<u64, AbortHandle>,
+    share: Share<'a>,
+    /// The watches now, and the most since the last tick. A watch keeps its place from one poll to the next.
+    watches: (usize, usize),
+    activity: Activity,
+    is_busy: bool,
+    ticks: Interval,
+    /// What had been sent at the last tick, and for how many ticks that hasn't changed.
+    sent: u64,
+    stalled_ticks: u32,
+    excessive_ticks: u32,
+    received: (u64, usize),
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(
+        wire: Wire,
+        handler: &'a dyn Rpc,
+        authorize: Authorize,
+        (from, caller): (SocketAddr, Caller),
+        budget: &'a Budget,
+        activity: Activity,
+    ) -> Self {
+        let mut ticks = interval(HEARTBEAT);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            received: wire.received(),
+            wire,
+            authorize,
+            handler,
+            from,
+            caller,
+            running: FuturesUnordered::new(),
+            finished: VecDeque::new(),
+            held_bytes: 0,
+            reply_bytes: FIRST_REPLY_BYTES,
+            group_bytes: 0,
+            group_requests: 0,
+            tick_count: 0,
+            cancellable: BTreeMap::new(),
+            share: Share::new(budget),
+            watches: (0, 0),
+            activity,
+            is_busy: false,
+            ticks,
+            sent: 0,
+            stalled_ticks: 0,
+            excessive_ticks: 0,
+        }
+    }
+
+    /// Does everything that is ready, and returns whether all requests are answered.
+    pub(super) fn step(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        while self.has_room() {
+            let polled = self.wire.poll_receive(cx).map_err(|error| self.unreadable(error));
+            let Poll::Ready(frame) = polled? else { break };
+            self.receive(Frame::decode(&frame)?, frame.len())?;
+        }
+        let was_full = !self.has_room();
+        // Once tokio's budget is used up, each further request would be polled in vain, in every step.
+        let mut reply_bytes = 0;
+        while let Poll::Ready(Some(finished)) = unconstrained(self.running.next()).poll_unpin(cx) {
+            reply_bytes += self.hold(finished);
+            // Thousands of watches may copy the same long change, and other tasks must run meanwhile.
+            if reply_bytes > MAX_BYTES {
+                cx.waker().wake_by_ref();
+                break;
+            }
+        }
+        while self.ticks.poll_tick(cx).is_ready() {
+            self.tick()?;
+        }
+        let is_sent = self.send(cx)?;
+        self.set_busy(!self.running.is_empty());
+        if self.has_room() && was_full {
+            cx.waker().wake_by_ref();
+        }
+        Ok(is_sent && self.running.is_empty())
+    }
+
+    /// Returns whether all responses have left.
+    fn send(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        loop {
+            while self.wire.queued() < WRITE_BYTES {
+                let Some(finished) = self.finished.pop_front() else { break };
+                self.finish(finished)?;
+            }
+            let is_sent = self.wire.poll_send(cx)?.is_ready();
+            if !is_sent || self.finished.is_empty() {
+                return Ok(is_sent);
+            }
+        }
+    }
+
+    fn has_room(&mut self) -> bool {
+        !self.is_excessive()
+            && self.finished.is_empty()
+            && self.running.len() - self.group_requests < MAX_REQUESTS
+            && self.held_bytes + self.group_bytes + self.wire.queued() < MAX_BYTES
+    }
+
+    /// A peer's connection is always read, because it carries the requests of many clients.
+    fn is_excessive(&mut self) -> bool {
+        self.count_bytes();
+        self.share.is_excessive() && !self.caller.is_authenticated_peer()
+    }
+
+    fn count_bytes(&mut self) {
+        self.share.set_bytes(self.held_bytes + self.wire.queued() + self.wire.received().1);
+    }
+
+    fn set_busy(&mut self, is_busy: bool) {
+        if std::mem::replace(&mut self.is_busy, is_busy) != is_busy {
+            self.activity.set_busy(is_busy);
+        }
+    }
+
+    fn unreadable(&self, error: io::Error) -> io::Error {
+        let is_too_long =
+            error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<LengthDelimitedCodecError>);
+        if is_too_long && !self.wire.is_probed() {
+            self.note("request_bytes", "a request is over the size limit");
+        }
+        error
+    }
+
+    fn receive(&mut self, frame: Frame, bytes: usize) -> io::Result<()> {
+        let (id, response) = match frame {
+            Frame::Request { id, group, request } => match self.start(id, group, request, bytes) {
+                Ok(()) => return Ok(()),
+                Err(refusal) => (id, refusal),
+            },
+            Frame::Unreadable { id } => {
+                let why = "this node runs an older version, and doesn't know the request";
+                (id, Response::Unsupported(why.to_owned()))
+            }
+            Frame::Cancel { id } => {
+                self.cancellable.get(&id).inspect(|request| request.abort());
+                // The client expects a sign of life after each request.
+                return self.wire.queue_frame(&Frame::Heartbeat);
+            }
+            _ => return Ok(()),
+        };
+        self.wire.queue_frame(&Frame::Response { id, response })
+    }
+
+    fn start(&mut self, id: u64, group: u64, request: Request, bytes: usize) -> Result<(), Response> {
+        let request = (self.authorize)(&self.caller, request)
+            .map_err(|why| Response::Denied(self.note("role", why)))?;
+        let kind = match request {
+            Request::Call(_) | Request::CallAs { .. } => Kind::Call,
+            Request::Watch { .. } => self.admit_watch()?,
+            Request::Query(_) | Request::Stale(_) => Kind::Query(self.reply_bytes),
+            _ => Kind::Other,
+        };
+        let (mut bytes, mut in_group) = (bytes + REQUEST_BYTES, None);
+        let reserved = if let Kind::Query(reserved) = kind { reserved } else { 0 };
+        if group != DEFAULT_GROUP && matches!(kind, Kind::Call | Kind::Query(_)) {
+            in_group = Some(InGroup { bytes: bytes + reserved, tick: self.tick_count });
+            self.group_bytes += std::mem::take(&mut bytes) + reserved;
+            self.group_requests += 1;
+        } else {
+            self.held_bytes += reserved;
+        }
+        let request =
+            if group == DEFAULT_GROUP { request } else { Request::InGroup(group, Box::new(request)) };
+        let response = self.handler.request(request);
+        self.held_bytes += bytes;
+        self.set_busy(true);
+        let response = if kind == Kind::Call {
+            Either::Left(response)
+        } else {
+            let (response, handle) = abortable(response);
+            self.cancellable.insert(id, handle);
+            Either::Right(response)
+        };
+        self.running.push(Running { id, bytes, in_group, kind, response });
+        Ok(())
+    }
+
+    fn admit_watch(&mut self) -> Result<Kind, Response> {
+        let (count, limit) = (self.watches.0 + 1, self.share.budget.limits.watchers);
+        if !self.share.reserve_watchers(count) {
+            let why = format!("the node has reached its limit of {limit} watchers");
+            return Err(Response::Busy(self.note("watchers", why)));
+        }
+        self.watches = (count, self.watches.1.max(count));
+        Ok(Kind::Watch)
+    }
+
+    /// Keeps a response until the socket has room, or drops it if the node hasn't. Returns the length of its reply.
+    fn hold(&mut self, mut finished: Finished) -> usize {
+        let mut len = 0;
+        if let Some(InGroup { bytes, tick }) = finished.in_group {
+            self.group_requests -= 1;
+            self.group_bytes -= if tick == self.tick_count { bytes } else { 0 };
+        } else if let Kind::Query(reserved) = finished.kind {
+            self.held_bytes -= reserved;
+        }
+        if let Some(Response::Done(reply)) = &finished.response {
+            len = reply.len();
+            if matches!(finished.kind, Kind::Query(_)) {
+                self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
+            }
+            if len > REQUEST_BYTES && !self.has_room_for_reply(len) {
+                let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");
+                finished.response = Some(Response::InDoubt(why));
+            } else {
+                finished.bytes += len;
+                self.held_bytes += len;
+            }
+        }
+        self.finished.push_back(finished);
+        len
+    }
+
+    fn has_room_for_reply(&mut self, len: usize) -> bool {
+        self.count_bytes();
+        if self.finished.is_empty() { self.share.has_room_for(len) } else { !self.share.is_excessive() }
+    }
+
+    fn finish(&mut self, Finished { id, bytes, kind, response, .. }: Finished) -> io::Result<()> {
+        self.held_bytes -= bytes;
+        self.watches.0 -= usize::from(kind == Kind::Watch);
+        self.cancellable.remove(&id);
+        let Some(response) = response else { return Ok(()) };
+        let Err(len) = self.wire.queue_within(&Frame::Response { id, response }, MAX_RESPONSE_BYTES)? else {
+            return Ok(());
+        };
+        let why = format!("a reply of {len} bytes is over the limit of {MAX_RESPONSE_BYTES}");
+        let response = if kind == Kind::Call { Response::InDoubt(why) } else { Response::Refused(why) };
+        self.wire.queue_frame(&Frame::Response { id, response })
+    }
+
+    fn tick(&mut self) -> io::Result<()> {
+        let (sent, received) = (self.wire.sent(), self.wire.received());
+        (self.group_bytes, self.tick_count) = (0, self.tick_count + 1);
+        self.stalled_ticks = if sent == self.sent { self.stalled_ticks + 1 } else { 0 };
+        if self.stalled_ticks > MAX_STALLED_TICKS {
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the connection is idle, or its client hangs",
+            ));
+        }
+        // It isn't read any more, so only a response or the socket could free its bytes.
+        let is_stuck = if self.wire.queued() > 0 { sent == self.sent } else { self.running.is_empty() };
+        self.excessive_ticks = if self.is_excessive() && is_stuck { self.excessive_ticks + 1 } else { 0 };
+        if self.excessive_ticks > MAX_EXCESSIVE_TICKS {
+            return Err(io::Error::other(
+                self.note("queued_bytes", "it holds more than its share of the queued bytes"),
+            ));
+        }
+        self.share.keep_watchers(self.watches.1);
+        self.watches.1 = self.watches.0;
+        if received == self.received {
+            self.wire.release_buffers();
+        }
+        // A long request on a slow link is work in progress, too.
+        let is_working = !self.running.is_empty() || (self.wire.is_receiving() && received != self.received);
+        (self.sent, self.received) = (sent, received);
+        if is_working && self.wire.queued() == 0 {
+            self.wire.queue_frame(&Frame::Heartbeat)?;
+        }
+        Ok(())
+    }
+
+    fn note(&self, reason: &'static str, why: impl Into<String>) -> String {
+        let why = why.into();
+        self.share.budget.refusals.note(reason, self.from, &why);
+        why
+    }
+}

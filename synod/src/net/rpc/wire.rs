@@ -1,0 +1,303 @@
+//! Frames on a connection.
+//!
+//! ```text
+//!  client:  "guest of synod" │ highest version u16          node:  len u32 │ greeting
+//!  then, in any order:  len u32 │ kind u8 │ id u64 │ body
+//! ```
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, BytesMut};
+use futures_util::StreamExt as _;
+use synod_tcp::Stream;
+use tokio::io::AsyncWrite as _;
+use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
+use tokio_util::io::poll_write_buf;
+
+use crate::base::message::{Request, Response};
+
+pub(super) const MAGIC: [u8; 14] = *b"guest of synod";
+/// The highest version of the protocol.
+pub(crate) const VERSION: u16 = 2;
+/// The longest frame from a node, in bytes.
+pub(super) const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// A node that works on a request sends something at least this often.
+pub(super) const HEARTBEAT: Duration = Duration::from_millis(250);
+/// What makes an HTTP server answer.
+pub(super) const HTTP_PROBE: &[u8] = b"\r\n\r\n";
+/// The group that every node has.
+pub(super) const DEFAULT_GROUP: u64 = 0;
+
+const REQUEST: u8 = 0;
+const CANCEL: u8 = 1;
+const RESPONSE: u8 = 2;
+/// A response in CBOR, so that later versions can add fields.
+const REPORT: u8 = 3;
+const ALIVE: u8 = 4;
+
+const READ_BYTES: usize = 16 << 10;
+
+/// One frame after the greeting.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) enum Frame {
+    Request {
+        id: u64,
+        group: u64,
+        request: Request,
+    },
+    /// Nobody waits for the response any more. It may still be sent.
+    Cancel {
+        id: u64,
+    },
+    Response {
+        id: u64,
+        response: Response,
+    },
+    /// The node is alive.
+    Heartbeat,
+    /// A request or a response of a later version.
+    Unreadable {
+        id: u64,
+    },
+    /// Another frame of a later version. It is ignored.
+    Unknown,
+}
+
+impl Frame {
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
+        let mut frame = BytesMut::new();
+        self.append_to(&mut frame).map(|()| frame.into())
+    }
+
+    fn append_to(&self, out: &mut BytesMut) -> io::Result<()> {
+        let mut head = |kind: u8, id: u64| {
+            out.put_u8(kind);
+            out.put_u64_le(id);
+        };
+        match self {
+            Self::Request { id, group, request } => {
+                head(REQUEST, *id);
+                postcard::to_io(&(group, request), out.writer()).map_err(io::Error::other)?;
+            }
+            Self::Response { id, response } if response.is_report() => {
+                head(REPORT, *id);
+                out.put_slice(&minicbor_serde::to_vec(response.clone().unfold()).map_err(io::Error::other)?);
+            }
+            Self::Response { id, response } => {
+                head(RESPONSE, *id);
+                postcard::to_io(response, out.writer()).map_err(io::Error::other)?;
+            }
+            Self::Cancel { id } => head(CANCEL, *id),
+            Self::Heartbeat => head(ALIVE, 0),
+            Self::Unreadable { .. } | Self::Unknown => {
+                return Err(io::Error::other("this frame can't be sent"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn decode(frame: &[u8]) -> io::Result<Self> {
+        let head = frame.split_first().and_then(|(kind, rest)| Some((*kind, rest.split_first_chunk()?)));
+        let (kind, (id, body)) =
+            head.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a frame is too short"))?;
+        let id = u64::from_le_bytes(*id);
+        let decoded = match kind {
+            REQUEST => {
+                postcard::from_bytes(body).ok().map(|(group, request)| Self::Request { id, group, request })
+            }
+            RESPONSE => postcard::from_bytes(body).ok().map(|response| Self::Response { id, response }),
+            REPORT => minicbor_serde::from_slice(body)
+                .ok()
+                .map(Response::fold)
+                .map(|response| Self::Response { id, response }),
+            CANCEL => Some(Self::Cancel { id }),
+            ALIVE => Some(Self::Heartbeat),
+            _ => Some(Self::Unknown),
+        };
+        Ok(decoded.unwrap_or(Self::Unreadable { id }))
+    }
+}
+
+/// Sends and receives length-delimited frames at the same time. All frames that are queued leave with one write.
+pub(super) struct Wire {
+    input: FramedRead<Box<dyn Stream>, LengthDelimitedCodec>,
+    output: BytesMut,
+    is_flushed: bool,
+    /// How many bytes were written, and how many were received in whole frames.
+    sent: u64,
+    received: u64,
+}
+
+impl Wire {
+    /// Receiving a frame of more than `limit` bytes is an error.
+    pub(crate) fn new(stream: Box<dyn Stream>, limit: usize) -> Self {
+        let codec = LengthDelimitedCodec::builder().little_endian().max_frame_length(limit).new_codec();
+        let input = FramedRead::with_capacity(stream, codec, READ_BYTES);
+        Self { input, output: BytesMut::new(), is_flushed: true, sent: 0, received: 0 }
+    }
+
+    pub(super) fn queue(&mut self, frame: impl AsRef<[u8]>) -> io::Result<()> {
+        self.is_flushed = false;
+        // The codec would need `Bytes`, and so another allocation.
+        self.output.put_u32_le(u32::try_from(frame.as_ref().len()).map_err(io::Error::other)?);
+        self.output.extend_from_slice(frame.as_ref());
+        Ok(())
+    }
+
+    /// For frames that are always short.
+    pub(super) fn queue_frame(&mut self, frame: &Frame) -> io::Result<()> {
+        self.queue_within(frame, MAX_RESPONSE_BYTES)?.map_err(|_| io::Error::other("a frame is too long"))
+    }
+
+    /// Encodes a frame straight into the output. If it is longer than `limit`, nothing is queued, and the inner error is its length.
+    pub(super) fn queue_within(&mut self, frame: &Frame, limit: usize) -> io::Result<Result<(), usize>> {
+        let start = self.output.len();
+        self.output.put_u32_le(0);
+        let encoded = frame.append_to(&mut self.output);
+        let len = self.output.len() - start - size_of::<u32>();
+        let prefix = self.output.get_mut(start..).and_then(<[u8]>::first_chunk_mut);
+        match prefix.zip(u32::try_from(len).ok()).filter(|_| encoded.is_ok() && len <= limit) {
+            Some((prefix, len)) => *prefix = len.to_le_bytes(),
+            None => {
+                // A copy, so that the frame's memory is freed.
+                self.output = BytesMut::from(self.output.get(..start).unwrap_or_default());
+                return encoded.map(|()| Err(len));
+            }
+        }
+        self.is_flushed = false;
+        Ok(Ok(()))
+    }
+
+    /// How many bytes wait to be written.
+    pub(super) fn queued(&self) -> usize {
+        self.output.len()
+    }
+
+    /// Changes whenever something is written.
+    pub(super) fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    /// Changes whenever something is received, even a part of a frame.
+    pub(super) fn received(&self) -> (u64, usize) {
+        (self.received, self.input.read_buffer().len())
+    }
+
+    /// Whether a part of a frame has arrived.
+    pub(super) fn is_receiving(&self) -> bool {
+        !self.input.read_buffer().is_empty()
+    }
+
+    /// Whether the client has given up waiting for the greeting, and checks whether this is an HTTP server.
+    pub(super) fn is_probed(&self) -> bool {
+        self.input.read_buffer().starts_with(HTTP_PROBE)
+    }
+
+    /// Frees the memory that long frames have left behind.
+    pub(super) fn release_buffers(&mut self) {
+        if self.output.is_empty() {
+            self.output = BytesMut::new();
+        }
+        let input = self.input.read_buffer_mut();
+        // Reclaiming succeeds only if the allocation is that large.
+        if input.is_empty() && input.try_reclaim(2 * READ_BYTES) {
+            *input = BytesMut::with_capacity(READ_BYTES);
+        }
+    }
+
+    /// Ready when everything that is queued has been written.
+    pub(super) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.output.has_remaining() {
+            match ready!(poll_write_buf(Pin::new(self.input.get_mut()), cx, &mut self.output))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.sent += written as u64,
+            }
+        }
+        if !self.is_flushed {
+            ready!(Pin::new(self.input.get_mut()).poll_flush(cx))?;
+            self.is_flushed = true;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    pub(super) fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<BytesMut>> {
+        let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
+        let frame = ready!(self.input.poll_next_unpin(cx)).ok_or_else(closed)??;
+        self.received += frame.len() as u64 + 1;
+        Poll::Ready(Ok(frame))
+    }
+
+    pub(super) async fn send(&mut self, frame: Vec<u8>) -> io::Result<()> {
+        self.queue(frame)?;
+        poll_fn(|cx| self.poll_send(cx)).await
+    }
+
+    pub(super) async fn receive(&mut self) -> io::Result<BytesMut> {
+        poll_fn(|cx| self.poll_receive(cx)).await
+    }
+}
+
+/// Turns a timeout into an error.
+pub(super) async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {time:?}"));
+    tokio::time::timeout(time, work).await.map_err(late)?
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn any_bytes_decode_without_a_panic_and_encode_to_the_same_frame(kind in 0u8..6, id: u64, group in 0u8..2, variant in 0u8..24, rest: Vec<u8>) {
+            let group = if kind == REQUEST { vec![group] } else { vec![] };
+            let frame = Frame::decode(&[&[kind][..], &id.to_le_bytes(), &group, &[variant], &rest].concat()).unwrap();
+            if !matches!(frame, Frame::Unreadable { .. } | Frame::Unknown | Frame::Response { response: Response::NamedOverview(..), .. }) {
+                prop_assert_eq!(Frame::decode(&frame.encode().unwrap()).unwrap(), frame);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_frame_that_is_too_long_or_invalid_leaves_its_neighbours_intact() {
+        let (near, far) = tokio::io::duplex(1024);
+        let (mut near, mut far) = (Wire::new(Box::new(near), 100), Wire::new(Box::new(far), 100));
+        let done = |id, len| Frame::Response { id, response: Response::Done(vec![7; len].into()) };
+        let limit = done(1, 50).encode().unwrap().len();
+        assert_eq!(near.queue_within(&done(1, 50), limit).unwrap(), Ok(()));
+        assert_eq!(near.queue_within(&done(2, 51), limit).unwrap(), Err(limit + 1));
+        assert!(near.queue_frame(&Frame::Unknown).is_err());
+        near.queue_frame(&Frame::Heartbeat).unwrap();
+        poll_fn(|cx| near.poll_send(cx)).await.unwrap();
+        for expected in [done(1, 50), Frame::Heartbeat] {
+            assert_eq!(Frame::decode(&far.receive().await.unwrap()).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_status_of_a_later_version_may_have_more_fields() {
+        let status = json!({ "Status": {
+            "id": 2, "cluster": "ab", "zone": { "name": ["a"] }, "incarnation": 1, "term": 3, "leader": 1, "committed": 9, "applied": 8,
+        }});
+        let frame = [&[REPORT][..], &7u64.to_le_bytes(), &minicbor_serde::to_vec(status).unwrap()].concat();
+        let frame = Frame::decode(&frame).unwrap();
+        assert!(
+            matches!(&frame, Frame::Response { id: 7, response: Response::Status(it) } if it.applied == 8),
+            "{frame:?}"
+        );
+    }
+
+    #[test]
+    fn a_request_of_a_later_version_keeps_its_id() {
+        let frame = [&[REQUEST][..], &7u64.to_le_bytes(), &[0, 99]].concat();
+        assert_eq!(Frame::decode(&frame).unwrap(), Frame::Unreadable { id: 7 });
+    }
+}

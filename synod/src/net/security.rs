@@ -1,0 +1,151 @@
+//! Who may connect, and as whom. This is the only file that differs with the feature `tls`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use synod_tcp::{Network, Plaintext, Refusal, Role, Stream};
+#[cfg(feature = "tls")]
+use synod_tcp::{Tls, TlsMode};
+
+use crate::base::options::NodeOptions;
+
+/// The first byte of a TLS handshake.
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
+
+/// Who is at the other end of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    pub(crate) role: Role,
+    /// The name in its certificate. `None` without TLS.
+    pub(crate) name: Option<String>,
+}
+
+impl Caller {
+    /// Where plaintext is accepted, it may do everything.
+    pub(crate) const PLAINTEXT: Self = Self { role: Role::Peer, name: None };
+
+    pub(crate) fn is_authenticated_peer(&self) -> bool {
+        self.role == Role::Peer && self.name.is_some()
+    }
+}
+
+/// An accepted connection for RPC.
+pub(crate) struct Client {
+    pub(crate) stream: Box<dyn Stream>,
+    pub(crate) from: SocketAddr,
+    pub(crate) caller: Caller,
+}
+
+/// By default, plaintext on loopback.
+#[derive(Clone, Default)]
+pub(crate) struct Security {
+    pub(crate) plaintext: Plaintext,
+    #[cfg(feature = "tls")]
+    pub(crate) tls: Option<Tls>,
+}
+
+impl Security {
+    pub(crate) fn of(options: &NodeOptions) -> Self {
+        Self {
+            plaintext: options.plaintext,
+            #[cfg(feature = "tls")]
+            tls: options.tls.clone(),
+        }
+    }
+
+    /// The rule for a transport that runs on the endpoint, and so doesn't see its TLS.
+    pub(crate) fn for_transport(&self) -> Plaintext {
+        if self.requires_tls() { Plaintext::AcceptTheRisk } else { self.plaintext }
+    }
+
+    pub(crate) fn may_listen_on(&self, address: SocketAddr) -> bool {
+        address.ip().to_canonical().is_loopback() || self.for_transport() == Plaintext::AcceptTheRisk
+    }
+}
+
+#[cfg(feature = "tls")]
+impl Security {
+    pub(crate) fn requires_tls(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.mode() == TlsMode::Require)
+    }
+
+    /// Whether other nodes would accept these credentials as those of a node.
+    pub(crate) fn fits_a_node(&self) -> bool {
+        self.tls.as_ref().is_none_or(|tls| tls.credentials().role() == Role::Peer)
+    }
+
+    pub(crate) async fn expires_at(&self) -> Option<SystemTime> {
+        let tls = self.tls.clone()?;
+        // It may reload the files.
+        crate::base::environment::Environment::default().blocking(move || tls.expires_at()).await
+    }
+
+    /// The network for outgoing connections.
+    pub(crate) fn dialling(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
+        match self.tls.clone().filter(|tls| tls.mode() != TlsMode::Allow) {
+            Some(tls) => Arc::new(Encrypted { network, tls }),
+            None => network,
+        }
+    }
+
+    /// Answers a TLS handshake.
+    pub(crate) async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Caller)> {
+        let Some(tls) = &self.tls else { return Err(decline(stream).await) };
+        let (stream, credentials) = tls.accept(stream).await?;
+        Ok((stream, Caller { role: credentials.role(), name: Some(credentials.name().to_owned()) }))
+    }
+}
+
+#[cfg(not(feature = "tls"))]
+impl Security {
+    pub(crate) fn requires_tls(&self) -> bool {
+        false
+    }
+
+    pub(crate) fn fits_a_node(&self) -> bool {
+        true
+    }
+
+    pub(crate) async fn expires_at(&self) -> Option<SystemTime> {
+        None
+    }
+
+    pub(crate) fn dialling(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
+        network
+    }
+
+    pub(crate) async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Caller)> {
+        Err(decline(stream).await)
+    }
+}
+
+/// Shows the caller that there is no TLS here.
+async fn decline(mut stream: Box<dyn Stream>) -> io::Error {
+    synod_tcp::refuse(&mut stream, Refusal::Tls).await;
+    io::Error::new(io::ErrorKind::PermissionDenied, "it speaks TLS, and this node has none")
+}
+
+/// Dials with TLS. It listens like the network below, because the endpoint answers handshakes itself.
+#[cfg(feature = "tls")]
+struct Encrypted {
+    network: Arc<dyn Network>,
+    tls: Tls,
+}
+
+#[cfg(feature = "tls")]
+#[async_trait::async_trait]
+impl Network for Encrypted {
+    async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn synod_tcp::Listener>> {
+        self.network.listen(address).await
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        self.tls.connect(self.network.connect(address).await?).await
+    }
+
+    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        self.network.resolve(name).await
+    }
+}

@@ -1,0 +1,18 @@
+//! One instance of a protocol with its stores and its members. It doesn't know what a command means.
+
+mod autopilot;
+mod changes;
+pub(crate) mod connected;
+pub(crate) mod erased;
+pub(crate) mod group;
+pub(crate) mod introduction;
+pub(crate) mod launch;
+pub(crate) mod lifecycle;
+pub(crate) mod metrics;
+mod names;
+mod notes;
+pub(crate) mod peers;
+pub(crate) mod probe;
+pub(crate) mod space;
+mod trace_file;
+mod upkeep;

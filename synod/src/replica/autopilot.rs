@@ -1,0 +1,42 @@
+//! Keeps the number of voters, without an operator.
+
+use std::collections::BTreeMap;
+
+use synod_membership::autopilot::{Action, Goal, Liveness, Node as Seen, View, advise};
+use synod_membership::configuration::History;
+use synod_transport::ids::NodeId;
+use synod_transport::replication::ReplicatedLog;
+use synod_transport::time::Instant;
+
+/// What the leader knows about the others, and since when.
+pub(super) struct Autopilot {
+    goal: Goal,
+    seen: BTreeMap<NodeId, (Liveness, Instant)>,
+}
+
+impl Autopilot {
+    pub(crate) fn new(goal: Goal) -> Self {
+        Self { goal, seen: BTreeMap::new() }
+    }
+
+    /// The next step towards the goal. `None` unless this node leads.
+    pub(super) fn advise(&mut self, now: Instant, leader: &impl ReplicatedLog<History>) -> Option<Action> {
+        let Some(situation) = leader.situation() else {
+            self.seen.clear();
+            return None;
+        };
+        let (_, members) = leader.history().latest();
+        let nodes = members.iter().enumerate().map(|(slot, (id, member))| {
+            let liveness = if situation.live.contains(slot) { Liveness::Alive } else { Liveness::Dead };
+            let seen = self.seen.entry(id).or_insert((liveness, now));
+            if seen.0 != liveness {
+                *seen = (liveness, now);
+            }
+            Seen { id, store: member.store, address: member.address, liveness, since: seen.1, may_vote: true }
+        });
+        let nodes: Vec<Seen> = nodes.collect();
+        self.seen.retain(|id, _| members.get(*id).is_some());
+        advise(&self.goal, &View { now, history: leader.history(), situation, nodes: &nodes, health: 0 })
+            .action
+    }
+}

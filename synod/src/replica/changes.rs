@@ -1,0 +1,261 @@
+//! Changes of the members and the leader. Each describes a goal and takes safe steps towards it, so it can always be repeated.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synod_membership::autopilot::Action;
+use synod_membership::configuration::{Change, ChangeError, Configuration, Member, Request, StoreId, plan};
+use synod_node::{CommandError, Status};
+use synod_tcp::Peers;
+use synod_transport::ids::{LogIndex, NodeId, Position};
+use synod_transport::machine::Refusal;
+use synod_transport::replication::{Command, News};
+use tokio::sync::watch;
+
+use super::connected::{Operate, View, point_to};
+use super::names::Names;
+use crate::base::error::OperationError;
+use crate::net::rpc::Roster;
+
+/// How long the status may lag behind the protocol.
+const STATUS_DELAY: Duration = Duration::from_millis(100);
+
+/// The members that are wanted instead of the current ones.
+type Goal<'a> = dyn Fn(&Configuration) -> Result<Configuration, OperationError> + Sync + 'a;
+
+/// Works with any protocol and any service.
+pub(crate) struct Changes {
+    pub(crate) id: NodeId,
+    pub(super) control: Arc<dyn Operate>,
+    pub(crate) view: watch::Receiver<View>,
+    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) peers: Peers,
+    pub(crate) names: Names,
+}
+
+impl Changes {
+    pub(crate) fn members(&self) -> Configuration {
+        self.view.borrow().members.1.clone()
+    }
+
+    /// The entry with the latest configuration.
+    pub(crate) fn version(&self) -> Position {
+        self.view.borrow().members.0
+    }
+
+    /// Waits for another configuration than this one. `None` if the node has stopped.
+    pub(crate) async fn changed(&self, since: Position) -> Option<()> {
+        self.view.clone().wait_for(|view| view.members.0 != since).await.ok().map(drop)
+    }
+
+    /// Where a member is, and its name. One with a name may have moved without telling the cluster.
+    pub(crate) fn locate(&self, id: NodeId) -> Option<(SocketAddr, Option<String>)> {
+        let member = *self.view.borrow().members.1.get(id)?;
+        let name = self.names.of(member.store);
+        Some((name.as_ref().and_then(|_| self.peers.reached(id)).unwrap_or(member.address), name))
+    }
+
+    pub(crate) fn roster(&self) -> Roster {
+        self.members().iter().filter_map(|(id, _)| self.locate(id)).collect()
+    }
+
+    /// Keeps a transport up to date with the members' names, until the node stops.
+    pub(crate) async fn follow_names(&self, peers: &Peers) {
+        let mut book = self.names.book();
+        loop {
+            let version = self.version();
+            self.names.apply(&self.members(), peers);
+            tokio::select! {
+                biased;
+                changed = self.changed(version) => if changed.is_none() { return },
+                _ = book.changed() => {}
+            }
+        }
+    }
+
+    pub(crate) fn progress(&self) -> BTreeMap<NodeId, LogIndex> {
+        self.view.borrow().matched.clone()
+    }
+
+    pub(crate) async fn invite(&self, store: StoreId, address: SocketAddr) -> Result<NodeId, OperationError> {
+        loop {
+            let members = self.members();
+            if let Some((id, _)) = members.iter().find(|(_, member)| member.store == store) {
+                return self.relocate(id, store, address).await.map(|()| id);
+            }
+            self.change(Change::AddLearner { id: members.next_id(), store, address }).await?;
+        }
+    }
+
+    pub(crate) async fn relocate(
+        &self,
+        id: NodeId,
+        store: StoreId,
+        address: SocketAddr,
+    ) -> Result<(), OperationError> {
+        loop {
+            let members = self.members();
+            match members.get(id).filter(|member| member.store == store) {
+                Some(member) if member.address != address => {
+                    // If so many nodes have moved that nobody leads, they find each other again in this way.
+                    if id != self.id {
+                        point_to(&self.peers, id, address);
+                    }
+                    self.change(Change::ChangeAddress { id, store, address }).await?;
+                }
+                member => {
+                    self.confirm().await?;
+                    return member.map(drop).ok_or(OperationError::Removed(id));
+                }
+            }
+        }
+    }
+
+    pub(crate) async fn promote(&self, id: NodeId) -> Result<(), OperationError> {
+        self.reach(&|members| {
+            find(members, id)?;
+            goal(members, &[id], &[])
+        })
+        .await
+    }
+
+    /// Like [`promote`](Self::promote), but also removes the member's [predecessors](Self::predecessors).
+    pub(super) async fn promote_successor(&self, id: NodeId) -> Result<(), OperationError> {
+        self.reach(&|members| {
+            find(members, id)?;
+            goal(members, &[id], &self.predecessors(members, id))
+        })
+        .await
+    }
+
+    /// The members that this one replaces. Whatever the names say, one that still runs is none.
+    pub(crate) fn predecessors(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
+        let mut found = self.names.predecessors(members, id);
+        found.retain(|other| *other != self.id && self.peers.reached(*other).is_none());
+        found
+    }
+
+    pub(crate) async fn remove(&self, id: NodeId) -> Result<(), OperationError> {
+        self.reach(&|members| goal(members, &[], &[id])).await
+    }
+
+    pub(crate) async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), OperationError> {
+        if old == new {
+            return Err(OperationError::Itself(old));
+        }
+        self.reach(&|members| {
+            find(members, new)?;
+            if !members.is_retired(old) {
+                find(members, old)?;
+            }
+            goal(members, &[new], &[old])
+        })
+        .await
+    }
+
+    pub(crate) async fn transfer(&self, to: Option<NodeId>) -> Result<(), OperationError> {
+        if to == Some(self.id) && self.leader() == Some(self.id) {
+            return Ok(());
+        }
+        self.command(Command::Transfer(to)).await?;
+        // The status follows a moment later, unless this node has been elected again.
+        let mut status = self.status.clone();
+        drop(tokio::time::timeout(STATUS_DELAY, status.wait_for(|it| it.leader != Some(self.id))).await);
+        Ok(())
+    }
+
+    /// Waits for a suggestion of the autopilot, and follows it. `None` if the node has stopped.
+    pub(crate) async fn follow_advice(&self) -> Option<Result<(), OperationError>> {
+        let advice = self.view.clone().wait_for(|view| view.advice.is_some()).await.ok()?.advice.clone()?;
+        Some(match advice {
+            Action::Change(request) => self.command(Command::Change(request)).await,
+            Action::TransferLeadership(to) => self.command(Command::Transfer(Some(to))).await,
+        })
+    }
+
+    fn leader(&self) -> Option<NodeId> {
+        self.status.borrow().leader
+    }
+
+    /// Makes one change after another until this goal is reached.
+    fn reach<'a>(&'a self, goal: &'a Goal<'a>) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            loop {
+                // Others may not know the current members.
+                let leader = self.leader();
+                if leader != Some(self.id) {
+                    return Err(OperationError::NotLeader { leader });
+                }
+                let members = self.members();
+                if members.is_joint() {
+                    return Err(ChangeError::StillJoint.into());
+                }
+                match plan(&members, &goal(&members)?)?.into_iter().next() {
+                    None => return self.confirm().await,
+                    Some(Change::SetVoters { voters, .. }) => {
+                        self.change(Change::SetVoters { voters, leaves_itself: true }).await?;
+                    }
+                    Some(step) => self.change(step).await?,
+                }
+            }
+        })
+    }
+
+    async fn change(&self, change: Change) -> Result<(), OperationError> {
+        match self.command(Command::Change(Request { based_on: self.version(), change })).await {
+            Err(OperationError::Refused(ChangeError::LeaderLosesVote)) => {
+                self.transfer(None).await?;
+                Err(OperationError::NotLeader { leader: self.leader().filter(|id| *id != self.id) })
+            }
+            other => other,
+        }
+    }
+
+    /// What this node knows may be outdated or not committed. Only the leader can say that nothing is left to do.
+    async fn confirm(&self) -> Result<(), OperationError> {
+        match self
+            .command(Command::Change(Request { based_on: self.version(), change: Change::LeaveJoint }))
+            .await
+        {
+            Err(OperationError::Refused(ChangeError::NotJoint)) => Ok(()),
+            other => other,
+        }
+    }
+
+    async fn command(&self, command: Command<Request>) -> Result<(), OperationError> {
+        match self.control.command(command).await {
+            Ok(News::Refused(reason)) => Err(reason.into()),
+            Ok(_) => Ok(()),
+            Err(CommandError::Refused(Refusal::NotLeader { leader })) => {
+                Err(OperationError::NotLeader { leader })
+            }
+            Err(CommandError::Refused(_)) => Err(OperationError::Busy),
+            Err(_) => Err(OperationError::Stopped),
+        }
+    }
+}
+
+fn find(members: &Configuration, id: NodeId) -> Result<(), OperationError> {
+    match members.get(id) {
+        Some(_) => Ok(()),
+        None if members.is_retired(id) => Err(OperationError::Removed(id)),
+        None => Err(ChangeError::NotAMember(id).into()),
+    }
+}
+
+/// The members after some have got a vote and others have gone.
+fn goal(
+    members: &Configuration,
+    voters: &[NodeId],
+    gone: &[NodeId],
+) -> Result<Configuration, OperationError> {
+    let stay = members.iter().filter(|(id, _)| !gone.contains(id));
+    let next = stay.map(|(id, member)| match voters.contains(&id) {
+        true => (id, Member::voter(member.store, member.address)),
+        false => (id, *member),
+    });
+    Configuration::new(next).map_err(|error| ChangeError::from(error).into())
+}

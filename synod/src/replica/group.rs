@@ -1,0 +1,230 @@
+//! One running instance of a protocol with its service, and its responses to requests.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use synod_membership::configuration::{Configuration, Member, StoreId};
+use synod_node::{Consistency, Handle, ProposeError, ReadError, Status};
+use synod_transport::ids::{Incarnation, NodeId};
+use tokio::sync::watch;
+
+use super::changes::Changes;
+use super::erased::AnyService;
+use super::space::Space;
+use crate::base::environment::wall_time;
+use crate::base::error::OperationError;
+use crate::net::rpc::{
+    Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
+};
+use crate::storage::record::Place;
+
+/// The node stops when this and all clones of its handle are dropped.
+pub(crate) struct Group {
+    pub(crate) handle: Handle<AnyService>,
+    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) changes: Changes,
+    pub(crate) place: Place,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) store: StoreId,
+    /// Where others reach this node.
+    pub(crate) address: SocketAddr,
+    pub(crate) election_timeout: Duration,
+    /// Whether this node asks for a promotion after it has joined.
+    pub(crate) asks_for_vote: bool,
+    /// False until a join is finished.
+    pub(crate) is_joined: watch::Sender<bool>,
+    /// If the cluster was created from a list of peers.
+    pub(crate) charter: Option<Charter>,
+    pub(crate) space: Space,
+    /// Why the node was told to stop.
+    pub(crate) reason: Arc<OnceLock<String>>,
+}
+
+impl Group {
+    /// The term in which this node leads, if it does.
+    pub(crate) fn leading_term(status: &Status) -> Option<u64> {
+        (status.leader == Some(status.id) && !status.stopped).then_some(status.term.get())
+    }
+
+    /// Waits until this node leads, and returns the term. `None` if it has stopped.
+    pub(crate) async fn elected(&self) -> Option<u64> {
+        let mut status = self.status.clone();
+        let status = status.wait_for(|it| it.stopped || Self::leading_term(it).is_some()).await.ok()?;
+        Self::leading_term(&status)
+    }
+
+    /// Does some work, but only as long as this node leads in this term.
+    pub(crate) async fn during<F: Future>(&self, term: u64, work: F) -> Option<F::Output> {
+        let mut status = self.status.clone();
+        tokio::select! {
+            biased;
+            () = async { drop(status.wait_for(|it| Self::leading_term(it) != Some(term)).await) } => None,
+            output = work => Some(output),
+        }
+    }
+
+    /// The current term if this node leads, and otherwise the response that says so.
+    pub(crate) fn require_leader(&self) -> Result<u64, Response> {
+        let status = self.status.borrow();
+        let (term, leader, is_stopped) = (Self::leading_term(&status), status.leader, status.stopped);
+        drop(status);
+        term.ok_or_else(|| match is_stopped {
+            true => Response::NotDone(format!("node {} has stopped", self.place.id)),
+            false => self.redirect(leader),
+        })
+    }
+
+    pub(crate) fn members(&self) -> Configuration {
+        self.changes.members()
+    }
+
+    /// Where the other members are.
+    pub(crate) fn others(&self) -> Vec<Target> {
+        let members = self.members();
+        let others = members
+            .iter()
+            .filter(|(id, _)| *id != self.place.id)
+            .filter_map(|(id, _)| self.changes.locate(id));
+        others.map(|(address, name)| Target::new(address, name.as_deref())).collect()
+    }
+
+    /// Why the node has stopped, unless it was asked to.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.reason.get().cloned().or_else(|| self.status.borrow().failed.clone())
+    }
+
+    /// Stops for this reason. Only the first one counts.
+    pub(crate) async fn end(&self, reason: String) {
+        self.reason.get_or_init(|| reason);
+        self.handle.stop().await;
+    }
+
+    pub(crate) async fn propose(&self, request: Bytes) -> Response {
+        match self.handle.propose(request).await {
+            Ok(reply) => Response::Done(reply),
+            Err(ProposeError::NotLeader { leader }) => self.redirect(leader),
+            Err(error @ (ProposeError::Busy | ProposeError::Stopped)) => Response::NotDone(error.to_string()),
+            Err(error @ ProposeError::TooLarge { .. }) => Response::Refused(error.to_string()),
+            Err(error) => Response::InDoubt(error.to_string()),
+        }
+    }
+
+    /// The response after a read has failed.
+    pub(crate) fn unread(&self, error: ReadError) -> Response {
+        match error {
+            ReadError::NotLeader { leader } => self.redirect(leader),
+            error @ ReadError::Service(_) => Response::Refused(error.to_string()),
+            error => Response::NotDone(error.to_string()),
+        }
+    }
+
+    pub(crate) fn node_status(&self) -> NodeStatus {
+        let status = self.status.borrow();
+        NodeStatus {
+            id: self.place.id.get(),
+            cluster: format!("{:x}", self.place.cluster.0),
+            incarnation: self.incarnation.get(),
+            term: status.term.get(),
+            leader: status.leader.map(NodeId::get),
+            committed: status.commit_index.get(),
+            applied: status.applied_index.get(),
+        }
+    }
+
+    fn overview(&self) -> Response {
+        let (members, progress) = (self.members(), self.changes.progress());
+        let member = |(id, member): (NodeId, &Member)| {
+            let (address, name) = self.changes.locate(id).unwrap_or((member.address, None));
+            let matched = progress.get(&id).map_or(0, |index| index.get());
+            MemberStatus { id: id.get(), address, votes: members.votes(id), matched, name }
+        };
+        let (leader, committed) = (self.place.id.get(), self.status.borrow().commit_index.get());
+        Response::Overview(Overview { leader, committed, members: members.iter().map(member).collect() })
+    }
+
+    fn describe(&self, caller: u64, name: Option<String>) -> Response {
+        let names = &self.changes.names;
+        names.learn(caller, [(caller, name)].into(), &self.members());
+        let has_led = self.status.borrow().commit_index.get() > 0;
+        let (names, stage) =
+            (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
+        let is_connected = |(id, _): &(NodeId, &Member)| self.changes.peers.reached(*id).is_some();
+        let connected =
+            self.members().iter().filter(is_connected).map(|(_, member)| member.store.0).collect();
+        Response::Description(Box::new(Description {
+            store: self.store.0,
+            id: Some(self.place.id.get()),
+            connected,
+            names,
+            time: wall_time(),
+            stage,
+            is_full: self.space.is_full(self.store.0),
+        }))
+    }
+
+    fn redirect(&self, leader: Option<NodeId>) -> Response {
+        match leader.filter(|id| *id != self.place.id).and_then(|id| self.changes.locate(id)) {
+            Some((address, _)) => Response::Redirect(address),
+            None => Response::NotDone("there is no leader at the moment".to_owned()),
+        }
+    }
+
+    async fn administer(&self, request: Request) -> Response {
+        let (changes, done) = (&self.changes, |()| Response::Done(Bytes::new()));
+        let result = match request {
+            Request::Join { address, .. } if address.ip().is_unspecified() => {
+                return Response::Refused(format!("others can't connect to {address}"));
+            }
+            Request::Join { store, address } => {
+                let joined = |id: NodeId| Response::Joined { cluster: self.place.cluster.0, id: id.get() };
+                changes.invite(StoreId(store), address).await.map(joined)
+            }
+            Request::Move { id, store, address } => {
+                changes.relocate(NodeId::new(id), StoreId(store), address).await.map(done)
+            }
+            Request::Promote { id } => changes.promote_successor(NodeId::new(id)).await.map(done),
+            Request::Replace { old, new } => {
+                changes.replace(NodeId::new(old), NodeId::new(new)).await.map(done)
+            }
+            Request::Remove { id } => changes.remove(NodeId::new(id)).await.map(done),
+            Request::Transfer { to } => changes.transfer(to.map(NodeId::new)).await.map(done),
+            _ => {
+                return Response::Refused(
+                    "this node runs a bare `Service`, and not an `App` from `Node::builder`".to_owned(),
+                );
+            }
+        };
+        result.unwrap_or_else(|error| match error {
+            OperationError::NotLeader { leader } => self.redirect(leader),
+            OperationError::Removed(_) => Response::Removed(error.to_string()),
+            error if error.is_temporary() || error == OperationError::Stopped => {
+                Response::NotDone(error.to_string())
+            }
+            error => Response::Refused(error.to_string()),
+        })
+    }
+
+    async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
+        self.handle.query(consistency, query).await.map_or_else(|error| self.unread(error), Response::Done)
+    }
+}
+
+#[async_trait]
+impl Rpc for Group {
+    async fn request(&self, request: Request) -> Response {
+        match request {
+            // A bare service has sessions of its own, if any.
+            Request::Call(request) | Request::CallAs { request, .. } => self.propose(request).await,
+            Request::Query(query) => self.query(Consistency::Linearizable, query).await,
+            Request::Stale(query) => self.query(Consistency::Stale, query).await,
+            Request::Status => Response::Status(self.node_status()),
+            Request::Describe { store, name, .. } => self.describe(store, name),
+            Request::Overview => self.require_leader().map_or_else(|redirect| redirect, |_| self.overview()),
+            // Boxed, so that this future stays small.
+            request => Box::pin(self.administer(request)).await,
+        }
+    }
+}

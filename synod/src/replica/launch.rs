@@ -1,0 +1,386 @@
+//! Puts a protocol, its stores and an endpoint together, and takes them apart again when the protocol has stopped.
+
+use std::mem::take;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synod_membership::configuration::{History, Member};
+use synod_node::{Handle, Service as _};
+use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
+use synod_transport::host::Host;
+use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::autopilot::Autopilot;
+use super::changes::Changes;
+use super::connected::{Connected, Operate, View};
+use super::erased::AnyService;
+use super::group::Group;
+use super::lifecycle::Lifecycle;
+use super::metrics::{self, meter::Meter};
+use super::names::Names;
+use super::space::Space;
+use super::trace_file::ToFile;
+use super::upkeep::{Retention, Upkeep};
+use super::{introduction, notes, peers, probe, trace_file};
+use crate::address::{is_same_family, resolve_all};
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::options::NodeOptions;
+use crate::base::protocol::{Mark, Protocol};
+use crate::base::retry::Retry;
+use crate::net::endpoint::{Channel, Endpoint, Ports};
+use crate::net::rpc::Router;
+use crate::net::security::Security;
+use crate::storage::copies::Lineage;
+use crate::storage::directory::{Directory, Parts};
+use crate::storage::record::SharedRecord;
+use crate::storage::{Log, Monitor, Snapshots, Threads};
+
+/// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A protocol, whatever its type.
+#[derive(Clone, Copy)]
+pub(crate) struct Engine {
+    pub(crate) mark: Mark,
+    drive: fn(Setup<'_>, &Meter) -> Result<Driven, RestoreError>,
+}
+
+impl Engine {
+    pub(crate) fn new<L: ReplicatedLog<History> + Send + 'static>(name: &str) -> Self {
+        Self { mark: Mark::named(name), drive: drive::<L> }
+    }
+
+    pub(crate) fn of(protocol: Protocol) -> Self {
+        match protocol {
+            Protocol::Raft => Self::new::<synod_raft::Raft<History>>("raft"),
+            #[cfg(feature = "paxos")]
+            Protocol::Paxos => Self::new::<synod_paxos::log::MultiPaxos<History>>("paxos"),
+        }
+    }
+}
+
+/// A node that listens, and is about to run.
+pub(crate) struct Launch {
+    pub(crate) endpoint: Endpoint,
+    /// Where others reach it.
+    pub(crate) address: SocketAddr,
+    /// The `host:port` from which that comes.
+    pub(crate) name: Option<String>,
+    /// What that name resolved to at the last start.
+    pub(crate) last_address: Option<SocketAddr>,
+    pub(crate) engine: Engine,
+    pub(crate) options: NodeOptions,
+    pub(crate) environment: Environment,
+}
+
+/// A protocol that runs. Nobody answers requests yet.
+pub(crate) struct Launched {
+    pub(crate) group: Arc<Group>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) record: SharedRecord,
+    pub(crate) is_unused: bool,
+    pub(crate) ports: Ports,
+    pub(crate) tcp: TcpOptions,
+    pub(crate) monitor: Monitor,
+    pub(crate) options: NodeOptions,
+    pub(crate) environment: Environment,
+}
+
+impl Launch {
+    /// Whether the node was told how others reach it.
+    pub(crate) fn is_advertised(&self) -> bool {
+        self.name.is_some() || self.options.advertise.is_some()
+    }
+
+    /// Lets others reach the node at this `host:port`, wherever that resolves to later.
+    pub(crate) async fn advertise(&mut self, name: String) -> Result<(), StartError> {
+        let (Ports { network, address: own, .. }, mut retry) =
+            (self.endpoint.ports(), Retry::within(OWN_NAME_TIMEOUT));
+        let mut is_first = true;
+        let found = loop {
+            match resolve_all(&**network, &name).await {
+                Ok(found) => break found,
+                Err(error) if self.last_address.is_some() => {
+                    tracing::warn!(
+                        "this node's own name can't be resolved, so it uses its last address: {error}"
+                    );
+                    break Vec::from_iter(self.last_address);
+                }
+                Err(error) if std::mem::take(&mut is_first) => {
+                    tracing::warn!("waiting for this node's own name: {error}");
+                }
+                Err(_) if retry.pause().await => {}
+                Err(error) => return Err(StartError::InvalidAddress(error)),
+            }
+        };
+        let best = found.into_iter().rev().max_by_key(|it| (it.ip() == own.ip(), is_same_family(*own, *it)));
+        self.address = best.filter(|it| !it.ip().is_unspecified()).ok_or(StartError::Unspecified(*own))?;
+        self.name = Some(name);
+        Ok(())
+    }
+
+    /// Checks the options and listens. This comes before a join, so that a node that can't run never becomes a member.
+    pub(crate) async fn bind(
+        network: Arc<dyn Network>,
+        engine: Engine,
+        options: NodeOptions,
+        environment: Environment,
+    ) -> Result<Self, StartError> {
+        options.consensus.check().map_err(RestoreError::from)?;
+        options.limits.check(options.driver.max_frame_bytes).map_err(StartError::Option)?;
+        if options.advertise.is_some_and(|address| address.port() == 0) {
+            return Err(TcpError::Option { field: "advertise", reason: "must have a port" }.into());
+        }
+        let endpoint =
+            Endpoint::bind(network, options.address, Security::of(&options), options.limits).await?;
+        Ok(Self {
+            address: options.advertise.unwrap_or(endpoint.ports().address),
+            name: None,
+            last_address: None,
+            endpoint,
+            engine,
+            options,
+            environment,
+        })
+    }
+
+    /// After an error, the directory is unlocked and the address is free.
+    pub(crate) async fn run(self, directory: Directory, service: AnyService) -> Result<Launched, StartError> {
+        let introduced =
+            async { self.assemble(directory, service).await?.introduce(&self.environment).await };
+        match introduced.await {
+            Ok(assembled) => Ok(self.supervise(assembled)),
+            Err(error) => {
+                self.endpoint.close().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn assemble(&self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
+        let place = directory.record.place.ok_or(StartError::New)?;
+        self.engine.mark.check(place.cluster)?;
+        let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
+        let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
+        let open = move || -> Result<_, StartError> {
+            let mut parts = directory.into_parts()?;
+            parts.record.set_address(resolved)?;
+            let stored = parts.log.summary().with_snapshot(parts.snapshots.newest()?.as_ref());
+            let trace = path.map(|path| {
+                trace_file::create(&path, incarnation).map_err(|error| StartError::Trace(path, error))
+            });
+            let peers =
+                (parts.record.names()?, parts.record.charter()?, Lineage::load(&parts.record.identity)?);
+            Ok((parts, stored, trace.transpose()?, peers))
+        };
+        let (
+            Parts { log, mut snapshots, record, monitor, is_unused },
+            stored,
+            trace,
+            (names, charter, lineage),
+        ) = self.environment.blocking(open).await?;
+        snapshots.max_bytes = self.options.max_snapshot_bytes;
+
+        let ports = self.endpoint.ports();
+        let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
+        // The own name may resolve to a stale address here, or to loopback. For a wildcard, peers take the source of the connection.
+        let mut announced = self.address;
+        if self.name.is_some() && ports.address.ip().is_unspecified() {
+            announced.set_ip(ports.address.ip());
+        }
+        (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
+        tcp.plaintext = Security::of(&self.options).for_transport();
+        tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
+        let network = TcpTransport::bind_on(ports.channel(Channel::Consensus), tcp.clone()).await?;
+        let peers = network.peers();
+
+        let seed = store.0 ^ incarnation.get();
+        let config = Config { id: place.id, auto_campaign: true, seed, ..self.options.consensus.clone() };
+        let history = History::joining(place.id, Member::learner(store, self.address));
+        let (options, is_inline) = (&self.options, self.environment.is_simulated());
+        let setup =
+            Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
+        let Driven { handle, control, view, driver, threads, retention } = (self.engine.drive)(
+            setup,
+            &Meter::new(place).in_directory(record.sentinel.as_deref().and_then(std::path::Path::parent)),
+        )?;
+        let names = Names::new(store, self.name.clone(), names);
+        let group = Group {
+            changes: Changes { id: place.id, control, view, status: handle.watch(), peers, names },
+            status: handle.watch(),
+            handle,
+            place,
+            incarnation,
+            store,
+            address: self.address,
+            election_timeout: options.consensus.election_timeout,
+            asks_for_vote: options.asks_for_vote(),
+            is_joined: watch::Sender::new(true),
+            charter,
+            space: Space::default(),
+            reason: Arc::new(OnceLock::new()),
+        };
+        let record = SharedRecord::new(record, self.environment.clone());
+        Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, retention) })
+    }
+
+    /// Starts the one task that outlives all others of the node.
+    fn supervise(self, assembled: Assembled) -> Launched {
+        let Self { endpoint, options, environment, .. } = self;
+        let Assembled { group, driver, threads, record, is_unused, tcp, disk } = assembled;
+        let (lifecycle, supervisor) = Lifecycle::new();
+        let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
+        let notes = notes::keep(
+            record.clone(),
+            group.status.clone(),
+            group.changes.peers.clone(),
+            Arc::clone(&group.reason),
+            failed.clone(),
+            ended.clone(),
+        );
+        let handle = group.handle.clone();
+        lifecycle.spawn(async move {
+            failed.cancelled().await;
+            handle.stop().await;
+        });
+        let group = Arc::new(group);
+        let named = Arc::clone(&group);
+        lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
+        lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
+        lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
+        lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
+        let launched = Launched {
+            group,
+            lifecycle,
+            record: record.clone(),
+            is_unused,
+            ports: endpoint.ports().clone(),
+            tcp,
+            monitor: disk.0.clone(),
+            options,
+            environment: environment.clone(),
+        };
+        launched.lifecycle.spawn(metrics::sample(
+            Arc::clone(&launched.group),
+            record.clone(),
+            environment.clone(),
+        ));
+        launched.look_after_disk(disk);
+        let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
+        let supervise: BoxFuture<'static, ()> = Box::pin(async move {
+            for task in [driver, notes] {
+                if task.await.is_err_and(|error| error.is_panic()) {
+                    tracing::error!("a task of the node has panicked");
+                }
+                ended.cancel();
+            }
+            supervisor.shut_down().await;
+            endpoint.close().await;
+            // The stores are closed now, but their threads may still sync the last entries.
+            environment.blocking(move || drop(Threads(threads))).await;
+            record.close().await;
+            drop(supervisor);
+        });
+        tokio::spawn(supervise);
+        launched
+    }
+}
+
+impl Launched {
+    fn look_after_disk(&self, (monitor, retention): (Monitor, Retention)) {
+        let (group, environment) = (Arc::clone(&self.group), self.environment.clone());
+        self.lifecycle.spawn(peers::store(Arc::clone(&group), self.record.clone()));
+        let router = Router::new(Arc::clone(&self.ports.network), Vec::new(), Some(group.place.cluster));
+        let (options, started) = (self.options.disk, tokio::time::Instant::now());
+        Upkeep { group, monitor, retention, options, environment, started }.spawn(&self.lifecycle, router);
+    }
+}
+
+struct Assembled {
+    group: Group,
+    driver: BoxFuture<'static, ()>,
+    threads: Vec<JoinHandle<()>>,
+    record: SharedRecord,
+    is_unused: bool,
+    tcp: TcpOptions,
+    disk: (Monitor, Retention),
+}
+
+impl Assembled {
+    /// After an error, the directory is unlocked.
+    async fn introduce(self, environment: &Environment) -> Result<Self, StartError> {
+        let Err(error) = introduction::introduce(&self.group, &self.record).await else { return Ok(self) };
+        let Self { driver, threads, record, .. } = self;
+        drop(driver);
+        environment.blocking(move || drop(Threads(threads))).await;
+        record.close().await;
+        Err(error)
+    }
+}
+
+/// What a protocol runs on.
+struct Setup<'a> {
+    config: Config,
+    history: History,
+    stored: LogSummary,
+    log: Log,
+    snapshots: Snapshots,
+    network: TcpTransport,
+    service: AnyService,
+    trace: Option<ToFile>,
+    options: &'a NodeOptions,
+    is_inline: bool,
+}
+
+/// A protocol that runs as long as `driver` does.
+struct Driven {
+    handle: Handle<AnyService>,
+    control: Arc<dyn Operate>,
+    view: watch::Receiver<View>,
+    driver: BoxFuture<'static, ()>,
+    threads: Vec<JoinHandle<()>>,
+    retention: Retention,
+}
+
+fn drive<L>(setup: Setup<'_>, meter: &Meter) -> Result<Driven, RestoreError>
+where
+    L: ReplicatedLog<History> + Send + 'static,
+{
+    let Setup {
+        config,
+        history,
+        stored,
+        mut log,
+        mut snapshots,
+        network,
+        service,
+        trace,
+        options,
+        is_inline,
+    } = setup;
+    let retention = Retention::new(config.keep_entries);
+    let keep_entries = Arc::clone(&retention.current);
+    let protocol = L::restore(config, history, &stored)?;
+    let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
+    let autopilot = options.autopilot.map(Autopilot::new);
+    let (machine, view) =
+        Connected::new(protocol, network.peers(), autopilot, meter.protocol(), keep_entries);
+    let mut host = Host::new(machine, meter.log(log), service.applied());
+    if let Some(trace) = trace {
+        host.record_to(Box::new(trace));
+    }
+    let (handle, driver) = synod_node::start(host, network, service, options.driver);
+    let driver = driver.with_snapshots(meter.snapshots(snapshots));
+    let driver = if is_inline { driver.without_threads() } else { driver };
+    let control = Arc::new(driver.control());
+    // The driver logs errors, and the status names them.
+    let driver = Box::pin(async move { drop(driver.run().await) });
+    Ok(Driven { handle, control, view, driver, threads, retention })
+}

@@ -1,0 +1,113 @@
+//! The tasks and the open requests of a node, and the order in which they end:
+//!
+//! 1. [`Lifecycle::drain`] refuses new requests, and waits for the open ones.
+//! 2. The protocol stops. A node that fails begins here.
+//! 3. [`Supervisor::shut_down`] lets the last responses leave.
+//! 4. The port and the data directory are released, and [`Lifecycle::stopped`] returns.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+
+/// How long a node that stops waits for open requests. Without a quorum, they would never end.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Owned by the node's users. When the last of them drops it, the tasks are aborted, and with their handles the protocol stops.
+pub(crate) struct Lifecycle {
+    pub(crate) gate: Arc<Gate>,
+    /// Cancelled once the protocol has stopped.
+    pub(crate) shutdown: CancellationToken,
+    tasks: Mutex<JoinSet<()>>,
+    graceful: TaskTracker,
+    stopped: CancellationToken,
+}
+
+/// Owned by the task that outlives all others. Dropping it says that nothing runs any more.
+pub(super) struct Supervisor {
+    gate: Arc<Gate>,
+    shutdown: CancellationToken,
+    graceful: TaskTracker,
+    _stopped: DropGuard,
+}
+
+/// Counts the open requests.
+pub(crate) struct Gate {
+    /// Each of them has a clone. `None` once the node stops.
+    pass: Mutex<Option<Arc<DropGuard>>>,
+    drained: CancellationToken,
+}
+
+impl Lifecycle {
+    pub(super) fn new() -> (Arc<Self>, Supervisor) {
+        let [drained, shutdown, stopped] = [(); 3].map(|()| CancellationToken::new());
+        let gate = Arc::new(Gate { pass: Mutex::new(Some(Arc::new(drained.clone().drop_guard()))), drained });
+        let graceful = TaskTracker::new();
+        let supervisor = Supervisor {
+            gate: Arc::clone(&gate),
+            shutdown: shutdown.clone(),
+            graceful: graceful.clone(),
+            _stopped: stopped.clone().drop_guard(),
+        };
+        (Arc::new(Self { gate, shutdown, tasks: Mutex::default(), graceful, stopped }), supervisor)
+    }
+
+    /// Runs a task until the shutdown.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task), true);
+    }
+
+    /// Runs a task that ends by itself soon after the shutdown.
+    pub(crate) fn spawn_graceful(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task), false);
+    }
+
+    /// Without the box, tokio's code would be compiled again for each task.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>, is_cancelled: bool) {
+        let shutdown = is_cancelled.then(|| self.shutdown.clone());
+        let task = self.graceful.track_future(async move {
+            match shutdown {
+                Some(shutdown) => shutdown.run_until_cancelled(task).await.unwrap_or_default(),
+                None => task.await,
+            }
+        });
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
+    }
+
+    pub(crate) async fn drain(&self) {
+        self.gate.close();
+        let drained = self.shutdown.run_until_cancelled(self.gate.drained.cancelled());
+        if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
+            tracing::warn!("stopping although some requests have had no response for {DRAIN_TIMEOUT:?}");
+        }
+    }
+
+    pub(crate) async fn stopped(&self) {
+        self.stopped.cancelled().await;
+    }
+}
+
+impl Supervisor {
+    pub(super) async fn shut_down(&self) {
+        self.gate.close();
+        self.shutdown.cancel();
+        self.graceful.close();
+        self.graceful.wait().await;
+    }
+}
+
+impl Gate {
+    fn close(&self) {
+        drop(self.pass.lock().unwrap_or_else(PoisonError::into_inner).take());
+    }
+
+    /// A request is open as long as it has the result.
+    pub(crate) fn enter(&self) -> Result<Arc<DropGuard>, String> {
+        let pass = self.pass.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        pass.ok_or_else(|| "the node is stopping, or has stopped".to_owned())
+    }
+}

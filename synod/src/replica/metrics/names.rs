@@ -1,0 +1,77 @@
+//! The names and descriptions of a node's metrics. `docs/operations.md` lists them.
+
+use metrics::{describe_counter, describe_gauge, describe_histogram};
+
+pub(super) const HAS_LEADER: &str = "synod_has_leader";
+pub(super) const IS_LEADER: &str = "synod_is_leader";
+pub(super) const LEADER_CHANGES: &str = "synod_leader_changes_total";
+pub(super) const TERM: &str = "synod_term";
+pub(super) const COMMIT_INDEX: &str = "synod_commit_index";
+pub(super) const APPLIED_INDEX: &str = "synod_applied_index";
+pub(super) const FOLLOWER_LAG: &str = "synod_follower_lag_entries";
+pub(super) const COMMIT_DURATION: &str = "synod_commit_duration_seconds";
+pub(super) const FSYNC_DURATION: &str = "synod_fsync_duration_seconds";
+pub(super) const SNAPSHOTS: &str = "synod_snapshots_total";
+pub(super) const SNAPSHOT_BYTES: &str = "synod_snapshot_bytes_total";
+pub(super) const SNAPSHOT_DURATION: &str = "synod_snapshot_duration_seconds";
+pub(super) const DISK_AVAILABLE: &str = "synod_disk_available_bytes";
+pub(super) const DISK_SIZE: &str = "synod_disk_size_bytes";
+pub(crate) const DISK_FULL: &str = "synod_disk_full";
+pub(crate) const QUARANTINED: &str = "synod_quarantined_incidents";
+pub(crate) const SCRUB_BYTES: &str = "synod_scrub_bytes_total";
+pub(crate) const SCRUB_PASSES: &str = "synod_scrub_passes_total";
+pub(crate) const GROUPS: &str = "synod_groups";
+pub(crate) const GROUP_REPLICAS: &str = "synod_group_replicas";
+pub(crate) const GROUPS_AWAKE: &str = "synod_group_replicas_awake";
+pub(crate) const GROUP_LOG_BYTES: &str = "synod_group_log_bytes";
+
+const GAUGES: &[(&str, &str)] = &[
+    (GROUPS, "Groups in the cluster, besides the default one."),
+    (GROUP_REPLICAS, "Replicas of groups on this node, by state."),
+    (GROUPS_AWAKE, "Replicas on this node that aren't idle."),
+    (GROUP_LOG_BYTES, "Bytes in the logs of all replicas on this node."),
+    (HAS_LEADER, "1 if this node knows a leader."),
+    (IS_LEADER, "1 if this node is the leader."),
+    (TERM, "The current term."),
+    (COMMIT_INDEX, "The last log index that this node knows to be committed."),
+    (APPLIED_INDEX, "The last log index that this node has applied."),
+    (FOLLOWER_LAG, "On the leader: log entries that a peer lacks."),
+    (DISK_AVAILABLE, "Available space in the file system of the data directory."),
+    (DISK_SIZE, "Size of the file system of the data directory."),
+    (DISK_FULL, "1 if less than the reserve is available on this node's disk."),
+    (QUARANTINED, "Incidents of damage whose files are still in the data directory."),
+    ("synod_connections", "Open connections of clients, and handshakes in progress."),
+    ("synod_watchers", "Open watches of remote clients."),
+    ("synod_queued_bytes", "Bytes of clients' requests and unsent responses."),
+    ("synod_sessions", "Client sessions in the replicated state."),
+    ("synod_peer_up", "1 if this node is connected to the peer."),
+    ("synod_peer_clock_skew_seconds", "How far the peer's wall clock is ahead of this node's."),
+    ("synod_certificate_expiry_timestamp_seconds", "When this node's certificate expires, in Unix time."),
+    ("synod_lock_claims", "On the leader: claims that hold or await a lock."),
+];
+
+const COUNTERS: &[(&str, &str)] = &[
+    (LEADER_CHANGES, "Terms in which this node has seen a leader."),
+    (SNAPSHOTS, "Snapshots that were taken or received."),
+    (SNAPSHOT_BYTES, "Bytes of the snapshots that were taken or received."),
+    (SCRUB_BYTES, "Bytes of the log and the snapshot that the scrub has verified."),
+    (SCRUB_PASSES, "Complete passes of the scrub."),
+    ("synod_refusals_total", "Refused connections and requests."),
+    ("synod_locks_total", "Leases of this process that were at risk or lost."),
+    ("synod_lock_renewals_total", "On the leader: renewals of leases."),
+];
+
+const HISTOGRAMS: &[(&str, &str)] = &[
+    (COMMIT_DURATION, "On the leader: time from appending a batch of commands until it is committed."),
+    (FSYNC_DURATION, "Time from submitting a write to the log store until it is durable."),
+    (SNAPSHOT_DURATION, "Time to write or receive a snapshot."),
+    ("synod_lock_expiry_lag_seconds", "On the leader: how late leases end."),
+    ("synod_lock_seconds_left_at_renewal", "The remaining TTL of a lease when it is renewed."),
+];
+
+/// Describes all metrics to the current recorder.
+pub(crate) fn describe() {
+    GAUGES.iter().for_each(|(name, text)| describe_gauge!(*name, *text));
+    COUNTERS.iter().for_each(|(name, text)| describe_counter!(*name, *text));
+    HISTOGRAMS.iter().for_each(|(name, text)| describe_histogram!(*name, *text));
+}

@@ -1,0 +1,73 @@
+//! The host names of the members.
+//!
+//! They aren't in the log: a node needs them before it has a quorum, and a configuration has no room for them. Instead, peers
+//! [tell each other](super::probe), and each stores what it knows. A member's address is where it was last known to be.
+
+use std::net::SocketAddr;
+
+use synod_membership::configuration::{Configuration, StoreId};
+use synod_tcp::{Peers, parse_address};
+use synod_transport::ids::NodeId;
+use tokio::sync::watch;
+
+use crate::storage::record::Book;
+
+#[derive(Clone)]
+pub(crate) struct Names {
+    own: StoreId,
+    book: watch::Sender<Book>,
+}
+
+impl Names {
+    pub(crate) fn new(own: StoreId, name: Option<String>, mut book: Book) -> Self {
+        book.insert(own.0, name);
+        Self { own, book: watch::Sender::new(book) }
+    }
+
+    pub(super) fn book(&self) -> watch::Receiver<Book> {
+        self.book.subscribe()
+    }
+
+    /// A node may be listed by its IP address, which doesn't count.
+    pub(crate) fn of(&self, store: StoreId) -> Option<String> {
+        self.book.borrow().get(&store.0)?.clone().filter(|name| name.parse::<SocketAddr>().is_err())
+    }
+
+    /// Learns what the node with this data directory knows. It has the last word only about itself.
+    pub(super) fn learn(&self, from: u64, told: Book, members: &Configuration) {
+        let is_member = |store: u64| members.iter().any(|(_, member)| member.store.0 == store);
+        let is_valid = |name: &Option<String>| name.as_deref().is_none_or(|name| parse_address(name).is_ok());
+        self.book.send_if_modified(|book| {
+            let before = book.clone();
+            for (store, name) in told {
+                if store != self.own.0 && (store == from || !book.contains_key(&store)) && is_valid(&name) {
+                    book.insert(store, name);
+                }
+            }
+            book.retain(|store, _| *store == self.own.0 || is_member(*store));
+            *book != before
+        });
+    }
+
+    /// Lets a transport dial the other members by name.
+    pub(crate) fn apply(&self, members: &Configuration, peers: &Peers) {
+        for (id, member) in members.iter().filter(|(_, member)| member.store != self.own) {
+            if let Some(Err(error)) = self.of(member.store).map(|name| peers.set_name(id, &name)) {
+                tracing::warn!("member {id} can't be reached by its name: {error}");
+            }
+        }
+    }
+
+    /// Older members on the same host and port. That node must have lost their data, because it has joined again. A member with a name may have
+    /// left its IP address to another one, so only the name counts then.
+    pub(crate) fn predecessors(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
+        let Some(own) = members.get(id) else { return Vec::new() };
+        let older = members.iter().filter(|(other, _)| *other < id);
+        older
+            .filter(|(_, it)| {
+                self.of(it.store).map_or(it.address == own.address, |name| Some(name) == self.of(own.store))
+            })
+            .map(|(other, _)| other)
+            .collect()
+    }
+}

@@ -1,0 +1,87 @@
+//! What a running node writes down about itself, outside its log.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use synod_node::{NodeError, Status};
+use synod_tcp::{ConnectionError, Peers, Refusal, Superseded};
+use synod_transport::ids::LogIndex;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::introduction::store_verdict;
+use crate::storage::copies::{Lineage, Tracker};
+use crate::storage::record::{Record, SharedRecord};
+
+/// How often a running node writes down what is committed.
+const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often it checks whether a peer refuses it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Writes down from time to time what is committed. A cluster that loses its majority needs this.
+///
+/// Also gives a reason to stop if the data directory turns out to be a copy, or if somebody has deleted it: the log's files are still open
+/// then, but nobody will ever find what is written to them.
+pub(crate) async fn keep(
+    record: SharedRecord,
+    status: watch::Receiver<Status>,
+    peers: Peers,
+    reason: Arc<OnceLock<String>>,
+    failed: CancellationToken,
+    ended: CancellationToken,
+) {
+    let (mut is_running, mut noted_at) = (true, Instant::now());
+    let lineage = record.with(|record| Lineage::load(&record.identity)).await;
+    let mut tracker = lineage.inspect_err(|error| tracing::warn!("{error}")).map(Tracker::new).ok();
+    while is_running {
+        is_running = timeout(CHECK_INTERVAL, ended.cancelled()).await.is_err();
+        let verdict = verdict(&peers).filter(|_| !failed.is_cancelled());
+        let is_outdated = verdict.is_some();
+        if let Some(tracker) = &mut tracker {
+            let update = tracker.begin(&peers, &status.borrow(), !is_running);
+            if let Some(update) = update {
+                let lineage = update.lineage.clone();
+                let saved = record.with(move |record| lineage.save(&mut record.identity)).await;
+                tracker.finish(&peers, update, saved).await;
+            }
+        }
+        if is_running && !is_outdated && noted_at.elapsed() < NOTE_INTERVAL {
+            continue;
+        }
+        noted_at = Instant::now();
+        let committed = status.borrow().applied_index;
+        let noted = record.with(move |record| Ok(note(record, committed, verdict))).await;
+        if let Some(why) =
+            noted.unwrap_or_else(|error| Some(error.to_string())).filter(|_| is_running || is_outdated)
+        {
+            reason.get_or_init(|| why);
+            failed.cancel();
+        }
+    }
+}
+
+/// The incarnation is durable before a node connects. So if a peer has met a later one, this folder is an old copy. The protocol
+/// can only notice that as long as the leader stays the same.
+fn verdict(peers: &Peers) -> Option<Superseded> {
+    let mut errors = peers.list().into_keys().filter_map(|peer| peers.last_error(peer));
+    let is_outdated = errors.any(|error| error == ConnectionError::RefusedByPeer(Refusal::Incarnation));
+    peers.superseded().or(is_outdated.then_some(Superseded::Outdated))
+}
+
+/// Returns a reason to stop, if there is one.
+fn note(record: &mut Record, committed: LogIndex, verdict: Option<Superseded>) -> Option<String> {
+    if let Some(verdict) = verdict {
+        let reason = match store_verdict(record, verdict) {
+            Ok(error) => error.to_string(),
+            Err(error) => NodeError::VerdictNotStored(error).to_string(),
+        };
+        tracing::error!("{reason}");
+        return Some(reason);
+    }
+    if let Err(error) = record.note_committed(committed) {
+        tracing::warn!(%error, "cannot write down what is committed");
+    }
+    (!record.exists()).then(|| "the data folder is gone".to_owned())
+}

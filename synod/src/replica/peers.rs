@@ -1,0 +1,73 @@
+//! What a node stores in order to find its cluster without its log, its snapshot or its identity.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_transport::store::StoreError;
+use tokio::time::sleep;
+
+use super::group::Group;
+use crate::storage::record::{Record, SharedRecord};
+
+/// The name of the record.
+pub(crate) const PEERS: &str = "peers";
+/// The pause after a write has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// It may lag behind the log, so it never decides anything that safety depends on.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StoredPeers {
+    /// The cluster's id.
+    pub(crate) cluster: u128,
+    /// The id of the data directory.
+    pub(crate) store: u64,
+    /// The node's id, and those that it had before a repair.
+    pub(crate) ids: Vec<u64>,
+    /// The `host:port` of each other member.
+    pub(crate) others: Vec<String>,
+    pub(crate) is_only_voter: bool,
+}
+
+impl StoredPeers {
+    /// `None` also if they are from before a recovery.
+    pub(crate) fn load(record: &Record) -> Result<Option<Self>, StoreError> {
+        Ok(record.get(PEERS)?.filter(|it: &Self| record.place.is_none_or(|own| own.cluster.0 == it.cluster)))
+    }
+
+    pub(crate) fn save(&self, record: &mut Record) -> Result<(), StoreError> {
+        record.set(PEERS, Some(self))
+    }
+}
+
+/// Stores the peers whenever they change.
+pub(crate) async fn store(group: Arc<Group>, record: SharedRecord) {
+    let (mut book, place, store) = (group.changes.names.book(), group.place, group.store.0);
+    loop {
+        book.mark_unchanged();
+        let (version, members) = (group.changes.version(), group.members());
+        let others: Vec<_> = group.others().iter().map(ToString::to_string).collect();
+        let is_only_voter =
+            members.iter().all(|(id, _)| members.votes(id) == (id == place.id)) && members.votes(place.id);
+        let stored = record.with(move |record| {
+            let mut peers = StoredPeers::load(record)?.unwrap_or_default();
+            peers.ids.retain(|id| *id != place.id.get());
+            peers.ids.push(place.id.get());
+            // A node that has just joined knows only itself.
+            if is_only_voter || !others.is_empty() {
+                peers.others = others;
+            }
+            StoredPeers { cluster: place.cluster.0, store, is_only_voter, ..peers }.save(record)
+        });
+        if let Err(error) = stored.await {
+            tracing::warn!(%error, "cannot store the addresses of the members");
+            sleep(RETRY_INTERVAL).await;
+            continue;
+        }
+        tokio::select! {
+            biased;
+            changed = group.changes.changed(version) => if changed.is_none() { return },
+            _ = book.changed() => {}
+        }
+    }
+}

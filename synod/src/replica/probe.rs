@@ -1,0 +1,165 @@
+//! What a running node finds out about its peers outside the log: their names, their clocks, and whether it can reach them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use metrics::gauge;
+use synod_tcp::Peers;
+use synod_transport::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::group::Group;
+use crate::base::environment::wall_time;
+use crate::net::rpc::{Request, Response, Router};
+use crate::storage::record::SharedRecord;
+
+/// How many election timeouts pass between two probes.
+const PROBE_TIMEOUTS: u32 = 5;
+/// For how many a peer may be unreachable without a warning.
+const UNREACHABLE_TIMEOUTS: u32 = 3;
+/// How often the warning is repeated for each peer.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+const SKEW: &str = "synod_peer_clock_skew_seconds";
+const UP: &str = "synod_peer_up";
+
+/// Exchanges names with all members. A node that has just joined knows none, and uses its seeds.
+pub(crate) async fn round(group: &Group, router: &Router) {
+    let targets = Some(group.others()).filter(|others| !others.is_empty()).unwrap_or_else(|| router.all());
+    let request = Request::Describe {
+        store: group.store.0,
+        name: group.changes.names.of(group.store),
+        is_confirming: false,
+    };
+    join_all(targets.iter().map(async |target| {
+        let sent = Instant::now();
+        let Response::Description(peer) = router.request_to(target, request.clone()).await else { return };
+        let members = group.members();
+        if let Some((id, _)) =
+            members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)
+        {
+            let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
+            report(SKEW, group.place.id, id, skew);
+            group.space.note(peer.store, peer.is_full);
+        }
+        // A new node must answer the leader before it gets the members.
+        let unknown =
+            peer.id.map(NodeId::new).filter(|id| members.get(*id).is_none() && group.others().is_empty());
+        if let Some((id, Some(name))) = unknown.zip(peer.names.get(&peer.store)) {
+            if let Err(error) = group.changes.peers.set_name(id, name) {
+                tracing::warn!("member {id} can't be reached by its name: {error}");
+            }
+        }
+        group.changes.names.learn(peer.store, peer.names, &members);
+    }))
+    .await;
+}
+
+/// Repeats that from time to time, and whenever the members change.
+pub(crate) async fn keep(group: Arc<Group>, router: Router) {
+    loop {
+        let version = group.changes.version();
+        round(&group, &router).await;
+        // The leader may not be able to reach a new node without its name.
+        let is_new = group.others().is_empty() && !group.members().votes(group.place.id);
+        let pause = if is_new { group.election_timeout / 2 } else { group.election_timeout * PROBE_TIMEOUTS };
+        if timeout(pause, group.changes.changed(version)).await == Ok(None) {
+            return;
+        }
+    }
+}
+
+/// Consensus decides which of two processes stops. Until the other one has, peers may refuse this one's other transports.
+pub(crate) async fn stay_introduced(peers: Peers, period: Duration) {
+    loop {
+        if let Err(verdict) = peers.introduce(&[]).await {
+            tracing::debug!("peers don't accept this node yet: {verdict}");
+        }
+        sleep(period).await;
+        while peers.superseded().is_none() {
+            sleep(period).await;
+        }
+    }
+}
+
+/// Each request changes the status, so a busy node only samples it. An idle one rarely needs a timer.
+const CHANGES_PER_PAUSE: u32 = 16;
+
+/// Logs who leads.
+pub(super) async fn log_leaders(group: Arc<Group>) {
+    let (mut known, own, mut status) = (None, group.place.id, group.status.clone());
+    for turn in (0..CHANGES_PER_PAUSE).cycle() {
+        let current = status.borrow_and_update().clone();
+        if let Some(leader) = current.leader.filter(|leader| known != Some((*leader, current.term))) {
+            tracing::info!(node = %own, term = %current.term, "node {leader} is the leader");
+            known = Some((leader, current.term));
+        }
+        let Ok(()) = status.changed().await else { return };
+        if turn == 0 {
+            sleep(group.election_timeout / 20).await;
+        }
+    }
+}
+
+/// Stores the names whenever they change.
+pub(super) async fn store_names(group: Arc<Group>, record: SharedRecord) {
+    let mut book = group.changes.names.book();
+    loop {
+        let names = book.borrow_and_update().clone();
+        if let Err(error) = record.with(move |record| record.set_names(names)).await {
+            tracing::warn!(%error, "cannot store the members' addresses in the data directory");
+        }
+        let Ok(()) = book.changed().await else { return };
+    }
+}
+
+/// Warns of peers to which there is no connection.
+pub(super) async fn watch_peers(group: Arc<Group>) {
+    let mut due = Watched { own: group.place.id, peers: BTreeMap::new() };
+    loop {
+        sleep(group.election_timeout).await;
+        let (members, peers, now) = (group.members(), &group.changes.peers, Instant::now());
+        due.retain(|id| members.get(id).is_some());
+        for (id, member) in members.iter().filter(|(id, _)| *id != group.place.id) {
+            let (is_up, later) =
+                (peers.reached(id).is_some(), now + group.election_timeout * UNREACHABLE_TIMEOUTS);
+            report(UP, group.place.id, id, f64::from(is_up));
+            let due = due.peers.entry(id).or_insert(later);
+            if is_up {
+                *due = later.max(*due);
+            } else if *due <= now {
+                *due = now + WARNING_INTERVAL;
+                let at = group.changes.names.of(member.store).unwrap_or_else(|| member.address.to_string());
+                let why = peers.last_error(id).map_or_else(|| "no response".to_owned(), |it| it.to_string());
+                tracing::warn!(node = %group.place.id, "member {id} at {at} is unreachable: {why}");
+            }
+        }
+    }
+}
+
+/// When each peer is due for a warning. The gauges of one that is no longer watched have no value.
+struct Watched {
+    own: NodeId,
+    peers: BTreeMap<NodeId, Instant>,
+}
+
+impl Watched {
+    fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
+        for id in self.peers.keys().filter(|id| !keep(**id)) {
+            [UP, SKEW].into_iter().for_each(|name| report(name, self.own, *id, f64::NAN));
+        }
+        self.peers.retain(|id, _| keep(*id));
+    }
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        self.retain(|_| false);
+    }
+}
+
+fn report(name: &'static str, own: NodeId, peer: NodeId, value: f64) {
+    gauge!(name, "node" => own.get().to_string(), "peer" => peer.get().to_string()).set(value);
+}

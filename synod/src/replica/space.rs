@@ -1,0 +1,118 @@
+//! Whose disks are full, and which writes a node refuses for that reason.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use synod_service::internal::DISK_FULL;
+use synod_transport::store::StoreError;
+use synod_wal::WalError;
+
+use crate::base::error::StartError;
+use crate::net::rpc::Response;
+
+/// [`upkeep`](super::upkeep) keeps it up to date.
+#[derive(Default)]
+pub(crate) struct Space {
+    /// Whether the state has a limit, so that writes usually take no lock.
+    is_limited: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The data directories whose disks are full, including this node's.
+    full: BTreeSet<u64>,
+    limit: Option<Limit>,
+}
+
+/// Why this node takes no writes if it leads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Limit {
+    /// Its disk is full, but a quorum has room.
+    HandingOver,
+    /// No quorum has room. If its log is stalled, even commands that free space can't be written.
+    Full { nodes: String, is_stalled: bool },
+}
+
+impl Space {
+    pub(crate) fn note(&self, store: u64, is_full: bool) {
+        match is_full {
+            true => self.lock().full.insert(store),
+            false => self.lock().full.remove(&store),
+        };
+    }
+
+    pub(crate) fn is_full(&self, store: u64) -> bool {
+        self.lock().full.contains(&store)
+    }
+
+    /// Forgets former members. Returns whether any disk is full.
+    pub(crate) fn retain(&self, is_member: impl Fn(u64) -> bool) -> bool {
+        let mut state = self.lock();
+        state.full.retain(|store| is_member(*store));
+        !state.full.is_empty()
+    }
+
+    pub(super) fn limit(&self) -> Option<Limit> {
+        self.lock().limit.clone()
+    }
+
+    pub(super) fn set_limit(&self, limit: Option<Limit>) {
+        self.is_limited.store(limit.is_some(), Ordering::Relaxed);
+        self.lock().limit = limit;
+    }
+
+    /// Fails with the response to a write that must not be proposed.
+    pub(crate) fn admit(&self, frees_space: impl FnOnce() -> bool) -> Result<(), Response> {
+        match self.is_limited.load(Ordering::Relaxed).then(|| self.limit()).flatten() {
+            Some(Limit::HandingOver) => {
+                Err(Response::NotDone("the leader's disk is full, and it hands over".to_owned()))
+            }
+            Some(Limit::Full { nodes, is_stalled }) if is_stalled || !frees_space() => {
+                Err(Response::Refused(format!("{DISK_FULL} on {nodes}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Names the directory and the remedy if a start has failed for lack of space.
+pub(crate) fn explain(error: StartError, directory: Option<&Path>) -> StartError {
+    let Some(directory) = directory else { return error };
+    let what = match &error {
+        StartError::Store(StoreError::Full) => format!("writing to {}", directory.display()),
+        StartError::Files(WalError::Io { what, kind: ErrorKind::StorageFull, .. }) => what.clone(),
+        _ => return error,
+    };
+    let damaged = directory.join("damaged");
+    let hint =
+        if damaged.exists() { format!("; check and delete {}", damaged.display()) } else { String::new() };
+    let message =
+        format!("no space left on the device. A new log needs 64 MiB, and a restart a few blocks{hint}");
+    StartError::Files(WalError::Io { what, message, kind: ErrorKind::StorageFull })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_on_a_full_disk_names_the_directory_and_what_can_be_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = || explain(StoreError::Full.into(), Some(directory.path())).to_string();
+        assert!(
+            text().contains(directory.path().to_str().unwrap()) && !text().contains("damaged"),
+            "{}",
+            text()
+        );
+        std::fs::create_dir(directory.path().join("damaged")).unwrap();
+        assert!(text().ends_with("damaged"), "{}", text());
+    }
+}

@@ -1,0 +1,148 @@
+//! Notices full disks, here and on other members. The cluster takes writes as long as a quorum has room.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use metrics::{counter, gauge};
+use synod_membership::configuration::Configuration;
+use synod_transport::ids::NodeId;
+use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
+use tokio::time::{Instant, sleep};
+
+use super::{TICK, Upkeep};
+use crate::net::rpc::{Request, Response, Router};
+use crate::replica::group::Group;
+use crate::replica::metrics::names::{DISK_FULL, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
+use crate::replica::space::Limit;
+use crate::storage::Monitor;
+
+/// The default reserve: two segments of the log, but at most a quarter of what the current one leaves of the file system.
+const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES;
+const SEGMENT_BYTES: u64 = 64 << 20;
+/// The shortest pause between two snapshots that are meant to free space. It is also ten times as long as the last one took.
+const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
+
+/// Measures the free space, and decides which writes this node refuses.
+pub(super) async fn measure(upkeep: &Upkeep) {
+    let (group, gauges) = (&upkeep.group, Gauges(upkeep.labels()));
+    let (node, mut has_failed) = (group.place.id, false);
+    loop {
+        let look = |it: &Monitor| Ok::<_, std::io::Error>((it.location.space()?, it.location.incidents()?));
+        let (measured, was_full) = (upkeep.look(look).await, group.space.is_full(group.store.0));
+        if let Some(error) = measured.as_ref().err().filter(|_| !has_failed) {
+            tracing::warn!(%node, %error, "cannot look at the data directory, so a full disk may go unnoticed");
+        }
+        has_failed = measured.is_err();
+        let ((available, size), incidents) = measured.unwrap_or(((u64::MAX, u64::MAX), 0));
+        let reserve =
+            upkeep.options.reserve_bytes.unwrap_or(RESERVE_BYTES.min(size.saturating_sub(SEGMENT_BYTES) / 4));
+        let needed = reserve.saturating_add(upkeep.monitor.snapshot_room());
+        // The margin keeps a disk at its limit from changing its state all the time.
+        let needed = needed.saturating_add(if was_full { reserve / 8 } else { 0 });
+        // A file system of size zero doesn't report its space.
+        let is_full = (available < needed && size > 0) || upkeep.monitor.is_stalled();
+        match (was_full, is_full) {
+            (false, true) => tracing::error!(%node, available, needed, "the disk is full"),
+            (true, false) => tracing::info!(%node, available, "the disk has room again"),
+            _ => {}
+        }
+        group.space.note(group.store.0, is_full);
+        group.space.set_limit(limit(group, upkeep.monitor.is_stalled()));
+        gauges.set(f64::from(is_full), incidents as f64);
+        upkeep.tick().await;
+    }
+}
+
+/// While any disk is full, asks the peers about theirs. A leader with a full disk hands over to a member that has room.
+pub(super) async fn hand_over(upkeep: &Upkeep, router: &Router) {
+    let group = &upkeep.group;
+    loop {
+        upkeep.tick().await;
+        let members = group.members();
+        let is_member = |store| store == group.store.0 || members.iter().any(|(_, it)| it.store.0 == store);
+        if !group.space.retain(is_member) {
+            continue;
+        }
+        ask_peers(group, router).await;
+        if group.require_leader().is_ok() && limit(group, false) == Some(Limit::HandingOver) {
+            let progress = group.changes.progress();
+            let voters = with_room(group, &members).filter(|id| members.votes(*id));
+            let next = voters.max_by_key(|id| progress.get(id).copied());
+            tracing::warn!(node = %group.place.id, "handing over the leadership, because the disk is full");
+            if let Err(error) = group.changes.transfer(next).await {
+                tracing::warn!(node = %group.place.id, "nobody has taken over the leadership: {error}");
+            }
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// While the disk is full, purges the log. The snapshot for that also shrinks with what commands have deleted.
+pub(super) async fn reclaim(upkeep: &Upkeep) {
+    let (group, mut compacted) = (&upkeep.group, None);
+    loop {
+        upkeep.tick().await;
+        let applied = Some(group.status.borrow().applied_index);
+        if !group.space.is_full(group.store.0) || applied == compacted {
+            continue;
+        }
+        let begun = Instant::now();
+        match upkeep.compact().await {
+            Ok(()) => compacted = applied,
+            Err(error) => tracing::debug!(%error, "cannot free the space of the log"),
+        }
+        sleep(RECLAIM_PAUSE.max(begun.elapsed().saturating_sub(TICK) * 10)).await;
+    }
+}
+
+/// Unlike a [probe](crate::replica::probe), this makes nobody store anything.
+async fn ask_peers(group: &Group, router: &Router) {
+    join_all(group.others().iter().map(async |target| {
+        if let Response::Description(peer) = router.request_to(target, Request::DESCRIBE).await {
+            group.space.note(peer.store, peer.is_full);
+        }
+    }))
+    .await;
+}
+
+fn limit(group: &Group, is_stalled: bool) -> Option<Limit> {
+    let (members, own) = (group.members(), group.place.id);
+    let is_full = |id: &NodeId| members.get(*id).is_some_and(|it| group.space.is_full(it.store.0));
+    let full: Vec<_> = reachable(group, &members).filter(|id| members.votes(*id)).filter(is_full).collect();
+    let slots = with_room(group, &members).filter_map(|id| members.ids().slot(id));
+    let room = slots.fold(NodeSet::EMPTY, NodeSet::with);
+    if full.is_empty() || members.quorum().verdict(Phase::Two, room, NodeSet::EMPTY) == Verdict::Won {
+        return full.contains(&own).then_some(Limit::HandingOver);
+    }
+    let nodes = full.iter().map(|id| format!("node {id}")).collect::<Vec<_>>().join(", ");
+    Some(Limit::Full { nodes, is_stalled })
+}
+
+fn reachable(group: &Group, members: &Configuration) -> impl Iterator<Item = NodeId> {
+    let ids = members.iter().map(|(id, _)| id);
+    ids.filter(|id| *id == group.place.id || group.changes.peers.reached(*id).is_some())
+}
+
+fn with_room(group: &Group, members: &Configuration) -> impl Iterator<Item = NodeId> {
+    reachable(group, members).filter(|id| members.get(*id).is_some_and(|it| !group.space.is_full(it.store.0)))
+}
+
+/// They have no value once this is dropped.
+struct Gauges(Vec<metrics::Label>);
+
+impl Gauges {
+    fn set(&self, is_full: f64, incidents: f64) {
+        gauge!(DISK_FULL, self.0.clone()).set(is_full);
+        gauge!(QUARANTINED, self.0.clone()).set(incidents);
+        // Without a first sample of zero, `increase` would miss the first event.
+        for name in [SCRUB_BYTES, SCRUB_PASSES] {
+            counter!(name, self.0.clone()).increment(0);
+        }
+    }
+}
+
+impl Drop for Gauges {
+    fn drop(&mut self) {
+        self.set(f64::NAN, f64::NAN);
+    }
+}

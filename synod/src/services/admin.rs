@@ -1,0 +1,161 @@
+//! Changes the members and the leader of a running cluster.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_tcp::Network;
+use tokio::time::timeout;
+
+use crate::net::rpc::{MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, until_final};
+
+/// An operation gets this long in any case, so that a timeout of zero means a single attempt or a few.
+const MIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Operates a cluster: finds the leader, and repeats what isn't possible yet, such as replacing a node while another change is in
+/// progress.
+#[derive(Clone)]
+pub struct Admin {
+    pub(crate) cluster: Arc<dyn Rpc>,
+    network: Arc<dyn Network>,
+    pub(crate) timeout: Duration,
+}
+
+impl Admin {
+    /// For a cluster in other processes. One of these nodes, such as `10.0.0.1:7000`, must be reachable.
+    pub fn connect<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Self {
+        let network: Arc<dyn Network> = Arc::new(synod_tcp::Tcp::default());
+        Self::new(
+            Arc::new(Router::new(Arc::clone(&network), nodes.into_iter().map(Into::into).collect(), None)),
+            network,
+        )
+    }
+
+    pub(crate) fn new(cluster: Arc<dyn Rpc>, network: Arc<dyn Network>) -> Self {
+        Self { cluster, network, timeout: Duration::from_secs(60) }
+    }
+
+    /// Changes how long an operation may take, at least a second. A new node needs that time to catch up. Default: a minute.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout.max(MIN_TIMEOUT);
+        self
+    }
+
+    /// The same as [`with_timeout`](Self::with_timeout).
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        self.with_timeout(patience)
+    }
+
+    /// The members, and how much of the log each of them has.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn overview(&self) -> Result<Overview, AdminError> {
+        match self.until_done(&Request::Overview).await? {
+            Response::Overview(overview) => Ok(overview),
+            response => Err(AdminError::Unavailable(format!("unexpected response: {response}"))),
+        }
+    }
+
+    /// The state of one node, which need not be the leader: connect to that node alone, or use [`Node::status`](crate::Node::status).
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn status(&self) -> Result<NodeStatus, AdminError> {
+        match self.until_done(&Request::Status).await? {
+            Response::Status(status) => Ok(status),
+            response => Err(AdminError::Unavailable(format!("unexpected response: {response}"))),
+        }
+    }
+
+    /// Promotes a learner.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn add(&self, id: u64) -> Result<(), AdminError> {
+        self.until_done(&Request::Promote { id }).await.map(drop)
+    }
+
+    /// Removes a node, which may have failed, and makes sure that another one votes instead. That one must have joined already. When this
+    /// returns, you can shut the old node down.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn replace(&self, old: u64, new: u64) -> Result<(), AdminError> {
+        self.until_done(&Request::Replace { old, new }).await.map(drop)
+    }
+
+    /// Removes a node. When this returns, you can shut it down. Its id is never used again.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn remove(&self, id: u64) -> Result<(), AdminError> {
+        self.until_done(&Request::Remove { id }).await.map(drop)
+    }
+
+    /// Makes this node the leader, or whichever has the longest log.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn transfer(&self, to: Option<u64>) -> Result<(), AdminError> {
+        self.until_done(&Request::Transfer { to }).await.map(drop)
+    }
+
+    /// Switches the application of an older cluster to format version 3, while it runs: CBOR, many commands in one session, and
+    /// locks and registers in its log; see [`Format`](crate::service::Format). All
+    /// members must be running this version or a later one. Older versions can't run in the cluster afterwards, but older clients keep
+    /// working. You can repeat it.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] names a member that hasn't confirmed its version, or whose state doesn't work with CBOR. Nothing has changed then.
+    pub async fn migrate(&self) -> Result<(), AdminError> {
+        let members = Router::new(Arc::clone(&self.network), Vec::new(), None);
+        for MemberStatus { id, address, .. } in self.overview().await?.members {
+            // The member writes its whole state before it answers.
+            let response = timeout(self.timeout, members.request_at(address, Request::CanMigrate)).await;
+            let why = match response
+                .map_err(|_| AdminError::Unavailable(format!("node {id} is still checking its state")))?
+            {
+                Response::Done(_) => continue,
+                Response::Refused(why) => format!("node {id} can't migrate: {why}"),
+                response => {
+                    format!("node {id} is down or runs an older version; upgrade or remove it ({response})")
+                }
+            };
+            return Err(AdminError::Refused(why));
+        }
+        self.until_done(&Request::Migrate).await.map(drop)
+    }
+
+    /// Each operation describes a goal, so it can be repeated.
+    pub(crate) async fn until_done(&self, request: &Request) -> Result<Response, AdminError> {
+        match until_final(&*self.cluster, request, self.timeout).await {
+            Response::Refused(why)
+            | Response::Removed(why)
+            | Response::Unsupported(why)
+            | Response::Denied(why) => Err(AdminError::Refused(why)),
+            response if response.is_temporary() => Err(AdminError::Unavailable(response.to_string())),
+            response => Ok(response),
+        }
+    }
+}
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin").field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+/// Why an operation isn't done.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AdminError {
+    /// It wasn't possible in time. Part of it may be done, and it may still happen. You can repeat it.
+    #[error("not possible in time: {0}")]
+    Unavailable(String),
+    /// It will never be possible.
+    #[error("{0}")]
+    Refused(String),
+}

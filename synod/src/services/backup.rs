@@ -1,0 +1,11 @@
+//! Takes, serves, restores and inspects backups.
+
+mod client;
+pub(crate) mod error;
+pub(crate) mod file;
+mod groups;
+pub(crate) mod inspect;
+pub(crate) mod parallel;
+pub(crate) mod restore;
+pub(crate) mod server;
+mod transfer;

@@ -1,0 +1,261 @@
+//! Makes the only node of a new cluster from a backup. The state becomes its snapshot, so the application's type isn't needed.
+//!
+//! | Step | The record `restoring` | If the restore is interrupted there |
+//! |---|---|---|
+//! | check the backup and the directory, and lock it | none | The directory is still empty |
+//! | check that the stores are empty | [`CLAIMED`] | No node starts. The next restore checks again |
+//! | write the snapshots, the log and the identity | [`WRITING`] | No node starts. The next restore replaces them |
+//!
+//! As in a recovery, the log continues at the current time in microseconds. A cluster commits less than one entry per microsecond, so
+//! that is above every index of the lost cluster and of earlier restores. Fencing tokens and session ids are indexes.
+//!
+//! Each other group gets a snapshot without members. The node's first start recovers them, as it does the replicas of a survivor.
+
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use synod_membership::configuration::{Configuration, Member};
+use synod_transport::ids::{LogIndex, Position};
+use synod_transport::machine::Message as _;
+use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore, StateStore as _, StoreError};
+use synod_transport::wire::Writer;
+use synod_wal::{FileStateStore, WalError};
+
+use super::error::BackupError;
+use super::file::{BackupFile, Section};
+use super::parallel;
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::protocol::Mark;
+use crate::replica::group::Group;
+use crate::services::groups::catalog::{Key, MemberId};
+use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered};
+use crate::storage::record::{Place, Record};
+use crate::storage::{GroupStores, Location, Storage, Threads, groups};
+
+/// The address of a restored node until it starts. Nobody can listen on port 0.
+const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+const CLAIMED: &[u8] = &[1];
+const WRITING: &[u8] = &[2];
+/// How many small groups are written between two reports of progress. Larger ones report each chunk.
+const BATCH: usize = 256;
+const MAX_SMALL_BYTES: u64 = 1 << 20;
+/// Every group has had this member, so no later replica gets its id.
+const FIRST_MEMBER: MemberId = 1;
+/// No replica has this id. A snapshot of it says that the group was deleted during the backup.
+pub(crate) const TOMBSTONE: MemberId = 0;
+
+/// Restores a backup of any application into a new or empty data directory. The result is a new cluster with the same protocol and this one
+/// node. Start it as usual, at any address, and let empty nodes join it. Clients have to reconnect: they refuse another cluster.
+///
+/// **Stop all nodes of the old cluster first**, including one that an earlier restore has made, and never start them again. Then no log index,
+/// fencing token or session id repeats, not even one from after the backup, as long as this host's clock is right. Leased Snowflake ids wait
+/// until 15 seconds after the restore for the same reason. Locks in the backup expire after their TTL.
+///
+/// The node gets the only replica of every [group](crate::groups), and must start with all their kinds. They spread as nodes join.
+///
+/// This blocks. `progress` gets the bytes that are done and their total; each state counts twice, because it is verified before anything is
+/// written. For other stores, use [`NodeBuilder::restore`](crate::NodeBuilder::restore).
+///
+/// # Errors
+/// See [`BackupError`]. After an error or a crash, no node starts on a partly written directory, and you can repeat the restore.
+pub fn restore(
+    backup: impl AsRef<Path>,
+    directory: impl Into<Storage>,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<Recovered, BackupError> {
+    restore_with(backup.as_ref(), directory.into(), Environment::default(), &mut progress)
+}
+
+pub(crate) fn restore_with(
+    backup: &Path,
+    storage: Storage,
+    environment: Environment,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<Recovered, BackupError> {
+    let backup = BackupFile::open(backup)?;
+    let (len, last) = (backup.info.all_bytes(), backup.info.last);
+    storage.directory().map(require_empty).transpose()?;
+    backup.verify(&mut |done| progress(done, len.saturating_mul(2)))?;
+    let now = SystemTime::now();
+    let micros = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+    let index = LogIndex::new(u64::try_from(micros).unwrap_or(0));
+    let highest = backup.groups.values().map(|it| it.last.index).fold(last.index, LogIndex::max);
+    if now < backup.info.taken || index <= highest {
+        return Err(BackupError::Clock);
+    }
+
+    let mut directory = claim(storage, environment)?;
+    // What an interrupted attempt has left must not be ahead.
+    let earlier = directory.last()?;
+    if index <= earlier.index {
+        return Err(BackupError::Clock);
+    }
+    let at = Position { term: last.term.max(earlier.term), index };
+    let mut done = len;
+    let mut advance = |bytes| {
+        done += bytes;
+        progress(done, len.saturating_mul(2));
+    };
+    copy_default(&mut directory, &backup, at, &mut advance)?;
+    copy_groups(&mut directory, &backup, index, &mut advance)?;
+    // An empty hard state fits any protocol.
+    directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
+    let place =
+        Place { cluster: Mark::of(backup.info.cluster).new_cluster(&directory.environment)?, id: FIRST };
+    directory.set_place(place)?;
+    directory.record.identity.state.set(RESTORING, &[])?;
+    Ok(Recovered { place, certain: last.index, last, next: index.next() })
+}
+
+/// Stores the address of a restored node at its first start. Returns false if that has to be repeated.
+pub(crate) async fn take_address(group: &Group) -> bool {
+    group.members().get(group.place.id).is_none_or(|own| own.address != NO_ADDRESS)
+        || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
+}
+
+/// Accepts what an interrupted restore has left, and changes nothing.
+fn require_empty(directory: &Path) -> Result<(), BackupError> {
+    let (found, identity) = (names(directory)?, directory.join("identity"));
+    let is_preliminary = |name: &OsString| {
+        ["LOCK", "format-version.state"].iter().any(|it| name == it)
+            || name.as_encoded_bytes().ends_with(b".state.synod.tmp")
+    };
+    let is_ours = || -> Result<bool, BackupError> {
+        let is_unfinished =
+            FileStateStore::open_read_only(&identity)?.get(RESTORING)?.is_some_and(|it| !it.is_empty());
+        Ok(is_unfinished || (found.len() == 1 && names(&identity)?.iter().all(is_preliminary)))
+    };
+    if found.is_empty() || (identity.is_dir() && is_ours()?) {
+        return Ok(());
+    }
+    Err(BackupError::NotEmpty(directory.to_owned()))
+}
+
+/// Without `lost+found`, which a new volume has.
+pub(super) fn names(directory: &Path) -> Result<Vec<OsString>, BackupError> {
+    // An empty path means the current directory.
+    let entries = match Path::new(".").join(directory).read_dir() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(BackupError::io(directory))?,
+    };
+    let names: Result<Vec<_>, _> = entries.map(|entry| entry.map(|it| it.file_name())).collect();
+    Ok(names.map_err(BackupError::io(directory))?.into_iter().filter(|name| name != "lost+found").collect())
+}
+
+/// Locks the directory, and marks it as unfinished.
+fn claim(storage: Storage, environment: Environment) -> Result<Directory, BackupError> {
+    let path = storage.directory().unwrap_or(Path::new("the `MemoryStorage`")).to_owned();
+    let (state, stores) = storage.open().map_err(|error| match error {
+        StartError::Files(WalError::Locked(_)) => BackupError::InUse(path.clone()),
+        error => error.into(),
+    })?;
+    let stage = state.get(RESTORING)?;
+    let record = Record::load(state, stores.sentinel(), &environment)?;
+    let mut directory = Directory { stores, record, environment };
+    if stage.as_deref() != Some(WRITING) {
+        if directory.record.place.is_some() || directory.record.joining()?.is_some() {
+            return Err(BackupError::NotEmpty(path));
+        }
+        directory.record.identity.state.set(RESTORING, CLAIMED)?;
+        // Replaced stores may keep their data elsewhere.
+        if directory.last()? > Position::ZERO || has_groups(&mut directory)? {
+            return Err(BackupError::NotEmpty(format!("a store of {}", path.display()).into()));
+        }
+        directory.record.identity.state.set(RESTORING, WRITING)?;
+    }
+    Ok(directory)
+}
+
+/// Creates no file.
+fn has_groups(directory: &mut Directory) -> Result<bool, BackupError> {
+    match directory.stores.monitor()?.location {
+        Location::Directory(path) => Ok(!names(&path.join(groups::SNAPSHOTS))?.is_empty()),
+        Location::Memory(_) => with_groups(directory, |stores| Ok(!stores.keys().is_empty())),
+    }
+}
+
+/// Returns once the stores are closed again.
+fn with_groups<T>(
+    directory: &mut Directory,
+    work: impl FnOnce(&GroupStores) -> Result<T, BackupError>,
+) -> Result<T, BackupError> {
+    let mut threads = Threads::default();
+    let stores = directory.stores.monitor()?.open_groups(u64::MAX, &mut threads)?;
+    work(&stores)
+}
+
+/// Installs the default group's state as a snapshot whose only member is this node.
+fn copy_default(
+    directory: &mut Directory,
+    backup: &BackupFile,
+    at: Position,
+    advance: &mut dyn FnMut(u64),
+) -> Result<(), BackupError> {
+    let mut members = Writer::default();
+    let alone = Configuration::new([(FIRST, Member::voter(directory.record.store(), NO_ADDRESS))]);
+    alone.map_err(|error| StoreError::Fatal(error.to_string()))?.encode(&mut members);
+    let snapshot = SnapshotMeta { at, configuration: Some((at, members.take())), ..SnapshotMeta::default() };
+    copy(backup, &backup.state, directory.stores.snapshots()?, snapshot, advance)
+}
+
+fn copy_groups(
+    directory: &mut Directory,
+    backup: &BackupFile,
+    index: LogIndex,
+    advance: &mut dyn FnMut(u64),
+) -> Result<(), BackupError> {
+    if backup.groups.is_empty() && !has_groups(directory)? {
+        return Ok(());
+    }
+    let environment = directory.environment.clone();
+    with_groups(directory, |stores| {
+        // An interrupted attempt may have restored another backup.
+        for key in stores.keys() {
+            if !stores.remove(key)? {
+                return Err(StoreError::Misuse("the store of a group is in use").into());
+            }
+        }
+        let copy_group = |&(id, section): &(&u64, &Section), advance: &mut dyn FnMut(u64)| {
+            let member = if section.is_tombstone() { TOMBSTONE } else { FIRST_MEMBER };
+            let (_, mut store) = stores.open(Key::new(*id, member).0)?;
+            let at = Position { term: section.last.term, index };
+            copy(backup, section, &mut store, SnapshotMeta { at, ..SnapshotMeta::default() }, advance)
+        };
+        let (small, large): (Vec<_>, Vec<_>) =
+            backup.groups.iter().partition(|(_, it)| it.len <= MAX_SMALL_BYTES);
+        for batch in small.chunks(BATCH) {
+            parallel::try_map(&environment, batch, |group| copy_group(group, &mut |_| ()))?;
+            advance(batch.iter().map(|(_, section)| section.len).sum());
+        }
+        large.iter().try_for_each(|group| copy_group(group, advance))
+    })
+}
+
+/// Installs a state as this snapshot, and reads it back. `advance` gets the length of each chunk.
+fn copy(
+    backup: &BackupFile,
+    section: &Section,
+    store: &mut dyn SnapshotStore,
+    snapshot: SnapshotMeta,
+    advance: &mut dyn FnMut(u64),
+) -> Result<(), BackupError> {
+    store.begin(snapshot.at)?;
+    backup.read(section, |offset, chunk| {
+        store.write_chunk(offset, chunk)?;
+        advance(chunk.len() as u64);
+        Ok(())
+    })?;
+    let snapshot = SnapshotMeta { len: section.len, checksum: section.checksum, ..snapshot };
+    store.install(snapshot.clone())?;
+    // With this snapshot installed, it only reads.
+    synod_node::saving::save(
+        store,
+        snapshot,
+        Box::new(|_| Err(std::io::Error::other("the store has lost the snapshot"))),
+    )?;
+    Ok(())
+}

@@ -1,0 +1,138 @@
+//! Fetches one frozen state from a leader, one chunk after the other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::error::BackupError;
+use super::file::{Saved, Unfinished};
+use crate::base::environment::Environment;
+use crate::base::message::backup::{BackupRequest, Chunk, Origin};
+use crate::net::rpc::{Request, Response, Rpc, until_final};
+use crate::services::admin::AdminError;
+
+/// How often the transfer of a state begins.
+const MAX_ATTEMPTS: u32 = 3;
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A frozen state on the leader. Dropping this releases it, if the leader is reachable. Otherwise it expires.
+pub(super) struct Transfer {
+    cluster: Arc<dyn Rpc>,
+    id: u64,
+    origin: Origin,
+    /// The groups that have replicas in this state's catalog.
+    pub(super) groups: Vec<u64>,
+    is_complete: bool,
+}
+
+impl Transfer {
+    pub(super) async fn begin(
+        cluster: Arc<dyn Rpc>,
+        measure: bool,
+        timeout: Duration,
+    ) -> Result<Self, AdminError> {
+        // Every release knows the first request.
+        let request = Request::Backup(BackupRequest::Begin { measure });
+        let mut response = until_final(&*cluster, &request, timeout).await;
+        if matches!(response, Response::Unsupported(_)) {
+            let request = Request::Backup(BackupRequest::BeginWithGroups { measure });
+            response = until_final(&*cluster, &request, timeout).await;
+        }
+        let Response::Done(reply) = response else { return Err(failure(&response, "")) };
+        let ((id, origin), rest) = postcard::take_from_bytes(&reply).map_err(unexpected)?;
+        let groups =
+            if rest.is_empty() { Vec::new() } else { postcard::from_bytes(rest).map_err(unexpected)? };
+        Ok(Self { cluster, id, origin, groups, is_complete: false })
+    }
+
+    /// Writes the state to the file, from this offset on.
+    pub(super) async fn receive(
+        &mut self,
+        file: &Arc<Unfinished>,
+        start: u64,
+        progress: &mut impl FnMut(u64, u64),
+    ) -> Result<Saved, BackupError> {
+        let (mut done, mut known) = (0, 0);
+        loop {
+            let Chunk { bytes, total, checksum } = self.next().await?;
+            let (file, offset) = (Arc::clone(file), start + done);
+            done += bytes.len() as u64;
+            Environment::default().blocking(move || file.write(offset, &bytes)).await?;
+            known = if self.is_complete { done } else { total.max(known) };
+            progress(done, known);
+            if let Some(checksum) = checksum {
+                return Ok(Saved { origin: self.origin, len: done, checksum });
+            }
+        }
+    }
+
+    /// Returns the state, or `None` as soon as it turns out to be longer than this.
+    pub(super) async fn collect(mut self, max_bytes: u64) -> Result<Option<(Saved, Vec<u8>)>, AdminError> {
+        let mut state = Vec::new();
+        loop {
+            let Chunk { bytes, total, checksum } = self.next().await?;
+            state.extend_from_slice(&bytes);
+            let len = state.len() as u64;
+            match checksum {
+                Some(checksum) => return Ok(Some((Saved { origin: self.origin, len, checksum }, state))),
+                None if total.max(len) > max_bytes => return Ok(None),
+                None => {}
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Result<Chunk, AdminError> {
+        let chunk: Chunk =
+            match self.cluster.request(Request::Backup(BackupRequest::Read { id: self.id })).await {
+                Response::Done(reply) => postcard::from_bytes(&reply).map_err(unexpected)?,
+                response => return Err(failure(&response, "the backup was interrupted: ")),
+            };
+        self.is_complete = chunk.checksum.is_some();
+        Ok(chunk)
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !self.is_complete) else {
+            return;
+        };
+        let (cluster, cancel) =
+            (Arc::clone(&self.cluster), Request::Backup(BackupRequest::Cancel { id: self.id }));
+        runtime.spawn(async move {
+            let response = timeout(CANCEL_TIMEOUT, cluster.request(cancel)).await;
+            tracing::debug!("cancelled a backup: {response:?}");
+        });
+    }
+}
+
+/// Counts the transfers of one state that have failed.
+#[derive(Default)]
+pub(super) struct Failures(u32);
+
+impl Failures {
+    /// Returns the error unless the transfer may begin again.
+    pub(super) fn tolerate(&mut self, error: BackupError) -> Result<(), BackupError> {
+        self.0 += 1;
+        match error {
+            BackupError::Cluster(AdminError::Unavailable(why)) if self.0 < MAX_ATTEMPTS => {
+                tracing::warn!("a backup begins again: {why}");
+                Ok(())
+            }
+            error => Err(error),
+        }
+    }
+}
+
+/// `prefix` is for one that is temporary.
+fn failure(response: &Response, prefix: &str) -> AdminError {
+    match response.is_temporary() {
+        true => AdminError::Unavailable(format!("{prefix}{response}")),
+        false => AdminError::Refused(response.to_string()),
+    }
+}
+
+fn unexpected(error: impl std::fmt::Display) -> AdminError {
+    AdminError::Refused(format!("unexpected response: {error}"))
+}

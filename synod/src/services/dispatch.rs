@@ -1,0 +1,184 @@
+//! What a node with an [`App`](crate::App) offers on top of its group: checked commands, watches, locks, registers and migration.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use synod_node::Consistency;
+use synod_service::internal::{Feed, owned_request};
+use synod_service::{Format, WatchError};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::backup::server::BackupServer;
+use super::groups::hosting::GroupServer;
+use super::locks::server::LockServer;
+use super::shared_log::SharedLog;
+use crate::base::environment::Environment;
+use crate::net::rpc::{Request, Response, Rpc};
+use crate::replica::erased::{AnyReplica, migration};
+use crate::replica::group::Group;
+
+/// How long a watch waits for a change before it gets an empty batch.
+const LONG_POLL: Duration = Duration::from_secs(1);
+/// After this many election timeouts without contact to a quorum, watches fail. An election usually takes less than two.
+const CUT_OFF_TIMEOUTS: u32 = 4;
+/// How often the sessions are counted.
+const SESSIONS_INTERVAL: Duration = Duration::from_secs(5);
+
+const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
+
+pub(crate) struct Services {
+    pub(crate) group: Arc<Group>,
+    pub(crate) log: Arc<SharedLog>,
+    pub(crate) locks: LockServer,
+    pub(crate) backups: BackupServer,
+    pub(crate) groups: Option<GroupServer>,
+    pub(crate) feed: Feed,
+    pub(crate) environment: Environment,
+}
+
+#[async_trait]
+impl Rpc for Services {
+    async fn request(&self, request: Request) -> Response {
+        let answered = match request {
+            Request::Call(request) => self.call(None, request).await,
+            Request::CallAs { owner, request } => self.call(Some(owner), request).await,
+            query @ Request::Query(_) if self.log.awaits_migration() => match self.log.is_migrated().await {
+                Ok(_) => Ok(self.group.request(query).await),
+                Err(failure) => Err(failure),
+            },
+            // Boxed, so that this future stays small.
+            Request::Watch { after } => Ok(Box::pin(self.watch(after)).await),
+            Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
+            Request::Register(request) => Box::pin(self.log.register(&request)).await,
+            Request::Backup(request) => Box::pin(self.backups.request(&self.log, request)).await,
+            Request::InGroup(group, request) => match (&self.groups, *request) {
+                (Some(groups), Request::Backup(it)) => {
+                    Box::pin(groups.backup(&self.backups, group, it)).await
+                }
+                (Some(groups), request) => Ok(groups.request(group, request).await),
+                (None, _) => Err(Response::NotDone(NO_GROUPS.to_owned())),
+            },
+            Request::Catalog(request) => match &self.groups {
+                Some(groups) => Box::pin(groups.catalog(*request)).await,
+                None => Err(Response::Refused(NO_GROUPS.to_owned())),
+            },
+            Request::Remove { id } | Request::Replace { old: id, .. } => {
+                Box::pin(self.remove(id, request)).await
+            }
+            Request::CanMigrate => {
+                Box::pin(self.rehearse()).await.map_err(|error| Response::Refused(error.to_string()))
+            }
+            Request::Migrate => Ok(self.group.propose(migration()).await),
+            request => Ok(self.group.request(request).await),
+        };
+        answered.unwrap_or_else(|failure| failure)
+    }
+}
+
+impl Services {
+    async fn call(&self, owner: Option<String>, mut request: Bytes) -> Result<Response, Response> {
+        if self.log.is_lock_service() {
+            // Clients would otherwise be able to end leases.
+            return Err(Response::Refused(
+                "a lock service takes no commands from a `Client`; use `Locks`".to_owned(),
+            ));
+        }
+        self.group.require_leader()?;
+        // A replica that can't read an entry stops.
+        (self.log.app.validate)(&request).map_err(Response::Refused)?;
+        self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
+        // In format version 2, sessions have no owners.
+        let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
+        if let Some(owner) = owner.filter(|_| is_migrated) {
+            let too_long = || Response::Refused("the name in the certificate is too long".to_owned());
+            request = owned_request(&owner, &request).ok_or_else(too_long)?;
+        }
+        Ok(self.group.propose(request).await)
+    }
+
+    async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
+        // A mistake must not drain a node.
+        let is_valid = !matches!(request, Request::Replace { new, .. } if new == node || self.group.members().get(new.into()).is_none());
+        if let Some(groups) = self.groups.as_ref().filter(|_| is_valid) {
+            groups.before_removal(node).await?;
+            // A replacement may be the same node after a repair, with its groups intact.
+            if matches!(request, Request::Remove { .. }) {
+                groups.require_majorities_without(node)?;
+            }
+        }
+        Ok(self.group.request(request).await)
+    }
+
+    async fn watch(&self, after: u64) -> Response {
+        let waited = timeout(LONG_POLL, self.feed.wait(after)).await.unwrap_or(Ok(()));
+        match waited.and_then(|()| self.feed.batch(after)) {
+            Ok(batch) => Response::Done(batch),
+            Err(WatchError::Missed(through)) => Response::Missed(through),
+            Err(error) => Response::NotDone(error.to_string()),
+        }
+    }
+
+    /// Checks that the current state reads back from CBOR, because a migration can't be undone.
+    async fn rehearse(&self) -> io::Result<Response> {
+        let frozen = self.log.read(Consistency::Stale, |it| Some(it.freeze_app_as(Format::Cbor))).await;
+        let frozen = frozen.map_err(|why| io::Error::other(why.to_string()))?.map_err(io::Error::other)?;
+        self.environment.blocking(move || frozen(&mut io::sink())).await?;
+        Ok(Response::Done(Bytes::new()))
+    }
+}
+
+/// Lets all nodes compare their states from time to time, while this one leads.
+pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
+    let (group, state) = (&log.group, |replica: &dyn AnyReplica| Some((replica.check(), replica.diverged())));
+    loop {
+        sleep(every).await;
+        let Ok((check, diverged)) = log.read(Consistency::Stale, state).await else { continue };
+        if let Some(diverged) = diverged {
+            tracing::error!(node = %group.place.id, "{diverged}");
+        }
+        if group.require_leader().is_ok() {
+            // If this fails, a later one will do.
+            group.propose(check).await;
+        }
+    }
+}
+
+/// Reports how many sessions the application has.
+pub(crate) async fn count_sessions(log: Arc<SharedLog>) {
+    loop {
+        if let Ok(count) = log.read(Consistency::Stale, |replica| Some(replica.session_count())).await {
+            metrics::gauge!("synod_sessions", "node" => log.group.place.id.get().to_string())
+                .set(count as f64);
+        }
+        sleep(SESSIONS_INTERVAL).await;
+    }
+}
+
+/// Tells watches whether this node is cut off from the quorum. Only a linearizable read proves that it isn't: a learner never suspects its
+/// leader, and that may have been deposed. A node that nobody has watched doesn't check.
+pub(crate) async fn guard_watches(group: Arc<Group>, feed: Feed) {
+    let (period, mut contact) = (group.election_timeout, Instant::now());
+    loop {
+        let applied = group.status.borrow().applied_index;
+        sleep(period / 2).await;
+        let has_progress = group.status.borrow().applied_index > applied;
+        if has_progress || !feed.was_watched() || reaches_quorum(&group).await {
+            contact = Instant::now();
+        }
+        feed.set_cut_off(contact.elapsed() > period * CUT_OFF_TIMEOUTS);
+    }
+}
+
+async fn reaches_quorum(group: &Group) -> bool {
+    let period = group.election_timeout;
+    let mut read = std::pin::pin!(group.handle.read(Consistency::Recent(period / 4), |_| ()));
+    if let Ok(read) = timeout(period, &mut read).await {
+        return read.is_ok();
+    }
+    // The application may be busy, which is no fault of the network.
+    group.handle.read(Consistency::Stale, |_| ()).await.is_ok()
+        && timeout(period / 4, read).await == Ok(Ok(()))
+}

@@ -1,0 +1,9 @@
+//! Named consensus groups besides the default one: their catalog, their client, and the replicas that a node hosts.
+
+pub(crate) mod catalog;
+pub(crate) mod client;
+pub(crate) mod hosting;
+pub(crate) mod info;
+pub(crate) mod mirror;
+mod routing;
+mod steps;

@@ -1,0 +1,234 @@
+//! Hosts the groups other than the default one.
+//!
+//! ```text
+//!  requests ─▶ controller ─▶ catalog, in the default group ─▶ keeper: starts and erases this node's replicas
+//!                                 ▲                        └▶ steering: a group's leader changes its members
+//!                                 └────────────── what is done ──────────────┘
+//! ```
+//!
+//! Each replica has a driver of its own. They share one transport through `synod-mux`, one log, and two pools of threads.
+
+mod backup;
+mod controller;
+mod default;
+mod disk;
+mod host;
+mod keeper;
+pub(crate) mod kind;
+mod label;
+mod machine;
+mod recovery;
+mod registration;
+mod replica;
+mod requests;
+mod scrub;
+mod serve;
+mod steering;
+mod upkeep;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_mux::Multiplexer;
+use synod_node::Workers;
+use synod_tcp::{Progress, TcpTransport};
+use synod_transport::ids::NodeId;
+use synod_transport::replication::Config;
+use synod_wal::WalError;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::catalog::{Catalog, Change};
+use super::mirror::Mirror;
+use crate::base::error::StartError;
+use crate::base::retry::Retry;
+use crate::net::endpoint::Channel;
+use crate::net::rpc::Router;
+use crate::replica::launch::Launched;
+use crate::replica::probe::stay_introduced;
+use crate::services::shared_log::SharedLog;
+use crate::storage::Threads;
+use default::DefaultGroup;
+use disk::{Opened, Opener};
+use host::Host;
+use keeper::Keeper;
+use kind::Kinds;
+use label::StoredLabel;
+use replica::{Factory, failed};
+pub(crate) use requests::GroupServer;
+use scrub::Scrub;
+
+/// How many requests for new groups may wait. Further callers wait for a place.
+const CREATIONS: usize = 1024;
+/// At most this many bytes of entries stay behind a group's snapshot.
+const KEEP_BYTES: u64 = 256 << 10;
+/// The periods of the tasks here are multiples and fractions of an election timeout in this range.
+const TIMEOUTS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
+/// The multiplexer is fair to the groups only as long as the queue below it is short. But it must hold the votes of all groups at once.
+const QUEUE_BYTES: usize = 4 << 20;
+/// A node that was dropped closes its shared log a moment after its data directory.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a builder knows about groups.
+#[derive(Default)]
+pub(crate) struct Hosting {
+    pub(crate) kinds: Kinds,
+    pub(crate) catalog: Arc<Mirror>,
+}
+
+impl Hosting {
+    /// The node must not have answered a request yet, so that a recovered one is still alone. `former` are its ids before a repair.
+    pub(crate) async fn start(
+        self,
+        node: &Launched,
+        log: Arc<SharedLog>,
+        former: Vec<NodeId>,
+        is_alone: bool,
+    ) -> Result<GroupServer, StartError> {
+        let (Launched { lifecycle, options, .. }, default) = (node, DefaultGroup(log));
+        let opener = Arc::new(Opener {
+            monitor: node.monitor.clone(),
+            place: node.group.place,
+            former,
+            alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
+            max_snapshot_bytes: options.max_snapshot_bytes,
+            environment: node.environment.clone(),
+        });
+        let (mux, mut tasks) =
+            connect(node, default.clone(), opener.environment.random().map_err(|_| StartError::Random)?)
+                .await?;
+        let Opened { label, stores, threads } = self.open(&default, &opener).await?;
+        let host = Arc::new(Host {
+            id: label.label.id,
+            place: opener.place,
+            default,
+            catalog: self.catalog,
+            mux: mux.clone(),
+            router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
+            options: options.groups.clone(),
+            election_timeout: options.consensus.election_timeout.clamp(TIMEOUTS.0, TIMEOUTS.1),
+            environment: opener.environment.clone(),
+            kinds: self.kinds.keys().cloned().collect(),
+            replicas: Default::default(),
+            misplaced: Default::default(),
+            bytes_in_flight: 0.into(),
+            is_disk_full: false.into(),
+            has_worked: false.into(),
+            redirects: 0.into(),
+        });
+        let factory = Factory {
+            kinds: self.kinds,
+            stores,
+            mux,
+            consensus: Config {
+                keep_bytes: options.consensus.keep_bytes.min(KEEP_BYTES),
+                ..options.consensus.clone()
+            },
+            driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
+            workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
+            environment: opener.environment.clone(),
+            any_step: Arc::default(),
+        };
+        let ((creations, requested), moving) =
+            (tokio::sync::mpsc::channel(CREATIONS), steering::Moving::default());
+        tasks.spawn(controller::run(Arc::clone(&host), requested));
+        tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
+        let scrub = Scrub::new(options.disk, opener.monitor.location.clone());
+        let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving, scrub), Arc::clone(&host));
+        let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
+        lifecycle.spawn_graceful(async move {
+            keep(&kept, keeper, label, tasks, &shutdown).await;
+            environment.blocking(move || drop(Threads(threads))).await;
+        });
+        Ok(GroupServer { host, creations })
+    }
+
+    async fn open(&self, default: &DefaultGroup, opener: &Arc<Opener>) -> Result<Opened, StartError> {
+        let mut retry = Retry::within(LOCK_TIMEOUT);
+        let opened = loop {
+            let inner = Arc::clone(opener);
+            match opener.environment.blocking(move || inner.open()).await {
+                Err(StartError::Files(WalError::Locked(_))) if retry.pause().await => {}
+                opened => break opened?,
+            }
+        };
+        if let Some(mut catalog) = opener.earlier_catalog().cloned() {
+            let mut changes = backup::apply_tombstones(&opened.stores, &mut catalog);
+            let (stores, kinds, inner) = (opened.stores.clone(), self.kinds.clone(), Arc::clone(opener));
+            let recover =
+                move || recovery::run(&stores, &catalog, &kinds, &inner.monitor, &inner.environment);
+            let kept = opener.environment.blocking(recover).await?;
+            changes.push(Change::Recover {
+                cluster: opener.place.cluster.0,
+                host: opened.label.label.id,
+                kept,
+            });
+            default.change(changes).await.map_err(failed)?;
+        }
+        Ok(opened)
+    }
+}
+
+/// Connects to the other nodes, for as long as the tasks run.
+async fn connect(
+    node: &Launched,
+    default: DefaultGroup,
+    epoch: u64,
+) -> Result<(Multiplexer, JoinSet<()>), StartError> {
+    let (options, mut tcp, mut shared) = (&node.options, node.tcp.clone(), synod_mux::Options::default());
+    // The default group's transport finds out whether this directory is a copy.
+    (tcp.progress, tcp.queue_bytes) = (Some(Progress::default()), QUEUE_BYTES);
+    tcp.max_frame_bytes = tcp.max_frame_bytes.saturating_add(synod_mux::HEAD_BYTES);
+    (shared.heartbeat_interval, shared.timeout) =
+        (options.consensus.heartbeat_interval, options.consensus.election_timeout);
+    (shared.max_frame_bytes, shared.max_bulk_rate) = (tcp.max_frame_bytes, options.driver.max_snapshot_rate);
+    let network = TcpTransport::bind_on(node.ports.channel(Channel::Groups), tcp).await?;
+    let (peers, mut tasks) = (network.peers(), JoinSet::new());
+    let (mux, driver) = synod_mux::start(network, epoch, shared);
+    tasks.spawn(async move {
+        if let Err(error) = driver.run().await {
+            tracing::error!(%error, "the groups have lost their network");
+        }
+    });
+    tasks.spawn(stay_introduced(peers.clone(), options.consensus.election_timeout));
+    let connected = mux.clone();
+    tasks.spawn(async move { default.connect(&peers, &|others| connected.set_peers(others)).await });
+    Ok((mux, tasks))
+}
+
+/// Runs the replicas until the node stops. Without its shared log or one of the tasks, it must.
+async fn keep(
+    host: &Host,
+    mut keeper: Keeper,
+    mut label: StoredLabel,
+    mut tasks: JoinSet<()>,
+    shutdown: &CancellationToken,
+) {
+    let run = async {
+        if let Err(reason) = registration::register(host, &mut label).await {
+            return reason;
+        }
+        tokio::select! {
+            biased;
+            reason = registration::keep(host, &mut label) => reason,
+            reason = keeper.run() => reason,
+            reason = panic_of(&mut tasks) => reason,
+        }
+    };
+    if let Some(reason) = shutdown.run_until_cancelled(run).await {
+        tracing::error!("{reason}");
+        host.default.end(reason).await;
+    }
+    keeper.close().await;
+    tasks.shutdown().await;
+}
+
+/// A task may also end by itself while the node stops.
+async fn panic_of(tasks: &mut JoinSet<()>) -> String {
+    while let Some(ended) = tasks.join_next().await {
+        if let Err(error) = ended {
+            return format!("a task of the groups has ended: {error}");
+        }
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,58 @@
+//! Freezes groups for a backup, and completes their restore.
+
+use std::sync::Arc;
+
+use synod_node::{Consistency, Service as _};
+
+use super::host::Host;
+use super::replica::Replica;
+use super::requests::GroupServer;
+use crate::base::message::backup::BackupRequest;
+use crate::net::rpc::{Request, Response};
+use crate::services::backup::restore::TOMBSTONE;
+use crate::services::backup::server::{BackupServer, FrozenState, failed};
+use crate::services::groups::catalog::{Catalog, Change, Key};
+use crate::storage::GroupStores;
+
+impl GroupServer {
+    /// A state is frozen on the group's leader, because all requests of a client find their way there. Its transfer outlives the replica.
+    pub(crate) async fn backup(
+        &self,
+        server: &BackupServer,
+        group: u64,
+        request: BackupRequest,
+    ) -> Result<Response, Response> {
+        if let Some(answered) = server.resume(request).await {
+            return answered;
+        }
+        let leads = |it: &&Arc<Replica>| it.key.group() == group && it.leads();
+        let leader = self.host.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(leads).cloned();
+        match leader {
+            Some(replica) => server.begin(request, freeze(&self.host, &replica)).await,
+            // This also wakes a follower, which finds out if its leader has gone.
+            None => match self.host.request(group, Request::Status).await {
+                Response::Done(_) => Err(Response::NotDone("the group's leader has changed".to_owned())),
+                elsewhere => Err(elsewhere),
+            },
+        }
+    }
+}
+
+async fn freeze(host: &Host, replica: &Replica) -> Result<FrozenState, Response> {
+    let read = replica.handle.read(Consistency::Linearizable, |application| application.snapshot()).await;
+    let frozen = read.map_err(|error| host.unread(replica, error))?.map_err(failed)?;
+    let status = replica.handle.status();
+    let (term, index) = (status.term.get(), status.commit_index.get());
+    Ok(FrozenState { term, index, frozen, twin: None, groups: Vec::new() })
+}
+
+/// Removes the groups that were deleted during the backup from a restored catalog. Returns the changes, which have to be committed.
+pub(super) fn apply_tombstones(stores: &GroupStores, catalog: &mut Catalog) -> Vec<Change> {
+    let tombstones = stores.keys().into_iter().map(Key).filter(|key| key.member() == TOMBSTONE);
+    let deleted = tombstones.map(Key::group).filter(|group| catalog.groups.contains_key(group));
+    let changes: Vec<_> = deleted.map(|group| Change::Delete { group }).collect();
+    for change in &changes {
+        catalog.apply(change.clone());
+    }
+    changes
+}

@@ -1,0 +1,178 @@
+//! Decides where replicas go, while this node leads the default group. It only changes the catalog: the groups' leaders move the replicas.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use synod_membership::placement::{self, Placement, PlacementError, State, Step};
+use synod_transport::ids::NodeId;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::host::Host;
+use crate::base::error::groups::GroupError;
+use crate::net::rpc::Response;
+use crate::services::groups::catalog::{self, Assignment, Catalog, Change, Definition, Key, Record};
+use crate::services::groups::info::ReplicaState;
+
+/// How many groups are created in one log entry, and how many other changes are made.
+const MAX_CHANGES: usize = 256;
+/// How many leaders a node gains or loses in one round.
+const LEADS_PER_NODE: usize = 64;
+/// Leaders stay assigned to a node that is silent for less than this many election timeouts, as during a restart.
+const DOWN_TIMEOUTS: u32 = 3;
+
+/// A request for a new group.
+pub(super) struct Creation {
+    pub(super) definition: Definition,
+    /// How many replicas it may begin with.
+    pub(super) founders: RangeInclusive<usize>,
+    pub(super) done: oneshot::Sender<Result<Result<(), GroupError>, Response>>,
+}
+
+/// One task makes all decisions, so that each sees the loads after the one before.
+pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>) {
+    let (mut ticks, mut batch, mut settled) = (interval(host.election_timeout / 4), Vec::new(), None);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {
+                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), host.default.members(), states(&host)));
+                // Planning takes time for each group, so an idle cluster must not repeat it.
+                if inputs.is_some() && inputs != settled && !rebalance(&host).await {
+                    settled = inputs;
+                }
+            }
+            count = creations.recv_many(&mut batch, MAX_CHANGES) => match count {
+                0 => return,
+                _ => create(&host, std::mem::take(&mut batch)).await,
+            }
+        }
+    }
+}
+
+async fn create(host: &Host, batch: Vec<Creation>) {
+    let catalog = host.catalog.read(Catalog::clone);
+    let (mut placement, mut changes, mut waiting) =
+        (Placement::new(nodes(host, &catalog)), Vec::new(), Vec::new());
+    for Creation { definition, founders, done } in batch {
+        let (least, founders) = founders.into_inner();
+        let placed = match placement.place(founders) {
+            Err(PlacementError::TooFewNodes { up, .. }) if up >= least => placement.place(up),
+            placed => placed,
+        };
+        let refusal = match placed {
+            Ok(hosts) => {
+                changes
+                    .push(Change::Create { definition, hosts: hosts.into_iter().map(NodeId::get).collect() });
+                waiting.push(done);
+                continue;
+            }
+            // A node that has just joined may not have offered its disk yet.
+            Err(error) if catalog.hosts.len() < host.default.members().ids().len().min(founders) => {
+                Err(Response::NotDone(format!("{error}; not all nodes host groups yet")))
+            }
+            Err(PlacementError::TooFewNodes { wanted, up }) => {
+                Ok(Err(GroupError::TooFewNodes { wanted, available: up }))
+            }
+            Err(_) => Ok(Err(GroupError::Full)),
+        };
+        // The caller may have gone.
+        drop(done.send(refusal));
+    }
+    if !changes.is_empty() {
+        let outcome = host.default.change(changes).await;
+        waiting.into_iter().for_each(|done| drop(done.send(outcome.clone().map(Ok))));
+    }
+}
+
+/// Returns whether there was anything to do.
+async fn rebalance(host: &Host) -> bool {
+    let catalog = host.catalog.read(Catalog::clone);
+    let (nodes, records, max_moves) = (nodes(host, &catalog), catalog.groups.clone(), host.options.max_moves);
+    let plan = move || {
+        let alive: BTreeSet<_> = nodes.iter().filter(|it| it.state != State::Lost).map(|it| it.id).collect();
+        let known = records.iter().filter(|(_, record)| !record.replicas.is_empty());
+        let groups: Vec<_> = known.map(|(id, record)| describe(*id, record, &alive)).collect();
+        Placement::new(nodes).plan(&groups, max_moves, LEADS_PER_NODE)
+    };
+    let steps = host.environment.blocking(plan).await;
+    let members = host.default.members();
+    let gone =
+        catalog.hosts.iter().filter(|(_, it)| it.all == 0 && members.is_retired(NodeId::new(it.offer.node)));
+    let changes = steps.iter().filter_map(|step| change_for(&catalog, step));
+    let changes: Vec<_> = changes.chain(gone.map(|(id, _)| Change::Forget { host: *id })).collect();
+    for changes in changes.chunks(MAX_CHANGES) {
+        if let Err(response) = host.default.change(changes.to_vec()).await {
+            tracing::debug!("the replicas aren't rebalanced: {response}");
+            break;
+        }
+    }
+    !changes.is_empty()
+}
+
+fn states(host: &Host) -> Vec<State> {
+    host.catalog.read(|catalog| catalog.hosts.values().map(|it| state(host, it)).collect())
+}
+
+fn state(host: &Host, known: &catalog::Host) -> State {
+    let is_draining = known.is_draining;
+    match host.silence(known.offer.node) {
+        Some(silence) if silence < host.election_timeout * DOWN_TIMEOUTS => match is_draining {
+            true => State::Draining,
+            // It takes nothing new, and its groups get other leaders.
+            false if known.offer.is_full => State::Down,
+            false => State::Up,
+        },
+        Some(silence) if silence < host.options.replace_after && !is_draining => State::Down,
+        _ => State::Lost,
+    }
+}
+
+/// Placement knows a node by the id of its shared log.
+fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
+    let size = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+    let node = |(id, known): (&u64, &catalog::Host)| {
+        let mut node = placement::Node::new(NodeId::new(*id));
+        (node.zone, node.capacity) = (known.offer.zone.clone(), size(known.offer.capacity));
+        (node.replicas, node.leaders) = (size(known.staying), size(known.leaders));
+        node.state = state(host, known);
+        node
+    };
+    catalog.hosts.iter().map(node).collect()
+}
+
+/// A damaged replica is on no known node, so it counts as lost, and its own node may replace it.
+fn place_of(replica: &Assignment) -> NodeId {
+    NodeId::new(if replica.state == ReplicaState::Damaged { replica.member.into() } else { replica.host })
+}
+
+fn describe(id: u64, record: &Record, alive: &BTreeSet<NodeId>) -> placement::Group {
+    let with = |stays: bool| record.replicas.iter().filter(|it| it.stays() == stays).map(place_of).collect();
+    let mut group = placement::Group::new(id, with(true));
+    (group.wanted, group.leaving, group.is_moving) =
+        (record.definition.replicas.into(), with(false), record.is_moving());
+    group.leader = record.replica(record.leader).map_or(group.leader, place_of);
+    // If the target of a move is lost, its source may be the only node that can take a new replica.
+    let survivors = group.replicas.iter().filter(|node| alive.contains(node)).count();
+    if survivors < group.replicas.len() && survivors > group.replicas.len() / 2 {
+        group.leaving.clear();
+    }
+    group
+}
+
+fn change_for(catalog: &Catalog, step: &Step) -> Option<Change> {
+    let member = |group: u64, node: NodeId| {
+        let replicas = &catalog.groups.get(&group)?.replicas;
+        replicas.iter().find(|it| it.stays() && place_of(it) == node).map(|it| it.member)
+    };
+    Some(match *step {
+        Step::Move { group, from, to } => {
+            Change::Add { group, host: to.get(), replaces: Some(member(group, from)?) }
+        }
+        Step::Add { group, to } => Change::Add { group, host: to.get(), replaces: None },
+        Step::Lead { group, node } => Change::Lead(Key::new(group, member(group, node)?)),
+        _ => return None,
+    })
+}

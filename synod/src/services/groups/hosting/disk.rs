@@ -1,0 +1,112 @@
+//! Decides whether a node may continue with the groups on its disk. All functions block.
+
+use std::thread::JoinHandle;
+
+use synod_transport::ids::NodeId;
+use synod_transport::store::{LogStore as _, SnapshotStore as _, StoreError};
+
+use super::label::{self, Label, StoredLabel};
+use super::replica::{failed, is_damage};
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::services::groups::catalog::Catalog;
+use crate::storage::record::Place;
+use crate::storage::{GroupStores, Monitor, Threads};
+
+/// A node that is about to host groups.
+pub(super) struct Opener {
+    pub(super) monitor: Monitor,
+    pub(super) place: Place,
+    /// The ids that it had before a repair.
+    pub(super) former: Vec<NodeId>,
+    /// The current catalog, if the node is the only member.
+    pub(super) alone_with: Option<Catalog>,
+    pub(super) max_snapshot_bytes: u64,
+    pub(super) environment: Environment,
+}
+
+pub(super) struct Opened {
+    pub(super) label: StoredLabel,
+    pub(super) stores: GroupStores,
+    pub(super) threads: Vec<JoinHandle<()>>,
+}
+
+impl Opener {
+    /// Sets aside what is damaged or belongs to another node, unless this node is the only member.
+    pub(super) fn open(&self) -> Result<Opened, StartError> {
+        match self.try_open() {
+            Err(error) if is_damage(&error) && self.alone_with.is_none() => {
+                let kept = self.monitor.set_groups_aside().map_err(StoreError::from)?;
+                tracing::error!(
+                    "{error}; this node's replicas are kept in {}, and each is replaced if its group has a majority without it",
+                    kept.display()
+                );
+                self.try_open()
+            }
+            opened => opened,
+        }
+    }
+
+    /// Whether the catalog comes from the cluster that this one was recovered or restored from.
+    pub(super) fn earlier_catalog(&self) -> Option<&Catalog> {
+        self.alone_with.as_ref().filter(|it| it.cluster != self.place.cluster.0 && it.cluster != 0)
+    }
+
+    fn try_open(&self) -> Result<Opened, StartError> {
+        let mut threads = Threads::default();
+        let stores = self.monitor.open_groups(self.max_snapshot_bytes, &mut threads)?;
+        let label = self.claim(&stores)?;
+        Ok(Opened { label, stores, threads: std::mem::take(&mut threads.0) })
+    }
+
+    fn claim(&self, stores: &GroupStores) -> Result<StoredLabel, StartError> {
+        let damaged = |why: &str| Err(StoreError::Damaged(format!("the folder `groups-log` {why}")).into());
+        let (has_content, (mut log, _)) =
+            (stores.keys().iter().any(|key| *key != label::KEY), stores.open(label::KEY)?);
+        let found = log.summary().hard_state.map(|state| Label::decode(&state)).transpose();
+        let found = found.map_err(|error| {
+            failed(format_args!("this program can't read the folder `groups-log`: {error}"))
+        })?;
+        let current = self.alone_with.as_ref().filter(|_| self.earlier_catalog().is_none());
+        let has_replicas =
+            |it: &Catalog| it.host_of(self.place.id.get()).is_some_and(|(_, host)| host.all > 0);
+        let (id, generation) = match found {
+            Some(label) if label.id == 0 || current.is_some_and(|it| label.is_outdated(it)) => {
+                return damaged("is older than what this node has acknowledged");
+            }
+            Some(label) if self.continues(&label) => (label.id, label.generation),
+            Some(_) => return damaged("belongs to another node"),
+            // A restore leaves only snapshots.
+            None if self.earlier_catalog().is_none()
+                && (has_content || current.is_some_and(has_replicas)) =>
+            {
+                return damaged("has lost its log");
+            }
+            None if has_run(stores)? => {
+                return damaged(
+                    "has lost its log; without the folder `groups-snapshots`, the recovery keeps no group",
+                );
+            }
+            // Smaller numbers stand for damaged replicas in a placement.
+            None => (self.environment.random().map_err(|_| StartError::Random)? | 1 << 63, 0),
+        };
+        let label = Label { id, place: self.place, generation };
+        if found != Some(label) {
+            log.write(Some(label.encode()), None)?;
+        }
+        Ok(StoredLabel::new(label, log))
+    }
+
+    /// Whether this is the same node: unchanged, repaired, or recovered into a new cluster, perhaps more than once.
+    fn continues(&self, label: &Label) -> bool {
+        let Place { cluster, id } = label.place;
+        (cluster == self.place.cluster || self.earlier_catalog().is_some())
+            && (id == self.place.id || self.former.contains(&id))
+    }
+}
+
+/// Whether the snapshots were taken by replicas. Those from a restore have no members.
+fn has_run(stores: &GroupStores) -> Result<bool, StartError> {
+    let Some(key) = stores.keys().into_iter().rfind(|key| *key != label::KEY) else { return Ok(false) };
+    Ok(stores.open(key)?.1.newest()?.is_some_and(|snapshot| snapshot.configuration.is_some()))
+}

@@ -1,0 +1,119 @@
+//! What the tasks of a node share: its replicas, its view of the catalog, and the default group.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+
+use synod_mux::Multiplexer;
+use synod_transport::ids::NodeId;
+
+use super::default::DefaultGroup;
+use super::replica::Replica;
+use crate::base::environment::Environment;
+use crate::base::message::catalog::CatalogRequest;
+use crate::base::options::groups::GroupOptions;
+use crate::net::rpc::{Request, Response, Router};
+use crate::services::groups::catalog::{Change, Key};
+use crate::services::groups::mirror::Mirror;
+use crate::storage::record::Place;
+
+pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
+
+/// It keeps no store open, because clients can outlive the node.
+pub(super) struct Host {
+    /// The id of the shared log.
+    pub(super) id: u64,
+    pub(super) place: Place,
+    pub(super) default: DefaultGroup,
+    pub(super) catalog: Arc<Mirror>,
+    pub(super) mux: Multiplexer,
+    pub(super) router: Router,
+    pub(super) options: GroupOptions,
+    pub(super) election_timeout: Duration,
+    pub(super) environment: Environment,
+    pub(super) kinds: Vec<String>,
+    pub(super) replicas: RwLock<Replicas>,
+    /// Those that lead although another replica should, as of the last look at all of them.
+    pub(super) misplaced: Mutex<Vec<Key>>,
+    /// What the requests in progress cost.
+    pub(super) bytes_in_flight: AtomicUsize,
+    pub(super) is_disk_full: AtomicBool,
+    /// Whether a replica may have written since the label was.
+    pub(super) has_worked: AtomicBool,
+    /// Counts redirects, so that they go to each replica in turn.
+    pub(super) redirects: AtomicUsize,
+}
+
+impl Host {
+    pub(super) fn replicas(&self) -> RwLockReadGuard<'_, Replicas> {
+        self.replicas.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn replicas_mut(&self) -> RwLockWriteGuard<'_, Replicas> {
+        self.replicas.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// For how long a node has been silent. `None` if it is no member.
+    pub(super) fn silence(&self, node: u64) -> Option<Duration> {
+        let node = NodeId::new(node);
+        if node == self.place.id { Some(Duration::ZERO) } else { self.mux.silent_for(node) }
+    }
+
+    pub(super) fn is_up(&self, node: u64) -> bool {
+        self.silence(node).is_some_and(|silence| silence < self.election_timeout)
+    }
+
+    /// Makes one attempt to change the catalog, from any node. A report that gets lost is due again later.
+    pub(super) async fn report(&self, changes: Vec<Change>) {
+        let response = match self.default.require_leader() {
+            Ok(_) => self.accept(changes).await.err(),
+            Err(Response::Redirect(leader)) => {
+                let request = Request::Catalog(Box::new(CatalogRequest::Report(changes)));
+                Some(self.router.request_at(leader, request).await)
+                    .filter(|it| !matches!(it, Response::Done(_)))
+            }
+            Err(response) => Some(response),
+        };
+        match response {
+            Some(response) if response.is_temporary() => {
+                tracing::debug!("the catalog isn't changed: {response}");
+            }
+            Some(response) => tracing::warn!("the catalog of groups refuses a report: {response}"),
+            None => {}
+        }
+    }
+
+    /// Commits a report, on the leader of the default group.
+    pub(super) async fn accept(&self, changes: Vec<Change>) -> Result<(), Response> {
+        self.default.require_leader()?;
+        for change in &changes {
+            let Change::Register { host, offer, .. } = change else { continue };
+            self.default.catch_up().await?;
+            // A repaired node has a new id, and its groups continue once the old one can't run any more.
+            let before = self.catalog.read(|it| it.hosts.get(host).map(|it| it.offer.node));
+            let members = self.default.members();
+            if members.is_retired(NodeId::new(offer.node)) {
+                return Err(Response::Removed(format!("node {} is no member any more", offer.node)));
+            }
+            if let Some(old) =
+                before.filter(|old| *old != offer.node && !members.is_retired(NodeId::new(*old)))
+            {
+                return Err(Response::NotDone(format!(
+                    "node {old} has the same groups, and is still a member"
+                )));
+            }
+        }
+        self.default.change(changes).await
+    }
+}
+
+/// The response to a request of the catalog.
+pub(super) fn reply<T: serde::Serialize>(
+    reply: Result<T, crate::base::error::groups::GroupError>,
+) -> Response {
+    match minicbor_serde::to_vec(reply) {
+        Ok(reply) => Response::Done(reply.into()),
+        Err(error) => Response::InDoubt(format!("the reply can't be encoded: {error}")),
+    }
+}

@@ -1,0 +1,199 @@
+//! Runs the replicas that the catalog assigns to this node, and erases all others. Nothing else ever creates a replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
+
+use futures_util::FutureExt as _;
+use synod_node::NodeError;
+use synod_transport::ids::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval};
+use tracing::Instrument as _;
+
+use super::host::Host;
+use super::label;
+use super::replica::{Factory, Failure, Replica};
+use super::scrub::Scrub;
+use super::steering::Moving;
+use super::upkeep::Upkeep;
+use crate::services::groups::catalog::{Assignment, Catalog, Change, Key, Record};
+use crate::services::groups::info::ReplicaState;
+use crate::services::groups::steps;
+
+/// How many replicas are opened at a time.
+const BATCH: usize = 128;
+
+pub(super) struct Keeper {
+    host: Arc<Host>,
+    factory: Arc<Factory>,
+    moving: Moving,
+    upkeep: Upkeep,
+    scrub: Scrub,
+    tasks: JoinSet<(Key, Result<(), NodeError>)>,
+    /// The replicas of this node. One that has failed is tried again after a restart.
+    assigned: BTreeSet<Key>,
+    failed: BTreeMap<Key, Failure>,
+    /// Stores that belong to no replica any more.
+    unused: BTreeSet<Key>,
+}
+
+impl Keeper {
+    pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving, scrub: Scrub) -> Self {
+        let (assigned, failed, unused) = Default::default();
+        let (upkeep, factory) = (Upkeep::new(Arc::clone(&host), &factory), Arc::new(factory));
+        Self { host, factory, moving, upkeep, scrub, tasks: JoinSet::new(), assigned, failed, unused }
+    }
+
+    /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
+    pub(super) async fn run(&mut self) -> String {
+        self.assigned =
+            self.factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
+        let mut ticks = interval(self.host.election_timeout);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            self.follow_catalog().await;
+            tokio::select! {
+                biased;
+                _ = ticks.tick() => {
+                    if let Some(error) = self.factory.stores.failure() {
+                        return format!("the shared log of the groups has failed: {error}");
+                    }
+                    self.erase().await;
+                    let is_damaged = self.scrub.step(&self.host, &self.factory.stores, ticks.period()).await;
+                    self.upkeep.tick(&self.factory.stores, self.failed.len(), is_damaged);
+                    self.report_damage().await;
+                }
+                Some(ended) = self.tasks.join_next() => match ended {
+                    Ok((key, Err(error))) => self.fail(key, error.into()),
+                    Ok((_, Ok(()))) => {}
+                    Err(error) => return format!("the driver of a group has ended: {error}"),
+                },
+                () = self.host.catalog.changed() => {}
+            }
+        }
+    }
+
+    /// Stops all replicas, and closes the stores.
+    pub(super) async fn close(mut self) {
+        let replicas = std::mem::take(&mut *self.host.replicas_mut());
+        replicas.values().for_each(|replica| stop(replica));
+        while self.tasks.join_next().await.is_some() {}
+        self.upkeep.close().await;
+    }
+
+    async fn follow_catalog(&mut self) {
+        let (catalog, changed) = self.host.catalog.take();
+        let all =
+            || catalog.groups.keys().copied().chain(self.assigned.iter().map(|key| key.group())).collect();
+        let mut new = Vec::new();
+        for group in changed.unwrap_or_else(all) {
+            new.extend(self.follow_group(&catalog, group));
+        }
+        for batch in new.chunks(BATCH) {
+            self.start(&catalog, batch.to_vec()).await;
+        }
+    }
+
+    /// Returns the replicas to start.
+    fn follow_group(&mut self, catalog: &Catalog, group: u64) -> Vec<Key> {
+        let record = catalog.groups.get(&group);
+        let own = record.into_iter().flat_map(|it| &it.replicas).filter(|it| it.host == self.host.id);
+        let mut own: Vec<_> = own.map(|it| Key::new(group, it.member)).collect();
+        let gone: Vec<_> =
+            self.assigned.range(Key::all_of(group)).filter(|it| !own.contains(it)).copied().collect();
+        for key in gone {
+            self.host.replicas_mut().remove(&key).inspect(|replica| stop(replica));
+            self.moving.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            self.assigned.remove(&key);
+            self.failed.remove(&key);
+            self.unused.insert(key);
+        }
+        self.assigned.extend(&own);
+        own.retain(|key| match self.host.replicas().get(key).zip(record) {
+            Some((replica, record)) => {
+                self.update(replica, catalog, record);
+                false
+            }
+            None => !self.failed.contains_key(key),
+        });
+        own
+    }
+
+    fn update(&self, replica: &Replica, catalog: &Catalog, record: &Record) {
+        let route = |it: &Assignment| Some((steps::id(it.member), NodeId::new(catalog.node_of(it)?)));
+        replica.routes.set(record.replicas.iter().filter_map(route));
+        let state = record.replica(replica.key.member()).map(|it| it.state);
+        replica.is_active.store(state == Some(ReplicaState::Active), Relaxed);
+        replica.is_preferred.store(record.leader == replica.key.member(), Relaxed);
+        let mut moving = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
+        match record.is_moving() {
+            true => moving.insert(replica.key),
+            false => moving.remove(&replica.key),
+        };
+    }
+
+    async fn start(&mut self, catalog: &Catalog, keys: Vec<Key>) {
+        let (factory, groups) = (Arc::clone(&self.factory), catalog.groups.clone());
+        let open = move |key: Key| Some((key, factory.open(key, groups.get(&key.group())?)));
+        let opened: Vec<_> =
+            self.factory.environment.blocking(|| keys.into_iter().filter_map(open).collect()).await;
+        for (key, opened) in opened {
+            let Some(record) = catalog.groups.get(&key.group()) else { continue };
+            match opened {
+                Ok((replica, driver)) => {
+                    self.update(&replica, catalog, record);
+                    self.host.replicas_mut().insert(key, Arc::new(replica));
+                    // The driver's own messages name only the member.
+                    let driver = driver.instrument(tracing::error_span!("group", id = key.group()));
+                    self.tasks.spawn(driver.map(move |ended| (key, ended)));
+                }
+                Err(error) => self.fail(key, error.into()),
+            }
+        }
+    }
+
+    fn fail(&mut self, key: Key, failure: Failure) {
+        self.host.replicas_mut().remove(&key);
+        let name = self.host.catalog.read(|it| Some(it.groups.get(&key.group())?.definition.name.clone()));
+        if let Some(name) = name.filter(|_| self.assigned.contains(&key)) {
+            tracing::error!(node = %self.host.place.id, "the replica of the group {name:?} has failed: {}", failure.why);
+            self.failed.insert(key, failure);
+        }
+    }
+
+    async fn report_damage(&self) {
+        let changes: Vec<_> = self.host.catalog.read(|catalog| {
+            let state = |key: &Key| Some(catalog.groups.get(&key.group())?.replica(key.member())?.state);
+            let new = self.failed.iter().filter(|(key, it)| {
+                it.is_damage && matches!(state(key), Some(ReplicaState::Joining | ReplicaState::Active))
+            });
+            new.take(BATCH).map(|(key, _)| Change::Damaged(*key)).collect()
+        });
+        // If the whole log has failed, the node stops instead.
+        if !changes.is_empty() && self.factory.stores.failure().is_none() {
+            drop(tokio::time::timeout(self.host.election_timeout, self.host.report(changes)).await);
+        }
+    }
+
+    /// A store stays in use until its driver has ended.
+    async fn erase(&mut self) {
+        if self.unused.is_empty() {
+            return;
+        }
+        let (factory, mut unused) = (Arc::clone(&self.factory), self.unused.clone());
+        let erase = move || {
+            unused.retain(|key| {
+                let erased = factory.stores.remove(key.0);
+                !erased.inspect_err(|error| tracing::warn!(%error, "cannot erase a replica")).unwrap_or(false)
+            });
+            unused
+        };
+        self.unused = self.factory.environment.blocking(erase).await;
+    }
+}
+
+/// Asks a replica to stop. Its application may be busy, so this doesn't wait.
+fn stop(replica: &Replica) {
+    replica.handle.stop().now_or_never();
+}

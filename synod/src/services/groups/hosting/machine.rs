@@ -1,0 +1,121 @@
+//! The protocol of one replica: it sleeps while it is idle, shows its state to the node, and takes [`Goal`]s as its commands.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use synod_membership::configuration::{ChangeError, Configuration, History, Request};
+use synod_mux::Quiescent;
+use synod_transport::ids::{LogIndex, NodeId, Position, Tag};
+use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
+use synod_transport::quorum::NodeSet;
+use synod_transport::replication::{Command, News, ReplicatedLog};
+use synod_transport::time::Instant;
+
+use crate::services::groups::steps::{Goal, Step};
+
+/// The answer to a goal. [`News::Members`] says that no step is left, and has a committed configuration.
+pub(super) type Answer = News<Configuration, ChangeError>;
+
+/// What a node knows about a replica without asking it.
+#[derive(Default)]
+pub(super) struct Shown {
+    /// The member that leads, or zero.
+    pub(super) leader: AtomicU64,
+    pub(super) is_asleep: AtomicBool,
+    /// Set by every step, and cleared by the node.
+    pub(super) has_worked: AtomicBool,
+    /// Set by the node: no entries stay behind the next snapshot.
+    pub(super) purges_all: AtomicBool,
+}
+
+pub(super) struct Steered<L: Machine> {
+    pub(super) inner: Quiescent<L, History>,
+    pub(super) shown: Arc<Shown>,
+    /// Set by every step of any replica, and cleared by the node.
+    pub(super) any_step: Arc<AtomicBool>,
+    /// How many entries usually stay behind a snapshot.
+    pub(super) keep_entries: u64,
+}
+
+impl<L: ReplicatedLog<History>> Steered<L> {
+    /// The next command towards a goal, or else the answer.
+    fn steer(&self, tag: Tag, goal: &Goal) -> Result<Command<Request>, Event<Answer>> {
+        let protocol = self.inner.protocol();
+        let refused = |reason| Event::Refused { tag, reason };
+        let mut now =
+            protocol.situation().ok_or(refused(Refusal::NotLeader { leader: protocol.leader() }))?;
+        let (at, members) = protocol.history().latest();
+        if at.index > protocol.commit() || members.is_joint() {
+            return Err(refused(Refusal::Busy));
+        }
+        if self.inner.is_asleep() {
+            // Nobody was asked lately. The goal names no leader whose node is down.
+            now.live = NodeSet::first(members.ids().len());
+        }
+        match goal.next(members, &now) {
+            Some(Step::Change(change)) => Ok(Command::Change(Request { based_on: at, change })),
+            Some(Step::Transfer(to)) => Ok(Command::Transfer(to)),
+            None => Err(Event::News {
+                answers: Some(tag),
+                news: News::Members { at, configuration: members.clone() },
+            }),
+        }
+    }
+
+    fn show(&self) {
+        self.shown.leader.store(self.inner.protocol().leader().map_or(0, NodeId::get), Relaxed);
+        self.shown.is_asleep.store(self.inner.is_asleep(), Relaxed);
+        self.shown.has_worked.store(true, Relaxed);
+        // A load leaves the cache line to all cores.
+        if !self.any_step.load(Relaxed) {
+            self.any_step.store(true, Relaxed);
+        }
+    }
+}
+
+impl<L: ReplicatedLog<History>> Machine for Steered<L> {
+    type Message = <Quiescent<L, History> as Machine>::Message;
+    type Command = Box<Goal>;
+    type News = Answer;
+
+    fn id(&self) -> NodeId {
+        self.inner.id()
+    }
+
+    fn configuration_at(&self, index: LogIndex) -> Option<(Position, Bytes)> {
+        self.inner.configuration_at(index)
+    }
+
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        self.inner.peer_down(now, peer);
+    }
+
+    fn step(
+        &mut self,
+        now: Instant,
+        input: Input<'_, Self::Message, Box<Goal>>,
+        effects: &mut Effects<Self::Message, Answer>,
+    ) -> Result<(), Fatal> {
+        let input = match input {
+            Input::Wake => Input::Wake,
+            Input::Message { from, message, bytes, cell } => Input::Message { from, message, bytes, cell },
+            Input::Persisted(receipt) => Input::Persisted(receipt),
+            Input::Propose { tag, count, bytes } => Input::Propose { tag, count, bytes },
+            Input::Read { tag } => Input::Read { tag },
+            Input::Snapshot { snapshot, stored } => {
+                let purges_all = self.shown.purges_all.swap(false, Relaxed);
+                self.inner.protocol_mut().set_keep_entries(if purges_all { 0 } else { self.keep_entries });
+                Input::Snapshot { snapshot, stored }
+            }
+            Input::Command { tag, command: goal } => match self.steer(tag, &goal) {
+                Ok(command) => Input::Command { tag, command },
+                Err(answer) => {
+                    effects.events.push(answer);
+                    return Ok(());
+                }
+            },
+        };
+        self.inner.step(now, input, effects).map(|()| self.show())
+    }
+}

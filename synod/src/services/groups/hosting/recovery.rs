@@ -1,0 +1,90 @@
+//! Makes each replica on the disk of a recovered or restored node the only member of its group. All functions block, and can be repeated.
+
+use std::collections::BTreeMap;
+
+use synod_node::Service as _;
+use synod_node::saving::save;
+use synod_transport::ids::{LogIndex, Position};
+use synod_transport::machine::Message as _;
+use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, SnapshotStore as _, StoreError};
+use synod_transport::wire::Writer;
+
+use super::kind::Kinds;
+use super::replica::{failed, find, is_damage};
+use crate::base::environment::{Environment, wall_time};
+use crate::base::error::StartError;
+use crate::services::backup::parallel;
+use crate::services::groups::catalog::{Catalog, Key, Record};
+use crate::services::groups::steps;
+use crate::storage::directory::apply_all;
+use crate::storage::{GroupStores, Monitor};
+
+/// Returns the replicas that continue, with everything in their logs.
+pub(super) fn run(
+    stores: &GroupStores,
+    catalog: &Catalog,
+    kinds: &Kinds,
+    monitor: &Monitor,
+    environment: &Environment,
+) -> Result<Vec<Key>, StartError> {
+    // A node can have several replicas of a group: one that leaves, and one that takes its place.
+    let (mut best, mut has_damage) = (BTreeMap::<u64, (Position, Key, &Record)>::new(), false);
+    for key in stores.keys().into_iter().map(Key) {
+        let Some(record) = catalog.groups.get(&key.group()) else { continue };
+        match last(stores, key) {
+            Ok(last) if last > best.get(&key.group()).map_or(Position::ZERO, |(most, ..)| *most) => {
+                best.insert(key.group(), (last, key, record));
+            }
+            Ok(_) => {}
+            Err(error) if is_damage(&error) => {
+                tracing::error!(
+                    "a replica of the group {:?} can't be recovered: {error}",
+                    record.definition.name
+                );
+                has_damage = true;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if has_damage {
+        let kept = monitor.keep_groups().map_err(StoreError::from)?;
+        tracing::error!("the files of all groups are kept in {}", kept.display());
+    }
+    tracing::warn!(
+        "recovering the {} of {} groups of which this node has data",
+        best.len(),
+        catalog.groups.len()
+    );
+    let recover = |&(_, key, record): &(Position, Key, &Record)| {
+        let why =
+            |error| failed(format_args!("cannot recover the group {:?}: {error}", record.definition.name));
+        recover_replica(stores, key, record, kinds).map(|()| key).map_err(why)
+    };
+    parallel::try_map(environment, &Vec::from_iter(best.into_values()), recover)
+}
+
+fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
+    let (log, snapshots) = stores.open(key.0)?;
+    let (log, end) = (log.summary(), snapshots.newest()?.map_or(Position::ZERO, |it| it.at));
+    if log.base.index > end.index {
+        return Err(StoreError::Damaged("its snapshot is missing or too old".to_owned()).into());
+    }
+    Ok(log.last().max(end))
+}
+
+fn recover_replica(stores: &GroupStores, key: Key, record: &Record, kinds: &Kinds) -> Result<(), StartError> {
+    let (mut log, mut snapshots) = stores.open(key.0)?;
+    let (mut application, _) = find(kinds, &record.definition.kind)?.create()?;
+    let (last, next) = (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()));
+    if next <= last.index {
+        return Err(StartError::Clock { next, last: last.index });
+    }
+    let (at, mut members) = (Position { term: last.term, index: next }, Writer::default());
+    let survivor = steps::voters([key.member()]).map_err(failed)?;
+    survivor.reserve_ids_below(steps::id(record.last_member).next()).encode(&mut members);
+    let snapshot = SnapshotMeta { at, configuration: Some((at, members.take())), ..SnapshotMeta::default() };
+    save(&mut snapshots, snapshot, application.snapshot()?)?;
+    // An empty one fits any protocol.
+    let hard_state = log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
+    Ok(log.write(Some(hard_state), Some(at))?)
+}

@@ -1,0 +1,88 @@
+//! Keeps this node's entry in the catalog up to date. Each error is the reason why the node must stop.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use tokio::time::{sleep, timeout};
+
+use super::host::Host;
+use super::label::{Label, StoredLabel};
+use crate::base::retry::Retry;
+use crate::services::groups::catalog::{Catalog, Change, Offer};
+
+/// After how many election timeouts the generation grows. A copy that is younger may go unnoticed.
+const GENERATION_TIMEOUTS: u32 = 5;
+/// After this many attempts, the pause is an election timeout.
+const QUICK_ATTEMPTS: u32 = 100;
+
+/// After a restart, the catalog goes through its past again. A replica from there may have been erased since, and would vote without
+/// knowing what it has promised. So nothing starts before a linearizable read.
+pub(super) async fn register(host: &Host, stored: &mut StoredLabel) -> Result<(), String> {
+    let (mut retry, mut attempts) = (Retry::forever(), 0u32);
+    loop {
+        if host.default.catch_up().await.is_ok() {
+            if host.catalog.read(|it| stored.label.is_outdated(it)) {
+                stored.replace(Label { id: 0, ..stored.label }).await.map_err(|error| error.to_string())?;
+                return Err(OUTDATED.to_owned());
+            }
+            // It would look healthy, and get replicas that it can't run.
+            if let Some(kind) = missing_kind(host) {
+                return Err(format!(
+                    "the cluster has groups of the kind {kind:?}; add it with `NodeBuilder::group_kind`"
+                ));
+            }
+            let Some(change) = registration(host) else { return Ok(()) };
+            host.report(vec![change]).await;
+        }
+        attempts = attempts.saturating_add(1);
+        match attempts < QUICK_ATTEMPTS {
+            true => drop(retry.pause().await),
+            false => sleep(host.election_timeout).await,
+        }
+    }
+}
+
+const OUTDATED: &str = "the folder `groups-log` is older than what this node has acknowledged, perhaps because it is a restored copy; \
+    start the node again, so that its replicas are replaced";
+
+pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
+    let mut turn = 0;
+    loop {
+        sleep(host.election_timeout).await;
+        turn = (turn + 1) % GENERATION_TIMEOUTS;
+        if turn == 0 && host.has_worked.swap(false, Relaxed) {
+            let next = Label { generation: stored.label.generation.saturating_add(1), ..stored.label };
+            if let Err(error) = stored.replace(next).await {
+                return format!("the shared log of the groups has failed: {error}");
+            }
+        }
+        let Label { id, generation, .. } = stored.label;
+        let is_behind =
+            host.catalog.read(|it| it.hosts.get(&id).is_some_and(|it| it.generation < generation));
+        let advance = is_behind.then_some(Change::Advance { host: id, generation });
+        // The disk may have filled, or a late message from before a restart may have replaced the entry.
+        let changes: Vec<_> = registration(host).into_iter().chain(advance).collect();
+        if !changes.is_empty() && timeout(host.election_timeout, host.report(changes)).await.is_err() {
+            tracing::debug!("the catalog doesn't answer");
+        }
+    }
+}
+
+fn missing_kind(host: &Host) -> Option<String> {
+    let catalog = host.catalog.read(Catalog::clone);
+    catalog.groups.values().map(|it| &it.definition.kind).find(|kind| !host.kinds.contains(kind)).cloned()
+}
+
+/// `None` if the catalog knows this node as it is.
+fn registration(host: &Host) -> Option<Change> {
+    let Host { id, place, options, catalog, .. } = host;
+    let (zone, capacity) = (options.zone.clone(), options.max_replicas as u64);
+    let offer = Offer {
+        node: place.id.get(),
+        zone,
+        capacity,
+        kinds: host.kinds.clone(),
+        is_full: host.is_disk_full.load(Relaxed),
+    };
+    let is_known = catalog.read(|it| it.hosts.get(id).is_some_and(|it| it.offer == offer));
+    (!is_known).then_some(Change::Register { cluster: place.cluster.0, host: *id, offer })
+}

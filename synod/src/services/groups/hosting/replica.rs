@@ -1,0 +1,210 @@
+//! One replica of a group: its stores, its port and its driver.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use synod_membership::configuration::History;
+use synod_mux::{Multiplexer, Port, Quiescent, Routes};
+use synod_node::{CommandError, Control, Handle, NodeError, Workers};
+use synod_service::internal::Feed;
+use synod_transport::host::{Host, HostError};
+use synod_transport::ids::{LogIndex, Position};
+use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _, StoreError};
+use synod_wal::WalError;
+
+use super::kind::{Kind, Kinds};
+use super::machine::{Answer, Shown, Steered};
+use crate::base::environment::Environment;
+use crate::base::error::StartError;
+use crate::base::protocol::Protocol;
+use crate::replica::erased::AnyService;
+use crate::services::groups::catalog::{Key, Record};
+use crate::services::groups::steps::{self, Goal};
+use crate::storage::directory::is_bad_sector;
+use crate::storage::{GroupStores, Log, Snapshots};
+
+/// A replica that runs until its driver is told to stop.
+pub(super) struct Replica {
+    pub(super) key: Key,
+    pub(super) handle: Handle<AnyService>,
+    pub(super) kind: Arc<Kind>,
+    pub(super) feed: Feed,
+    pub(super) shown: Arc<Shown>,
+    pub(super) routes: Routes,
+    pub(super) control: Box<dyn Steer>,
+    /// What the catalog says: whether it is active, and whether it should lead.
+    pub(super) is_active: AtomicBool,
+    pub(super) is_preferred: AtomicBool,
+    /// What its requests in progress cost.
+    pub(super) bytes_in_flight: AtomicUsize,
+}
+
+impl Replica {
+    pub(super) fn leads(&self) -> bool {
+        self.shown.leader.load(Relaxed) == u64::from(self.key.member())
+    }
+}
+
+/// Takes one step towards a goal, whatever the protocol.
+#[async_trait]
+pub(super) trait Steer: Send + Sync {
+    async fn step(&self, goal: Goal) -> Result<Answer, CommandError>;
+}
+
+#[async_trait]
+impl<L: ReplicatedLog<History>> Steer for Control<Steered<L>> {
+    async fn step(&self, goal: Goal) -> Result<Answer, CommandError> {
+        self.command(Box::new(goal)).await
+    }
+}
+
+/// Why a replica doesn't run.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// Whether a new replica would do better. That isn't so if the fault is in the program.
+    pub(super) is_damage: bool,
+}
+
+pub(super) fn is_damage(error: &StartError) -> bool {
+    use StartError::{Files, Restore, Store};
+    matches!(
+        error,
+        Files(WalError::Corrupt(_)) | Store(StoreError::Damaged(_)) | Restore(RestoreError::LostEntries)
+    ) || is_bad_sector(error)
+}
+
+impl From<StartError> for Failure {
+    fn from(error: StartError) -> Self {
+        Self { why: error.to_string(), is_damage: is_damage(&error) }
+    }
+}
+
+impl From<NodeError> for Failure {
+    fn from(error: NodeError) -> Self {
+        let why = error.to_string();
+        let is_damage = match error {
+            NodeError::Host(HostError::Store(_)) | NodeError::LogBehind { .. } => true,
+            NodeError::Host(_) => why.contains("has lost entries"),
+            // The same variant says that the program can't read an intact snapshot.
+            NodeError::Snapshots(_) => {
+                why.contains("the latest snapshot is damaged") || why.contains(".snapshot: bytes ")
+            }
+            _ => false,
+        };
+        Self { why, is_damage }
+    }
+}
+
+/// Runs a replica.
+pub(super) type Running = BoxFuture<'static, Result<(), NodeError>>;
+
+/// What all replicas of a node are made from.
+pub(super) struct Factory {
+    pub(super) kinds: Kinds,
+    pub(super) stores: GroupStores,
+    pub(super) mux: Multiplexer,
+    pub(super) consensus: Config,
+    pub(super) driver: synod_node::Options,
+    /// For applications, and for snapshot stores.
+    pub(super) workers: (Workers, Workers),
+    pub(super) environment: Environment,
+    pub(super) any_step: Arc<AtomicBool>,
+}
+
+/// What a replica has besides its protocol.
+struct Parts {
+    key: Key,
+    kind: Arc<Kind>,
+    stores: (Log, Snapshots),
+    stored: LogSummary,
+    port: Port,
+    history: History,
+    is_eager: bool,
+}
+
+impl Factory {
+    /// This blocks.
+    pub(super) fn open(&self, key: Key, record: &Record) -> Result<(Replica, Running), StartError> {
+        let (definition, member) = (&record.definition, key.member());
+        let kind = find(&self.kinds, &definition.kind)?;
+        let (mut log, snapshots) = self.stores.open(key.0)?;
+        let newest = snapshots.newest()?;
+        let end = newest.as_ref().map_or(Position::ZERO, |it| it.at);
+        if log.summary().base.index > end.index {
+            return Err(
+                StoreError::Damaged("the snapshot of a group is missing or too old".to_owned()).into()
+            );
+        }
+        if log.summary().last().index < end.index {
+            // The node stopped after it had received a snapshot, and before its log continued there.
+            log.write(None, Some(end))?;
+        }
+        let history = match member <= record.founders {
+            true => History::new(Position::ZERO, steps::voters(1..=record.founders).map_err(failed)?),
+            false => History::joining(steps::id(member), steps::learner(member)),
+        };
+        let parts = Parts {
+            key,
+            kind,
+            stored: log.summary().with_snapshot(newest.as_ref()),
+            stores: (log, snapshots),
+            port: self.mux.open(key.group(), steps::id(member)).map_err(failed)?,
+            history,
+            // Without a pre-vote, a replica that restarts would depose the leader.
+            is_eager: record.leader == member && self.consensus.pre_vote,
+        };
+        match definition.protocol.parse().map_err(failed)? {
+            Protocol::Raft => self.drive::<synod_raft::Raft<History>>(parts),
+            #[cfg(feature = "paxos")]
+            Protocol::Paxos => self.drive::<synod_paxos::log::MultiPaxos<History>>(parts),
+        }
+    }
+
+    fn drive<L: ReplicatedLog<History> + Send + 'static>(
+        &self,
+        parts: Parts,
+    ) -> Result<(Replica, Running), StartError> {
+        let Parts { key, kind, stores: (log, snapshots), stored, port, history, is_eager } = parts;
+        let seed = self.environment.random().map_err(|_| StartError::Random)?;
+        let config =
+            Config { id: steps::id(key.member()), auto_campaign: true, seed, ..self.consensus.clone() };
+        let inner = Quiescent::new(L::restore(config.clone(), history, &stored)?, &config);
+        let (inner, shown) = (if is_eager { inner.eager() } else { inner }, Arc::<Shown>::default());
+        let machine = Steered {
+            inner,
+            shown: Arc::clone(&shown),
+            any_step: Arc::clone(&self.any_step),
+            keep_entries: config.keep_entries,
+        };
+        let ((application, feed), routes) = (kind.create()?, port.routes());
+        let (handle, driver) =
+            synod_node::start(Host::new(machine, log, LogIndex::ZERO), port, application, self.driver);
+        let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);
+        let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
+        let replica = Replica {
+            key,
+            handle,
+            kind,
+            feed,
+            shown,
+            routes,
+            control: Box::new(driver.control()),
+            is_active: false.into(),
+            is_preferred: false.into(),
+            bytes_in_flight: 0.into(),
+        };
+        Ok((replica, Box::pin(driver.run())))
+    }
+}
+
+pub(super) fn find(kinds: &Kinds, kind: &str) -> Result<Arc<Kind>, StartError> {
+    kinds.get(kind).cloned().ok_or_else(|| failed(format_args!("this node has no kind of group {kind:?}")))
+}
+
+pub(super) fn failed(why: impl std::fmt::Display) -> StartError {
+    StartError::Failed(why.to_string())
+}

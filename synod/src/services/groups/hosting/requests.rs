@@ -1,0 +1,188 @@
+//! Answers the requests to the catalog, on the leader of the default group.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::{mpsc, oneshot};
+
+use super::controller::Creation;
+use super::host::{Host, reply};
+use crate::base::error::groups::GroupError;
+use crate::base::message::catalog::CatalogRequest;
+use crate::base::message::catalog::GroupSpec;
+use crate::net::rpc::{Request, Response};
+use crate::services::groups::catalog::{Assignment, Catalog, Change, Record};
+use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo, ReplicaState};
+
+/// How many groups one reply lists.
+const PAGE: usize = 1000;
+
+/// The requests that concern groups. Each error is the response for the caller.
+pub(crate) struct GroupServer {
+    pub(super) host: Arc<Host>,
+    pub(super) creations: mpsc::Sender<Creation>,
+}
+
+impl GroupServer {
+    pub(crate) fn request(&self, group: u64, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(self.host.request(group, request))
+    }
+
+    pub(crate) async fn catalog(&self, request: CatalogRequest) -> Result<Response, Response> {
+        let host = &self.host;
+        host.default.require_leader()?;
+        host.default.catch_up().await?;
+        Ok(match request {
+            CatalogRequest::Create { name, spec } => reply(self.create(name, spec).await?),
+            CatalogRequest::Get { name } => reply(host.catalog.read(|catalog| {
+                catalog.by_name(&name).map(|(id, it)| info(catalog, id, it)).ok_or(GroupError::NotFound(name))
+            })),
+            CatalogRequest::List { after } => {
+                let catalog = host.catalog.read(Catalog::clone);
+                let ids =
+                    catalog.names.range::<String, _>((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
+                let page = ids.filter_map(|(_, id)| Some(info(&catalog, *id, catalog.groups.get(id)?)));
+                reply(Ok(page.collect::<Vec<_>>()))
+            }
+            CatalogRequest::Delete { id } => {
+                reply(Ok(host.default.change(vec![Change::Delete { group: id }]).await?))
+            }
+            CatalogRequest::Nodes => reply(Ok(self.nodes())),
+            CatalogRequest::Drain { node, is_draining } => reply(self.drain(node, is_draining).await?),
+            CatalogRequest::Report(changes) => reply(Ok(host.accept(changes).await?)),
+        })
+    }
+
+    /// Waits until the catalog knows this node.
+    pub(crate) fn registered(&self) -> impl Future<Output = ()> + use<> {
+        let (host, mut retry) = (Arc::clone(&self.host), crate::base::retry::Retry::forever());
+        async move { while !host.catalog.read(|it| it.hosts.contains_key(&host.id)) && retry.pause().await {} }
+    }
+
+    /// A node that runs gives away its replicas before it is removed. Those of one that is down are replaced afterwards.
+    pub(crate) async fn before_removal(&self, node: u64) -> Result<(), Response> {
+        self.host.default.require_leader()?;
+        self.host.default.catch_up().await?;
+        let has_replicas =
+            self.host.catalog.read(|it| it.host_of(node).is_some_and(|(_, host)| host.all > 0));
+        if has_replicas && self.host.is_up(node) { self.drain(node, true).await.map(drop) } else { Ok(()) }
+    }
+
+    /// A removed node never returns, so a group that needs it for a majority would be lost.
+    pub(crate) fn require_majorities_without(&self, node: u64) -> Result<(), Response> {
+        let (catalog, members) = (self.host.catalog.read(Catalog::clone), self.host.default.members());
+        let needs_it = |record: &&Record| {
+            let voters = || record.replicas.iter().filter(|it| it.state != ReplicaState::Joining);
+            let nodes = || {
+                voters().filter_map(|it| catalog.node_of(it)).filter(|it| !members.is_retired((*it).into()))
+            };
+            let majority = voters().count() / 2 + 1;
+            nodes().count() >= majority && nodes().filter(|it| *it != node).count() < majority
+        };
+        let mut stranded = catalog.groups.values().filter(needs_it);
+        let Some(first) = stranded.next() else { return Ok(()) };
+        Err(Response::Refused(format!(
+            "the group {:?} and {} more need node {node} for a majority; start it so that it can be drained, or delete them",
+            first.definition.name,
+            stranded.count()
+        )))
+    }
+
+    async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {
+        let host = &self.host;
+        let (definition, founders) = match spec.define(name, host.default.members().ids().len()) {
+            Ok((it, _)) if !host.kinds.contains(&it.kind) => {
+                return Ok(Err(GroupError::UnknownKind(it.kind)));
+            }
+            Ok(defined) => defined,
+            Err(error) => return Ok(Err(error)),
+        };
+        let find = || {
+            host.catalog.read(|catalog| {
+                let (id, record) = catalog.by_name(&definition.name)?;
+                let is_same = record.definition == definition;
+                Some(
+                    is_same
+                        .then(|| info(catalog, id, record))
+                        .ok_or_else(|| GroupError::Exists(definition.name.clone())),
+                )
+            })
+        };
+        if let Some(found) = find() {
+            return Ok(found);
+        }
+        self.check_nodes(&definition.kind)?;
+        let ((done, outcome), stopped) =
+            (oneshot::channel(), || Response::InDoubt("the node has stopped".to_owned()));
+        let creation = Creation { definition: definition.clone(), founders, done };
+        self.creations.send(creation).await.map_err(|_| stopped())?;
+        match (outcome.await.map_err(|_| stopped())??, find()) {
+            (_, Some(found)) => Ok(found),
+            (Err(error), None) => Ok(Err(error)),
+            (Ok(()), None) => Err(Response::NotDone("the group was deleted at once".to_owned())),
+        }
+    }
+
+    /// During a rolling upgrade, some nodes can't run the group yet. One without any kinds must not lead a cluster that has groups.
+    fn check_nodes(&self, kind: &String) -> Result<(), Response> {
+        let (host, members) = (&self.host, self.host.default.members());
+        let lacking = host.catalog.read(|catalog| {
+            let lacks = |node: &u64| match catalog.host_of(*node) {
+                Some((_, known)) => !known.offer.kinds.contains(kind) && host.is_up(*node),
+                None => catalog.last_id == 0,
+            };
+            members.iter().map(|(id, _)| id.get()).find(lacks)
+        });
+        lacking.map_or(Ok(()), |node| {
+            Err(Response::NotDone(format!("node {node} has no kind of group {kind:?} yet")))
+        })
+    }
+
+    async fn drain(&self, node: u64, is_draining: bool) -> Result<Result<(), GroupError>, Response> {
+        let find =
+            || self.host.catalog.read(|it| it.host_of(node).map(|(_, host)| (host.is_draining, host.all)));
+        let Some((was_draining, _)) = find() else { return Ok(Err(GroupError::UnknownNode(node))) };
+        if was_draining != is_draining {
+            self.host.default.change(vec![Change::Drain { node, is_draining }]).await?;
+        }
+        match find().filter(|(_, left)| is_draining && *left > 0) {
+            Some((_, left)) => Err(Response::NotDone(format!(
+                "node {node} still has {left} replicas; each needs a node that has no replica of its group"
+            ))),
+            None => Ok(Ok(())),
+        }
+    }
+
+    fn nodes(&self) -> Vec<NodeInfo> {
+        let hosts = self.host.catalog.read(|catalog| catalog.hosts.clone());
+        let describe = |host: crate::services::groups::catalog::Host| NodeInfo {
+            id: host.offer.node,
+            is_up: self.host.is_up(host.offer.node),
+            zone: host.offer.zone,
+            is_draining: host.is_draining,
+            replicas: host.all,
+            leaders: host.leaders,
+        };
+        let mut nodes: Vec<_> = hosts.into_values().map(describe).collect();
+        nodes.sort_by_key(|node| node.id);
+        nodes
+    }
+}
+
+fn info(catalog: &Catalog, id: u64, record: &Record) -> GroupInfo {
+    let definition = record.definition.clone();
+    let describe = |it: &Assignment| ReplicaInfo {
+        node: catalog.node_of(it),
+        state: it.state,
+        is_preferred_leader: it.member == record.leader,
+    };
+    GroupInfo {
+        id,
+        name: definition.name,
+        kind: definition.kind,
+        protocol: definition.protocol,
+        wanted_replicas: definition.replicas,
+        replicas: record.replicas.iter().map(describe).collect(),
+    }
+}

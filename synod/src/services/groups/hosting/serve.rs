@@ -1,0 +1,203 @@
+//! Answers the requests to one group, or says which node can.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metrics::counter;
+use synod_node::{Consistency, ProposeError, ReadError};
+use synod_service::WatchError;
+use synod_service::internal::{DISK_FULL, owned_request};
+use synod_transport::ids::NodeId;
+use tokio::time::timeout;
+
+use super::host::{Host, reply};
+use super::replica::Replica;
+use crate::net::rpc::{Request, Response};
+use crate::services::groups::catalog::{Assignment, Key};
+
+/// What a request in progress costs besides its bytes.
+const REQUEST_BYTES: usize = 1024;
+/// Which part of the node's limit one group gets.
+const SHARES: usize = 8;
+/// How long a watch waits for a change before it gets an empty batch.
+const LONG_POLL: Duration = Duration::from_secs(1);
+/// After this many election timeouts without contact to a quorum, watches move on.
+const CUT_OFF_TIMEOUTS: u32 = 4;
+
+impl Host {
+    pub(super) async fn request(&self, group: u64, request: Request) -> Response {
+        let serves = |it: &&Arc<Replica>| it.is_active.load(Relaxed) || it.leads();
+        let replica = self.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(serves).cloned();
+        let Some(replica) = replica.filter(|it| it.key.group() == group) else {
+            return self.elsewhere(group);
+        };
+        let answered = match request {
+            Request::Call(request) => self.call(&replica, None, request).await,
+            Request::CallAs { owner, request } => self.call(&replica, Some(owner), request).await,
+            Request::Query(query) => self.query(&replica, Consistency::Linearizable, query).await,
+            Request::Stale(query) => self.query(&replica, Consistency::Stale, query).await,
+            // Boxed, so that this future stays small.
+            Request::Watch { after } => Ok(Box::pin(self.watch(&replica, after)).await),
+            Request::Status => Box::pin(self.confirm_leader(&replica)).await,
+            _ => Err(Response::Refused("only the default group takes this request".to_owned())),
+        };
+        answered.unwrap_or_else(|failure| failure)
+    }
+
+    /// A follower gets the command too. That wakes it, so it finds out if its leader has gone.
+    async fn call(
+        &self,
+        replica: &Replica,
+        owner: Option<String>,
+        mut request: Bytes,
+    ) -> Result<Response, Response> {
+        // A replica that can't read an entry stops.
+        (replica.kind.app.validate)(&request)
+            .map_err(|why| self.unknown_command(replica.key.group(), why))?;
+        if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
+            return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
+        }
+        if let Some(owner) = owner {
+            let too_long = || Response::Refused("the name in the certificate is too long".to_owned());
+            request = owned_request(&owner, &request).ok_or_else(too_long)?;
+        }
+        let _admitted = self.admit(replica, request.len())?;
+        replica.handle.propose(request).await.map(Response::Done).map_err(|error| match error {
+            ProposeError::NotLeader { leader } => self.to_leader(replica.key, leader),
+            ProposeError::Busy | ProposeError::Stopped => Response::NotDone(error.to_string()),
+            ProposeError::TooLarge { .. } => Response::Refused(error.to_string()),
+            error => Response::InDoubt(error.to_string()),
+        })
+    }
+
+    async fn query(
+        &self,
+        replica: &Replica,
+        consistency: Consistency,
+        query: Bytes,
+    ) -> Result<Response, Response> {
+        let _admitted = self.admit(replica, query.len())?;
+        replica
+            .handle
+            .query(consistency, query)
+            .await
+            .map(Response::Done)
+            .map_err(|it| self.unread(replica, it))
+    }
+
+    async fn watch(&self, replica: &Replica, after: u64) -> Response {
+        let waited = timeout(LONG_POLL, replica.feed.wait(after)).await;
+        if waited.is_err() {
+            let recent = Consistency::Recent(self.election_timeout * CUT_OFF_TIMEOUTS);
+            if let Err(error) = replica.handle.read(recent, |_| ()).await {
+                return Response::NotDone(error.to_string());
+            }
+        }
+        match waited.unwrap_or(Ok(())).and_then(|()| replica.feed.batch(after)) {
+            Ok(batch) => Response::Done(batch),
+            Err(WatchError::Missed(through)) => Response::Missed(through),
+            Err(error) => Response::NotDone(error.to_string()),
+        }
+    }
+
+    async fn confirm_leader(&self, replica: &Replica) -> Result<Response, Response> {
+        replica
+            .handle
+            .read(Consistency::Linearizable, |_| ())
+            .await
+            .map_err(|it| self.unread(replica, it))?;
+        Ok(match replica.leads() {
+            true => reply(Ok(self.place.id.get())),
+            false => self.to_leader(replica.key, replica.handle.status().leader),
+        })
+    }
+
+    pub(super) fn unread(&self, replica: &Replica, error: ReadError) -> Response {
+        match error {
+            ReadError::NotLeader { leader } => self.to_leader(replica.key, leader),
+            error @ ReadError::Service(_) => Response::Refused(error.to_string()),
+            error => Response::NotDone(error.to_string()),
+        }
+    }
+
+    /// The client may have opened the group with another application.
+    fn unknown_command(&self, group: u64, why: String) -> Response {
+        let kind = self.catalog.read(|it| Some(it.groups.get(&group)?.definition.kind.clone()));
+        Response::Refused(match kind {
+            Some(kind) => format!("{why}; the group has the kind {kind:?}"),
+            None => why,
+        })
+    }
+
+    fn to_leader(&self, own: Key, leader: Option<NodeId>) -> Response {
+        let node = self.catalog.read(|catalog| {
+            let member = u16::try_from(leader?.get()).ok()?;
+            catalog.node_of(catalog.groups.get(&own.group())?.replica(member)?)
+        });
+        self.redirect(node, "the group has no leader at the moment")
+    }
+
+    /// This node has no replica that can answer.
+    fn elsewhere(&self, group: u64) -> Response {
+        let turn = self.redirects.fetch_add(1, Relaxed);
+        let found = self.catalog.read(|catalog| {
+            let record = match catalog.groups.get(&group) {
+                Some(record) if record.replicas.is_empty() => {
+                    return Err(Response::Refused(
+                        "the recovered cluster has no data of the group".to_owned(),
+                    ));
+                }
+                Some(record) => record,
+                None if group <= catalog.last_id => {
+                    return Err(Response::Removed("the group was deleted".to_owned()));
+                }
+                None => return Err(Response::NotDone("this node hasn't heard of the group yet".to_owned())),
+            };
+            let node = |it: &Assignment| {
+                catalog.node_of(it).filter(|it| *it != self.place.id.get() && self.is_up(*it))
+            };
+            let others: Vec<_> = record.replicas.iter().filter_map(node).collect();
+            // The preferred leader usually leads, but it may be cut off from the others.
+            let preferred = record.replica(record.leader).and_then(node).filter(|_| turn % 2 == 0);
+            Ok(preferred.or_else(|| others.get((turn / 2).checked_rem(others.len())?).copied()))
+        });
+        found.map_or_else(|failure| failure, |node| self.redirect(node, "no replica of the group is running"))
+    }
+
+    fn redirect(&self, node: Option<u64>, otherwise: &str) -> Response {
+        match node.filter(|node| *node != self.place.id.get()).and_then(|node| self.default.locate(node)) {
+            Some((address, Some(name))) => Response::RedirectByName(address, name),
+            Some((address, None)) => Response::Redirect(address),
+            None => Response::NotDone(otherwise.to_owned()),
+        }
+    }
+
+    /// A group without requests always gets one in, so the others can't starve it.
+    fn admit<'a>(&'a self, replica: &'a Replica, len: usize) -> Result<Admitted<'a>, Response> {
+        let (cost, limit) = (len + REQUEST_BYTES, self.options.max_bytes_in_flight);
+        let own = replica.bytes_in_flight.fetch_add(cost, Relaxed);
+        let all = self.bytes_in_flight.fetch_add(cost, Relaxed);
+        let admitted = Admitted { host: self, replica, cost };
+        if own == 0 && all < limit.saturating_mul(2) || own + cost <= limit / SHARES && all + cost <= limit {
+            return Ok(admitted);
+        }
+        counter!("synod_refusals_total", "reason" => "group_bytes").increment(1);
+        Err(Response::Busy("the group or its node has too many requests in progress".to_owned()))
+    }
+}
+
+/// A request in progress.
+struct Admitted<'a> {
+    host: &'a Host,
+    replica: &'a Replica,
+    cost: usize,
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        self.host.bytes_in_flight.fetch_sub(self.cost, Relaxed);
+        self.replica.bytes_in_flight.fetch_sub(self.cost, Relaxed);
+    }
+}

@@ -1,0 +1,91 @@
+//! Lets the groups that this node leads follow the catalog: they change their members, and hand over to their preferred leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use synod_transport::replication::News;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+
+use super::host::Host;
+use super::replica::Replica;
+use crate::services::groups::catalog::{Assignment, Change, Key};
+use crate::services::groups::info::ReplicaState;
+use crate::services::groups::steps::{Goal, id};
+
+/// How many groups a node steers at a time.
+const MAX_RUNNING: usize = 64;
+/// How many ticks an election timeout has. Moving groups are tried at each, and all others at the last.
+const TICKS: u32 = 8;
+/// After how many election timeouts an attempt is given up, and a transfer that has failed is tried again. It stops writes for up to one.
+const RETRY_TIMEOUTS: u32 = 8;
+
+/// The groups that are moving, according to the catalog.
+pub(super) type Moving = Arc<Mutex<BTreeSet<Key>>>;
+
+pub(super) async fn run(host: Arc<Host>, moving: Moving) {
+    let mut ticks = interval(host.election_timeout / TICKS);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // When each replica that is running or has failed may be tried again.
+    let (mut running, mut waiting) = (FuturesUnordered::new(), BTreeMap::<Key, Instant>::new());
+    let (mut due, mut tick, limit) = (BTreeSet::new(), 0, host.election_timeout * RETRY_TIMEOUTS);
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {
+                let now = Instant::now();
+                waiting.retain(|_, until| *until > now);
+                due.extend(moving.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
+                tick = (tick + 1) % TICKS;
+                if tick == 0 {
+                    due.extend(host.misplaced.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
+                }
+            }
+            Some((key, may_retry)) = running.next() => if may_retry {
+                waiting.remove(&key);
+            }
+        }
+        while running.len() < MAX_RUNNING {
+            let Some(key) = due.pop_first() else { break };
+            let replica =
+                host.replicas().get(&key).filter(|it| it.leads() && !waiting.contains_key(&key)).cloned();
+            let Some(replica) = replica else { continue };
+            waiting.insert(key, Instant::now() + limit);
+            let host = &host;
+            running.push(async move { (key, timeout(limit, steer(host, &replica)).await.unwrap_or(true)) });
+        }
+    }
+}
+
+/// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
+async fn steer(host: &Host, replica: &Replica) -> bool {
+    let group = replica.key.group();
+    loop {
+        let goal = host.catalog.read(|catalog| {
+            let record = catalog.groups.get(&group)?;
+            let node = record.replica(record.leader).and_then(|it| catalog.node_of(it));
+            let leader = node.filter(|node| host.is_up(*node)).map(|_| record.leader);
+            (leader.is_some() || record.is_moving())
+                .then(|| Goal { replicas: record.replicas.clone(), leader })
+        });
+        let Some(goal) = goal else { return true };
+        let begun = Instant::now();
+        let members = match replica.control.step(goal.clone()).await {
+            Ok(News::Changed) => continue,
+            Ok(News::Members { configuration, .. }) => configuration,
+            // Only a transfer takes its time to fail.
+            Err(_) => return begun.elapsed() < host.election_timeout,
+            Ok(_) => return true,
+        };
+        let done = |it: &Assignment| match (it.state, Key::new(group, it.member)) {
+            (ReplicaState::Joining, key) if members.votes(id(it.member)) => Some(Change::Promoted(key)),
+            (ReplicaState::Leaving, key) if members.is_retired(id(it.member)) => Some(Change::Removed(key)),
+            _ => None,
+        };
+        let changes: Vec<_> = goal.replicas.iter().filter_map(done).collect();
+        if !changes.is_empty() {
+            host.report(changes).await;
+        }
+        return true;
+    }
+}

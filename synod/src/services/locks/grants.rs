@@ -1,0 +1,253 @@
+//! Who grants locks, and how a client reaches a cluster that does.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_lease::table::{Claim, Id, Operation, Refused};
+use synod_service::Client;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::error::LockError;
+use super::list::LockPage;
+use super::request::{Answers, LockRequest, MAX_OPERATIONS};
+use super::table::{LockCommand, LockHolder, LockReply, LockTable};
+use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
+use crate::net::rpc::{Link, Request, Response, Rpc};
+
+/// How often to look at something that nobody reports.
+pub(super) const POLL: Duration = Duration::from_millis(50);
+/// How many requests may wait for the next message.
+const QUEUE: usize = 1024;
+/// How many messages can wait for locks at the same time.
+const WAITING: usize = 8;
+
+/// The answer to an operation.
+pub(super) type Answer = Result<Result<Claim, Refused>, Unanswered>;
+
+/// Why there is no answer. It's safe to ask again.
+#[derive(Clone, Debug)]
+pub(super) struct Unanswered {
+    pub(super) why: String,
+    /// Whether that would be in vain.
+    pub(super) is_final: bool,
+}
+
+impl From<String> for Unanswered {
+    fn from(why: String) -> Self {
+        Self { why, is_final: false }
+    }
+}
+
+/// Asks again until there is an answer, or nobody has answered for ten seconds.
+pub(super) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Result<Claim, LockError> {
+    let mut retry = Retry::within(DEFAULT_TIMEOUT);
+    loop {
+        match ask().await {
+            Ok(answer) => return Ok(answer?),
+            Err(failure) if !failure.is_final && retry.pause().await => {}
+            Err(failure) => return Err(LockError::Unavailable(failure.why)),
+        }
+    }
+}
+
+#[async_trait]
+pub(super) trait Grants: Send + Sync {
+    /// Executes an operation.
+    async fn ask(&self, operation: Operation) -> Answer;
+    /// Renews a claim. If it still waits, the answer can take half a second.
+    async fn wait(&self, id: Id) -> Answer;
+    /// Who has a lock.
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String>;
+    /// A page of the held locks.
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String>;
+    /// Returns when a lock may have other holders than these.
+    async fn await_holders(&self, _name: &str, _known: &[LockHolder]) {
+        sleep(POLL).await;
+    }
+    /// Leaves a value for the next holders.
+    async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer;
+    /// What was saved for a lock.
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String>;
+}
+
+/// The leader of a cluster grants locks.
+pub(super) struct Cluster {
+    rpc: Arc<dyn Rpc>,
+    client: Client<LockTable>,
+    operations: Outbox<Operation>,
+    waiting: Outbox<Id>,
+}
+
+impl Cluster {
+    pub(crate) fn new(link: &Link) -> Self {
+        let operations = Outbox::new(Arc::clone(&link.rpc), LockRequest::Do, 1);
+        let waiting = Outbox::new(Arc::clone(&link.rpc), LockRequest::Wait, WAITING);
+        Self {
+            rpc: Arc::clone(&link.rpc),
+            client: Client::on(Arc::clone(&link.session)),
+            operations,
+            waiting,
+        }
+    }
+
+    async fn query(&self, query: impl Fn() -> LockCommand) -> Result<LockReply, String> {
+        let mut retry = Retry::within(DEFAULT_TIMEOUT);
+        loop {
+            match send_request(&*self.rpc, &LockRequest::Query(query())).await {
+                Response::Done(reply) => {
+                    return postcard::from_bytes::<Option<_>>(&reply).ok().flatten().ok_or_else(unexpected);
+                }
+                // A lock service of release 9fda05c says this, and answers queries to its application instead.
+                Response::InDoubt(why) if why == "this version can't read the question" => {
+                    return self.client.query(&query()).await.map_err(|error| error.to_string());
+                }
+                response if response.is_temporary() && retry.pause().await => {}
+                response => return Err(response.to_string()),
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Grants for Cluster {
+    async fn ask(&self, operation: Operation) -> Answer {
+        // The service would refuse the whole message.
+        if let Err(refused) = operation.check() {
+            return Ok(Err(refused));
+        }
+        self.operations.ask(operation).await?.ok_or_else(unknown)
+    }
+
+    async fn wait(&self, id: Id) -> Answer {
+        let waits = Claim { id, token: None, term: Duration::ZERO };
+        Ok(self.waiting.ask(id).await?.unwrap_or(Ok(waits)))
+    }
+
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String> {
+        match self.query(|| LockCommand::Find(name.to_owned())).await? {
+            LockReply::Found(holders) => Ok(holders),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+        let (request, mut retry) = (LockRequest::List { after, limit }, Retry::within(DEFAULT_TIMEOUT));
+        loop {
+            match send_request(&*self.rpc, &request).await {
+                Response::Done(page) => return postcard::from_bytes(&page).map_err(|_| unexpected()),
+                response if response.is_temporary() && retry.pause().await => {}
+                response => return Err(response.to_string()),
+            }
+        }
+    }
+
+    async fn await_holders(&self, name: &str, known: &[LockHolder]) {
+        let request = LockRequest::AwaitHolders(name.to_owned(), known.to_vec());
+        if !matches!(send_request(&*self.rpc, &request).await, Response::Done(_)) {
+            sleep(POLL).await;
+        }
+    }
+
+    async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer {
+        let answer = exchange(&*self.rpc, &LockRequest::Save(id, number, value)).await?.pop().flatten();
+        answer.ok_or_else(unknown)
+    }
+
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+        match self.query(|| LockCommand::Saved(name.to_owned())).await? {
+            LockReply::Saved(value) => Ok(value),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// Sends requests to the leader. While a message is under way, the next requests gather and then share one.
+struct Outbox<T> {
+    rpc: Arc<dyn Rpc>,
+    combine: fn(Vec<T>) -> LockRequest,
+    /// How many messages can be under way.
+    messages: usize,
+    /// The task that sends them ends with its runtime. The next runtime starts a new one.
+    queue: Mutex<Option<mpsc::Sender<Queued<T>>>>,
+}
+
+type Queued<T> = (T, oneshot::Sender<Result<Option<Result<Claim, Refused>>, Unanswered>>);
+
+impl<T: Send + 'static> Outbox<T> {
+    fn new(rpc: Arc<dyn Rpc>, combine: fn(Vec<T>) -> LockRequest, messages: usize) -> Self {
+        Self { rpc, combine, messages, queue: Mutex::new(None) }
+    }
+
+    async fn ask(&self, request: T) -> Result<Option<Result<Claim, Refused>>, Unanswered> {
+        let (to, answer) = oneshot::channel();
+        let stopped = || "the runtime has ended".to_owned();
+        self.queue().send((request, to)).await.map_err(|_| stopped())?;
+        answer.await.map_err(|_| stopped())?
+    }
+
+    fn queue(&self) -> mpsc::Sender<Queued<T>> {
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        queue.take_if(|queue| queue.is_closed());
+        let start = || {
+            let (queue, queued) = mpsc::channel(QUEUE);
+            tokio::spawn(send(Arc::clone(&self.rpc), self.combine, self.messages, queued));
+            queue
+        };
+        queue.get_or_insert_with(start).clone()
+    }
+}
+
+async fn send<T: Send + 'static>(
+    rpc: Arc<dyn Rpc>,
+    combine: fn(Vec<T>) -> LockRequest,
+    messages: usize,
+    mut queued: mpsc::Receiver<Queued<T>>,
+) {
+    let mut sent = JoinSet::new();
+    loop {
+        while sent.len() >= messages {
+            sent.join_next().await;
+        }
+        let mut batch = Vec::new();
+        if queued.recv_many(&mut batch, MAX_OPERATIONS).await == 0 {
+            return;
+        }
+        let (requests, callers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+        let (rpc, request) = (Arc::clone(&rpc), combine(requests));
+        sent.spawn(async move {
+            let answers = exchange(&*rpc, &request).await;
+            for (at, caller) in callers.into_iter().enumerate() {
+                let answer = answers.as_ref().map(|answers| answers.get(at).cloned().flatten());
+                // The caller may have gone.
+                let _ = caller.send(answer.map_err(Clone::clone));
+            }
+        });
+    }
+}
+
+async fn exchange(rpc: &dyn Rpc, request: &LockRequest) -> Result<Answers, Unanswered> {
+    match send_request(rpc, request).await {
+        Response::Done(answers) => Ok(postcard::from_bytes(&answers).map_err(|error| error.to_string())?),
+        response => Err(Unanswered { why: response.to_string(), is_final: !response.is_temporary() }),
+    }
+}
+
+fn unknown() -> Unanswered {
+    "the outcome is unknown".to_owned().into()
+}
+
+async fn send_request(rpc: &dyn Rpc, request: &LockRequest) -> Response {
+    let request = match postcard::to_stdvec(request) {
+        Ok(request) => Request::Locks(request.into()),
+        Err(error) => return Response::Refused(error.to_string()),
+    };
+    let response = Retry::within(DEFAULT_TIMEOUT).attempt(rpc.request(request)).await;
+    response.unwrap_or_else(|| Response::InDoubt("there was no response in time".to_owned()))
+}
+
+fn unexpected() -> String {
+    "unexpected response".to_owned()
+}

@@ -1,0 +1,148 @@
+//! Locks for the tasks of one process, without a cluster.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_lease::grantor::Clock;
+use synod_lease::local::{Local, LocalError};
+use synod_lease::table::{Claim, Id, Operation};
+use synod_transport::store::{StateStore as _, StoreError};
+use synod_transport::time::Instant as Time;
+use synod_wal::{FileStateStore, WalError};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::grants::{Answer, Grants};
+use super::list::{LockPage, page};
+use super::table::{LockHolder, SavedValues, holders};
+use crate::base::clock::read;
+use crate::base::environment::Environment;
+
+/// This process grants locks to itself.
+pub(super) struct InProcess {
+    state: Arc<Mutex<State>>,
+    /// A lock may have passed to somebody who waited for it.
+    passed_on: Notify,
+}
+
+struct State {
+    local: Local<FileStateStore>,
+    clock: Clock,
+    /// What holders have left for the next ones. The file is written as a whole.
+    values: SavedValues,
+    store: FileStateStore,
+}
+
+const SAVED: &str = "saved";
+/// The format of that record: [`SavedValues`] in postcard.
+const SAVED_VERSION: u32 = 2;
+
+impl InProcess {
+    pub(super) fn open(folder: &Path) -> Result<Self, LocalError> {
+        let fatal = |error: &dyn fmt::Display| StoreError::Fatal(error.to_string());
+        let store = FileStateStore::open(folder).map_err(|error| match error {
+            WalError::Locked(_) => fatal(&format_args!("another process uses {}", folder.display())),
+            error => fatal(&error),
+        })?;
+        let local = Local::open(store, Time::ZERO)?;
+        let mut store = FileStateStore::open(folder.join(SAVED)).map_err(|error| fatal(&error))?;
+        store.check_version(SAVED_VERSION).map_err(|error| fatal(&error))?;
+        let unreadable =
+            |why| fatal(&format_args!("the saved values in {} can't be read: {why}", folder.display()));
+        let values = match store.get(SAVED)?.as_deref().map(postcard::take_from_bytes) {
+            None => SavedValues::default(),
+            Some(Ok((values, []))) => values,
+            Some(Ok((_, rest))) => {
+                return Err(unreadable(format!("{} bytes are left over", rest.len())).into());
+            }
+            Some(Err(error)) => return Err(unreadable(error.to_string()).into()),
+        };
+        let state = State { local, clock: Clock::new(read()), values, store };
+        Ok(Self { state: Arc::new(Mutex::new(state)), passed_on: Notify::new() })
+    }
+
+    /// Any operation may write to the disk, or wait for one that does.
+    async fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut State, Time) -> T + Send + 'static) -> T {
+        let state = Arc::clone(&self.state);
+        let work = move || {
+            let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            let now = state.clock.advance(read());
+            work(&mut state, now)
+        };
+        Environment::default().blocking(work).await
+    }
+}
+
+#[async_trait]
+impl Grants for InProcess {
+    async fn ask(&self, operation: Operation) -> Answer {
+        let passes_on = !matches!(operation, Operation::Acquire(_) | Operation::Renew(_));
+        loop {
+            let operation = operation.clone();
+            let execute = move |state: &mut State, now| match operation {
+                Operation::Renew(id) => state.local.renew(now, id),
+                operation => state.local.apply(now, &operation),
+            };
+            match self.with(execute).await {
+                Ok(claim) => {
+                    if passes_on {
+                        self.passed_on.notify_waiters();
+                    }
+                    return Ok(Ok(claim));
+                }
+                Err(LocalError::Refused(refused)) => return Ok(Err(refused)),
+                Err(LocalError::Restarted { left }) => sleep(left).await,
+                Err(error) => return Err(error.to_string().into()),
+            }
+        }
+    }
+
+    async fn wait(&self, id: Id) -> Answer {
+        let passed_on = self.passed_on.notified();
+        let answer = self.ask(Operation::Renew(id)).await;
+        let Ok(Ok(Claim { token: None, term, .. })) = answer else { return answer };
+        let next =
+            self.with(|state, now| Some(state.local.poll(now).ok()??.since(now))).await.unwrap_or_default();
+        tokio::select! {
+            () = passed_on => {}
+            () = sleep(next.min(term / 3).max(Duration::from_millis(1))) => {}
+        }
+        answer
+    }
+
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String> {
+        let name = name.to_owned();
+        let find =
+            move |state: &mut State, now| state.local.poll(now).map(|_| holders(state.local.table(), &name));
+        self.with(find).await.map_err(|error| error.to_string())
+    }
+
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+        let list = move |state: &mut State, now| {
+            state.local.poll(now).map(|_| page(state.local.table(), after.as_deref(), limit))
+        };
+        self.with(list).await.map_err(|error| error.to_string())
+    }
+
+    async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer {
+        self.with(move |state, _| {
+            let mut values = state.values.clone();
+            let done = values.save(state.local.table(), id, number, value);
+            if done.is_ok() {
+                let bytes = postcard::to_stdvec(&values).map_err(|error| error.to_string())?;
+                state.store.set(SAVED, &bytes).map_err(|error| error.to_string())?;
+                state.values = values;
+            }
+            Ok(done)
+        })
+        .await
+    }
+
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+        let name = name.to_owned();
+        Ok(self.with(move |state, _| state.values.get(&name)).await)
+    }
+}

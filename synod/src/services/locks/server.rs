@@ -1,0 +1,157 @@
+//! Answers the clients of locks, on the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use synod_lease::grantor::Renewal;
+use synod_lease::table::{Claim, Id, Operation, Refused};
+use synod_node::Consistency;
+use synod_service::App as _;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::list::page;
+use super::measure::{Asked, measure};
+use super::request::{Answers, LockRequest, MAX_OPERATIONS};
+use super::table::{LockCommand, LockReply, LockTable, holders};
+use crate::base::environment::Environment;
+use crate::net::rpc::Response;
+use crate::services::shared_log::SharedLog;
+
+/// How many renewals may wait for the next round.
+const QUEUE: usize = 4096;
+/// How long a request waits for a grant or for other holders.
+const LONG_POLL: Duration = Duration::from_millis(500);
+/// How often it looks at the holders meanwhile.
+const HOLDERS_TICK: Duration = Duration::from_millis(20);
+
+type Answer = Option<Result<Claim, Refused>>;
+
+pub(crate) struct LockServer {
+    log: Arc<SharedLog>,
+    renewals: mpsc::Sender<Asked>,
+    /// Cancelled by the first request. A cluster that has no locks writes nothing about them.
+    in_use: CancellationToken,
+    /// A lease has two thirds of its TTL left when it should have been renewed, and an election usually takes less than two timeouts.
+    min_ttl: Duration,
+}
+
+impl LockServer {
+    /// Also returns the task that measures leases.
+    pub(crate) fn new(
+        log: Arc<SharedLog>,
+        environment: Environment,
+    ) -> (Self, impl Future<Output = ()> + Send) {
+        let ((renewals, asked), in_use) = (mpsc::channel(QUEUE), CancellationToken::new());
+        let task = measure(Arc::clone(&log), environment, in_use.clone(), asked);
+        (Self { min_ttl: 3 * log.group.election_timeout, log, renewals, in_use }, task)
+    }
+
+    pub(crate) async fn request(&self, request: &[u8]) -> Result<Response, Response> {
+        let term = self.log.group.require_leader()?;
+        let request = postcard::from_bytes(request)
+            .map_err(|error| Response::Unsupported(format!("unknown request for locks: {error}")))?;
+        let answered = self.log.group.during(term, self.answer(request)).await;
+        let encoded = answered.ok_or_else(|| Response::InDoubt("the leader has changed".to_owned()))??;
+        Ok(encoded
+            .map_or_else(|error| Response::InDoubt(error.to_string()), |bytes| Response::Done(bytes.into())))
+    }
+
+    async fn answer(&self, request: LockRequest) -> Result<postcard::Result<Vec<u8>>, Response> {
+        self.log.require_locks().await?;
+        let answers: Answers = match request {
+            LockRequest::Query(query) => {
+                let reply =
+                    self.log.read_locks(Consistency::Linearizable, |locks| locks.query(query)).await?;
+                return Ok(postcard::to_stdvec(&reply));
+            }
+            LockRequest::List { after, limit } => {
+                let list = move |locks: &LockTable| page(&locks.table, after.as_deref(), limit);
+                return Ok(postcard::to_stdvec(&self.log.read_locks(Consistency::Linearizable, list).await?));
+            }
+            LockRequest::AwaitHolders(name, known) => {
+                timeout(LONG_POLL, self.await_holders(name, known)).await.unwrap_or(Ok(()))?;
+                return Ok(Ok(Vec::new()));
+            }
+            LockRequest::Do(operations) if operations.len() <= MAX_OPERATIONS => {
+                join_all(operations.into_iter().map(|operation| self.execute(operation))).await
+            }
+            LockRequest::Wait(ids) if ids.len() <= MAX_OPERATIONS => {
+                // A waiting claim expires too, and only the next request renews it.
+                match timeout(LONG_POLL.min(self.min_ttl / 3), self.first_grants(&ids)).await {
+                    Ok(answers) => answers,
+                    Err(_) => return Ok(postcard::to_stdvec(&vec![Answer::None; ids.len()])),
+                }
+            }
+            LockRequest::Save(id, number, value) => {
+                vec![self.propose(LockCommand::Save(id, number, value)).await]
+            }
+            _ => {
+                return Err(Response::Refused(format!(
+                    "a request has more than {MAX_OPERATIONS} operations"
+                )));
+            }
+        };
+        // Another node may know more.
+        if answers.iter().all(Option::is_none) {
+            return Err(Response::InDoubt("the outcome is unknown".to_owned()));
+        }
+        Ok(postcard::to_stdvec(&answers))
+    }
+
+    /// Waits for the first of these claims that is granted or refused. Returns the answers for all that are by then.
+    async fn first_grants(&self, ids: &[Id]) -> Answers {
+        let waits = ids.iter().enumerate().map(|(at, id)| async move { (at, self.renew(*id, true).await) });
+        let ready = waits.collect::<FuturesUnordered<_>>().ready_chunks(MAX_OPERATIONS).next().await;
+        let mut ready: std::collections::BTreeMap<_, _> = ready.into_iter().flatten().collect();
+        (0..ids.len()).map(|at| ready.remove(&at).flatten()).collect()
+    }
+
+    async fn await_holders(&self, name: String, known: Vec<super::LockHolder>) -> Result<(), Response> {
+        let wanted = Arc::new((name, known));
+        loop {
+            let wanted = Arc::clone(&wanted);
+            if self
+                .log
+                .read_locks(Consistency::Stale, move |locks| holders(&locks.table, &wanted.0) != wanted.1)
+                .await?
+            {
+                return Ok(());
+            }
+            sleep(HOLDERS_TICK).await;
+        }
+    }
+
+    async fn execute(&self, operation: Operation) -> Answer {
+        match operation {
+            Operation::Renew(id) => self.renew(id, false).await,
+            Operation::Acquire(wanted) if wanted.term < self.min_ttl => {
+                Some(Err(Refused::TooShort { least: self.min_ttl }))
+            }
+            operation => self.propose(LockCommand::Do(operation)).await,
+        }
+    }
+
+    async fn renew(&self, id: Id, waits: bool) -> Answer {
+        self.in_use.cancel();
+        let (answer, renewal) = oneshot::channel();
+        self.renewals.send(Asked { id, waits, answer }).await.ok()?;
+        match renewal.await.ok()? {
+            Ok(Renewal::Renewed(claim)) => Some(Ok(claim)),
+            Ok(Renewal::Ask(operation)) => self.propose(LockCommand::Do(operation)).await,
+            Err(refused) => Some(Err(refused)),
+        }
+    }
+
+    async fn propose(&self, command: LockCommand) -> Answer {
+        self.in_use.cancel();
+        match self.log.propose_lock(command).await {
+            Ok(LockReply::Done(done)) => Some(done),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! What a node knows about itself and the others after a restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use synod_tcp::Peers;
+use synod_transport::ids::{Incarnation, NodeId};
+use synod_transport::store::StoreError;
+use synod_transport::wire::{Reader, WireError};
+
+use super::error::RegistersError;
+use crate::base::environment::Environment;
+use crate::storage::copies::Lineage;
+use crate::storage::identity::{Identity, absolute, open_state};
+
+/// Exists once the cluster has shown that this folder lacks what the node has promised.
+const LOST: &str = "lost";
+const DATABASE: &str = "registers.redb";
+
+/// The folder of a node. While it is open, no other process can use it.
+pub(super) struct Folder {
+    path: PathBuf,
+    identity: Identity,
+    known: Known,
+    /// As it was when the node began to run.
+    pub(super) lineage: Lineage,
+    /// The peers that this folder had met before it was opened.
+    met_before: BTreeSet<NodeId>,
+}
+
+struct Known {
+    id: NodeId,
+    /// How many nodes founded the cluster.
+    nodes: usize,
+    /// The folders of the others.
+    peers: BTreeMap<NodeId, u64>,
+}
+
+impl Folder {
+    /// [`save`](Self::save) it once the database exists, and before the node connects to others.
+    pub(super) fn open(
+        path: &Path,
+        id: NodeId,
+        nodes: usize,
+        may_create: bool,
+    ) -> Result<Self, RegistersError> {
+        let path = absolute(path)?;
+        let state = open_state(&path).map_err(|error| StoreError::Fatal(error.to_string()))?;
+        if state.get(LOST)?.is_some() {
+            return Err(RegistersError::Lost);
+        }
+        let (identity, known) = Identity::load(state, &Environment::default(), Known::decode)?;
+        let known = match known {
+            None if may_create => Known { id, nodes, peers: BTreeMap::new() },
+            // An empty file would become a new database.
+            Some(known) if path.join(DATABASE).metadata().is_ok_and(|file| file.len() > 0) => known,
+            _ => return Err(RegistersError::Lost),
+        };
+        if known.nodes != nodes {
+            return Err(RegistersError::Length(known.nodes));
+        }
+        if known.id != id {
+            return Err(RegistersError::OtherNode(known.id.get()));
+        }
+        let met_before = known.peers.keys().copied().collect();
+        Ok(Self { path, lineage: Lineage::load(&identity)?, identity, known, met_before })
+    }
+
+    pub(super) fn database(&self) -> PathBuf {
+        self.path.join(DATABASE)
+    }
+
+    pub(super) fn store(&self) -> u64 {
+        self.identity.store
+    }
+
+    pub(super) fn incarnation(&self) -> Incarnation {
+        self.identity.incarnation
+    }
+
+    pub(super) fn has_met_before(&self, peer: NodeId) -> bool {
+        self.met_before.contains(&peer)
+    }
+
+    /// Makes the network refuse peers that have lost their folder.
+    pub(super) fn check(&self, peers: &Peers) {
+        self.known.peers.iter().for_each(|(id, store)| peers.expect_store(*id, *store));
+    }
+
+    /// Whether one of these peers is unknown.
+    pub(super) fn is_new(&self, seen: &BTreeMap<NodeId, u64>) -> bool {
+        seen.keys().any(|id| !self.known.peers.contains_key(id))
+    }
+
+    pub(super) fn learn(&mut self, seen: &BTreeMap<NodeId, u64>) -> Result<(), StoreError> {
+        let before = self.known.peers.clone();
+        for (id, store) in seen {
+            self.known.peers.entry(*id).or_insert(*store);
+        }
+        // What wasn't stored stays new, so the caller tries again.
+        self.save().inspect_err(|_| self.known.peers = before)
+    }
+
+    /// Makes all later starts fail, because the peers that know of the loss may be down then. Returns the error to report.
+    pub(super) async fn mark_lost(mut self) -> RegistersError {
+        let marked = tokio::task::spawn_blocking(move || self.identity.state.set(LOST, &[])).await;
+        let error = match marked.unwrap_or_else(|error| Err(StoreError::Fatal(error.to_string()))) {
+            Ok(()) => RegistersError::Lost,
+            Err(error) => StoreError::Fatal(format!(
+                "{}; never start it again, because recording this failed: {error}",
+                RegistersError::Lost
+            ))
+            .into(),
+        };
+        tracing::error!("{error}");
+        error
+    }
+
+    /// The same for a copy of the folder of a node that runs at this address.
+    pub(super) async fn mark_copy(mut self, original: SocketAddr) -> RegistersError {
+        let marked =
+            tokio::task::spawn_blocking(move || Lineage::store_original(&mut self.identity, original)).await;
+        let error = RegistersError::Copy(original);
+        match marked.unwrap_or_else(|error| Err(StoreError::Fatal(error.to_string()))) {
+            Ok(()) => tracing::error!("{error}"),
+            Err(failed) => {
+                tracing::error!("{error}; never start it again, because recording this failed: {failed}");
+            }
+        }
+        error
+    }
+
+    /// Returns `None` if the runtime is shutting down.
+    pub(super) async fn save_lineage(mut self, lineage: Lineage) -> Option<(Self, Result<(), StoreError>)> {
+        let save = move || {
+            let saved = lineage.save(&mut self.identity);
+            (self, saved)
+        };
+        tokio::task::spawn_blocking(save).await.ok()
+    }
+
+    pub(super) fn save(&mut self) -> Result<(), StoreError> {
+        self.identity.save(|out| {
+            out.u64(self.known.id.get());
+            out.u64(self.known.nodes as u64);
+            out.u64(self.known.peers.len() as u64);
+            for (id, store) in &self.known.peers {
+                out.u64(id.get());
+                out.u64(*store);
+            }
+        })
+    }
+}
+
+impl Known {
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        let id = from.node()?;
+        let nodes = usize::try_from(from.u64()?).unwrap_or(usize::MAX);
+        let peers =
+            (0..from.u64()?).map(|_| Ok((from.node()?, from.u64()?))).collect::<Result<_, WireError>>()?;
+        Ok(Self { id, nodes, peers })
+    }
+}

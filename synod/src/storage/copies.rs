@@ -1,0 +1,139 @@
+//! What every kind of node stores so that copies of its data directory are noticed. `synod-tcp` asks the peers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_node::Status;
+use synod_tcp::{Peers, Progress, Superseded};
+use synod_transport::ids::NodeId;
+use synod_transport::store::StoreError;
+use tokio::time::Instant;
+
+use super::identity::Identity;
+
+/// Contains a version, and a [`Lineage`] in postcard.
+const RECORD: &str = "lineage";
+const VERSION: u8 = 1;
+/// How often a node that writes counts its progress up. After a crash, a backup that is younger than this passes for the directory itself.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Lineage {
+    /// The data directory that this is about. Recovery gives it a new id, and so a new lineage.
+    store: u64,
+    /// Where the node has run last.
+    pub(crate) address: Option<SocketAddr>,
+    /// Where the same node was running when this directory was refused. It has gone on since, so this one stays out.
+    original: Option<SocketAddr>,
+    own: u64,
+    /// Id, data directory and progress.
+    peers: Vec<(u64, u64, u64)>,
+}
+
+impl Lineage {
+    pub(crate) fn load(identity: &Identity) -> Result<Self, StoreError> {
+        let unreadable =
+            |why: String| StoreError::Fatal(format!("the record `{RECORD}` in `identity` {why}"));
+        let stored: Self = match identity.state.get(RECORD)?.as_deref() {
+            None | Some([]) => Self::default(),
+            Some([VERSION, value @ ..]) => {
+                postcard::from_bytes(value).map_err(|error| unreadable(format!("is damaged: {error}")))?
+            }
+            Some([version, ..]) => {
+                return Err(unreadable(format!("has version {version}, and this program reads {VERSION}")));
+            }
+        };
+        Ok(if stored.store == identity.store {
+            stored
+        } else {
+            Self { store: identity.store, ..Self::default() }
+        })
+    }
+
+    pub(crate) fn save(&self, identity: &mut Identity) -> Result<(), StoreError> {
+        let encoded = postcard::to_extend(self, vec![VERSION]);
+        identity.state.set(RECORD, &encoded.map_err(|error| StoreError::Fatal(error.to_string()))?)
+    }
+
+    /// Whether this directory was refused because its original was running.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.original.is_some()
+    }
+
+    pub(crate) fn running_at(self, address: SocketAddr) -> Self {
+        Self { address: Some(address), ..self }
+    }
+
+    pub(crate) fn store_original(identity: &mut Identity, original: SocketAddr) -> Result<(), StoreError> {
+        Self { original: Some(original), ..Self::load(identity)? }.save(identity)
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        let mut progress = Progress::default();
+        progress.own = self.own;
+        progress.peers = self.peers.iter().map(|&(id, store, at)| ((NodeId::new(id), store), at)).collect();
+        progress
+    }
+
+    /// Finds out whether this node may run at `address`. `listed` is where the cluster expects it.
+    pub(crate) async fn introduce(
+        &self,
+        peers: &Peers,
+        address: SocketAddr,
+        listed: Option<SocketAddr>,
+    ) -> Result<(), Superseded> {
+        if let Some(original) = self.original {
+            return Err(Superseded::Running(original));
+        }
+        // A copy with the original's settings advertises the original's address.
+        let former: Vec<_> = self.address.or(listed).into_iter().chain([address]).collect();
+        peers.introduce(&former).await
+    }
+}
+
+/// Decides when a running node stores its lineage again.
+pub(crate) struct Tracker {
+    stored: Lineage,
+    /// How many writes to the node's store the stored progress covers.
+    writes: u64,
+    due_at: Instant,
+}
+
+/// Store the lineage, and then pass this to [`Tracker::finish`].
+pub(crate) struct Update {
+    pub(crate) lineage: Lineage,
+    writes: u64,
+}
+
+impl Tracker {
+    pub(crate) fn new(stored: Lineage) -> Self {
+        Self { stored, writes: 0, due_at: Instant::now() }
+    }
+
+    /// What to store now, if anything.
+    pub(crate) fn begin(&mut self, peers: &Peers, status: &Status, is_ending: bool) -> Option<Update> {
+        if peers.superseded().is_some() || (!is_ending && Instant::now() < self.due_at) {
+            return None;
+        }
+        // A backup that runs alone must not catch up with the number that it lacks.
+        let writes = if status.counters.frames_in > 0 { status.counters.receipts } else { self.writes };
+        let own = self.stored.own.saturating_add((writes != self.writes).into());
+        let peers =
+            peers.progress().peers.into_iter().map(|((id, store), at)| (id.get(), store, at)).collect();
+        let lineage = Lineage { own, peers, ..self.stored.clone() };
+        (lineage != self.stored).then(|| {
+            self.due_at = Instant::now() + INTERVAL;
+            Update { lineage, writes }
+        })
+    }
+
+    /// Tells the peers what is durable.
+    pub(crate) async fn finish(&mut self, peers: &Peers, update: Update, saved: Result<(), StoreError>) {
+        match saved {
+            Ok(()) => (self.stored, self.writes) = (update.lineage, update.writes),
+            Err(error) => tracing::warn!(%error, "cannot store the peers' progress in the data directory"),
+        }
+        peers.report_progress(self.stored.own).await;
+    }
+}

@@ -1,0 +1,318 @@
+//! The data of a node that isn't running.
+//!
+//! | directory | contents |
+//! |---|---|
+//! | `identity` | which node this is, how often it was started, an unfinished join, host names, and the version of the directory's format |
+//! | `log` | the write-ahead log, with the current term and vote |
+//! | `snapshot` | the latest snapshot, with the members of the cluster |
+//! | `groups-log`, `groups-snapshots` | the same for all other groups, if the node hosts any |
+//! | `damaged` | files that were found damaged |
+//!
+//! Only the log and the snapshot decide who the members are. A new cluster begins with a snapshot of nothing, which lists its founders. To
+//! recover a cluster, a survivor makes a snapshot in which it is the only member, far above all indexes used before.
+
+use std::net::SocketAddr;
+
+use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
+use synod_node::Service;
+use synod_node::saving::{restore, save};
+use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
+use synod_transport::log::EntryKind;
+use synod_transport::machine::Message as _;
+use synod_transport::service::Frozen;
+use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, SnapshotStore as _, StoreError};
+use synod_transport::wire::{Reader, Writer};
+use synod_wal::{Damage, WalError};
+
+use super::copies::Lineage;
+use super::record::{Place, Record};
+use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
+use crate::base::environment::{Environment, wall_time};
+use crate::base::error::StartError;
+use crate::base::os;
+use crate::base::protocol::Mark;
+use crate::net::rpc::Charter;
+
+/// The id of the node that bootstraps a cluster.
+pub(crate) const FIRST: NodeId = NodeId::new(1);
+/// The name of a record next to the identity. It isn't empty while a restore is unfinished.
+pub(crate) const RESTORING: &str = "restoring";
+/// How many entries are applied at a time when a cluster is recovered.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// What a recovered cluster continues with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Recovered {
+    /// The new cluster.
+    pub place: Place,
+    /// Everything up to this index was certainly committed, and is there. After it, writes may be missing although clients got an
+    /// answer, and others may be there that nobody got an answer for.
+    pub certain: LogIndex,
+    /// The last entry that was found and applied.
+    pub last: Position,
+    /// Where the log continues.
+    pub next: LogIndex,
+}
+
+/// A locked data directory, on any stores. All methods block.
+pub(crate) struct Directory {
+    /// Before `record`, so that the lock is released last.
+    pub(crate) stores: Stores,
+    pub(crate) record: Record,
+    pub(crate) environment: Environment,
+}
+
+/// What a node runs on.
+pub(crate) struct Parts {
+    pub(crate) log: Log,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) record: Record,
+    pub(crate) monitor: Monitor,
+    /// Whether this node has bootstrapped a cluster that has had no other member and no command yet. That is still so if it crashed during
+    /// its first start.
+    pub(crate) is_unused: bool,
+}
+
+impl Directory {
+    pub(crate) fn open(storage: Storage, environment: Environment) -> Result<Self, StartError> {
+        let mut directory = Self::load(storage, environment)?;
+        directory.record.save()?;
+        Ok(directory)
+    }
+
+    /// Like [`open`](Self::open), but it first looks for all damage that a [repair](crate::cluster::repair) could heal.
+    pub(crate) fn open_verified(location: &Location, environment: Environment) -> Result<Self, StartError> {
+        let mut directory = Self::load(location.clone().into_storage(), environment)?;
+        directory.record.joining()?;
+        directory.record.charter()?;
+        Lineage::load(&directory.record.identity)?;
+        if directory.record.place.is_some() {
+            directory.verify(location)?;
+        }
+        directory.record.save()?;
+        Ok(directory)
+    }
+
+    fn load(storage: Storage, environment: Environment) -> Result<Self, StartError> {
+        let (state, stores) = storage.open()?;
+        if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
+            return Err(StartError::RestoreUnfinished);
+        }
+        let record = Record::load(state, stores.sentinel(), &environment)?;
+        let mut directory = Self { stores, record, environment };
+        if directory.record.place.is_none() && directory.last()? > Position::ZERO {
+            return Err(StartError::IdentityLost);
+        }
+        Ok(directory)
+    }
+
+    fn verify(&mut self, location: &Location) -> Result<(), StartError> {
+        // Opening a log without segments would create one.
+        let file = location.last_segment().map_err(StoreError::from)?.ok_or(StartError::LogLost)?;
+        self.check_complete()?;
+        if self.stores.log()?.summary().base.index > self.newest()?.index {
+            return Err(StartError::SnapshotLost);
+        }
+        if self.last()?.index < self.record.committed {
+            let reason = "the log ends before an entry that this node has applied";
+            return Err(WalError::Corrupt(Damage { file, from: 0, to: 0, reason }).into());
+        }
+        Ok(())
+    }
+
+    /// Makes this the only member of a new cluster.
+    pub(crate) fn bootstrap(&mut self, mark: Mark, address: SocketAddr) -> Result<Place, StartError> {
+        let place = Place { cluster: mark.new_cluster(&self.environment)?, id: FIRST };
+        // What an interrupted attempt has left names the same store, so it is as good as a new snapshot.
+        self.prepare()?;
+        let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
+        self.save_snapshot(Position::ZERO, members, Box::new(|_| Ok(())))?;
+        self.record.set_joining(None)?;
+        self.set_place(place).map(|()| place)
+    }
+
+    /// Takes this directory's seat in a cluster that is created from a list of peers.
+    pub(crate) fn found(&mut self, charter: &Charter) -> Result<(), StartError> {
+        let founders = || (1..).map(NodeId::new).zip(&charter.founders);
+        let seat = founders().find(|(_, (store, ..))| *store == self.record.store().0);
+        let (id, _) = seat.ok_or(StoreError::Misuse("this node isn't one of the founders"))?;
+        self.prepare()?;
+        let members =
+            founders().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
+        self.save_snapshot(Position::ZERO, Configuration::new(members), Box::new(|_| Ok(())))?;
+        self.record.set_charter(charter)?;
+        self.record.set_names(founders().map(|(_, (store, _, name))| (*store, name.clone())).collect())?;
+        self.set_place(Place { cluster: ClusterId(u128::from_be_bytes(charter.cluster)), id })
+    }
+
+    /// Fails unless this directory can become a node of an existing cluster.
+    pub(crate) fn prepare_join(&mut self) -> Result<(), StartError> {
+        if self.prepare()? {
+            return Ok(());
+        }
+        let why =
+            "an interrupted bootstrap has left a snapshot; empty the snapshot store, or bootstrap again";
+        Err(StoreError::Misuse(why).into())
+    }
+
+    pub(crate) fn set_place(&mut self, place: Place) -> Result<(), StartError> {
+        self.record.place = Some(place);
+        Ok(self.record.save()?)
+    }
+
+    /// See [`Folder::recover`](crate::Folder::recover).
+    pub(crate) fn recover(
+        &mut self,
+        mut service: impl Service,
+        address: SocketAddr,
+    ) -> Result<Recovered, StartError> {
+        let old = self.record.place.ok_or(StartError::New)?;
+        let place = Place { cluster: Mark::of(old.cluster).new_cluster(&self.environment)?, ..old };
+        let (log, snapshots) = self.stores.both()?;
+        let (last, next_id) = (apply_all(log, snapshots, &mut service)?, self.next_id()?);
+        let next = LogIndex::new(wall_time());
+        if next <= last.index {
+            return Err(StartError::Clock { next, last: last.index });
+        }
+        let (certain, frozen) = (self.record.committed.max(self.newest()?.index), service.snapshot()?);
+        // From here on, the old nodes refuse this one, and it refuses them.
+        self.record.set_joining(None)?;
+        self.record.identity.store = self.random()?;
+        self.set_place(place)?;
+        let at = Position { term: last.term, index: next };
+        let survivor = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
+        self.save_snapshot(at, survivor.map(|members| members.reserve_ids_below(next_id)), frozen)?;
+        let log = self.stores.log()?;
+        // An empty one fits any protocol.
+        let hard_state =
+            log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
+        log.write(Some(hard_state), Some(at))?;
+        Ok(Recovered { place, certain, last, next: next.next() })
+    }
+
+    /// The last entry in the log or the snapshot.
+    pub(crate) fn last(&mut self) -> Result<Position, StartError> {
+        Ok(self.stores.log()?.summary().last().max(self.newest()?))
+    }
+
+    /// Checks that the node has lost nothing. Returns where its snapshot ends.
+    fn check_complete(&mut self) -> Result<Option<Position>, StartError> {
+        let newest = self.stores.snapshots()?.newest()?.map(|snapshot| snapshot.at);
+        // A founder has had one from the beginning.
+        let founders = self.record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
+        if newest.is_none() && self.record.place.is_some_and(|place| place.id.get() <= founders) {
+            return Err(StartError::SnapshotLost);
+        }
+        if self.stores.log()?.summary().hard_state.ok_or(StartError::LogLost)? == HardState::LOST_ENTRIES
+            || self.record.is_outdated()?
+        {
+            return Err(StartError::EntriesLost);
+        }
+        Ok(newest)
+    }
+
+    pub(crate) fn into_parts(mut self) -> Result<Parts, StartError> {
+        let newest = self.check_complete()?;
+        let log = self.stores.log()?;
+        let summary = log.summary();
+        if newest.is_some_and(|newest| summary.last().index < newest.index) {
+            // The node stopped after it had received a snapshot, and before its log continued there.
+            log.write(None, newest)?;
+        }
+        let is_unused =
+            newest == Some(Position::ZERO) && summary.configurations.is_empty() && !has_command(log)?;
+        Ok(Parts {
+            monitor: self.stores.monitor()?,
+            log: self.stores.take_log()?,
+            snapshots: self.stores.take_snapshots()?,
+            record: self.record,
+            is_unused,
+        })
+    }
+
+    /// Where the latest snapshot ends.
+    fn newest(&mut self) -> Result<Position, StartError> {
+        Ok(self.stores.snapshots()?.newest()?.map_or(Position::ZERO, |snapshot| snapshot.at))
+    }
+
+    /// Creates an empty log. It contains a hard state, so a log without one is a lost one. Returns whether there is no snapshot.
+    fn prepare(&mut self) -> Result<bool, StartError> {
+        if let Some(place) = self.record.place {
+            return Err(StartError::Taken(place.id));
+        }
+        if self.last()? > Position::ZERO {
+            return Err(StartError::IdentityLost);
+        }
+        self.stores.log()?.write(Some(HardState::default()), None)?;
+        Ok(self.stores.snapshots()?.clear()?)
+    }
+
+    fn save_snapshot(
+        &mut self,
+        at: Position,
+        members: Result<Configuration, ConfigurationError>,
+        frozen: Frozen,
+    ) -> Result<(), StartError> {
+        let members = members.map_err(|error| StoreError::Fatal(error.to_string()))?;
+        let mut writer = Writer::default();
+        members.encode(&mut writer);
+        let snapshot =
+            SnapshotMeta { at, configuration: Some((at, writer.take())), ..SnapshotMeta::default() };
+        save(self.stores.snapshots()?, snapshot, frozen)?;
+        Ok(())
+    }
+
+    /// The lowest id that no node has had.
+    fn next_id(&mut self) -> Result<NodeId, StartError> {
+        let snapshot = self.stores.snapshots()?.newest()?.and_then(|snapshot| snapshot.configuration);
+        let mut next = NodeId::ZERO;
+        for (_, members) in self.stores.log()?.summary().configurations.into_iter().chain(snapshot) {
+            let members = Configuration::decode(&mut Reader::new(members));
+            let members =
+                members.map_err(|error| StoreError::Fatal(format!("a list of members: {error}")))?;
+            next = next.max(members.next_id());
+        }
+        Ok(next)
+    }
+
+    fn random(&self) -> Result<u64, StartError> {
+        self.environment.random().map_err(|_| StartError::Random)
+    }
+}
+
+/// Brings a service up to date with everything that is stored, committed or not. Returns the last entry.
+pub(crate) fn apply_all(
+    log: &Log,
+    snapshots: &Snapshots,
+    service: &mut impl Service,
+) -> Result<Position, StartError> {
+    let applied = service.applied();
+    let newest = restore(service, applied, snapshots)?.map_or(Position::ZERO, |it| it.at);
+    let (last, mut next) = (log.summary().last(), applied.max(newest.index).next());
+    while next <= last.index {
+        let (mut entries, mut replies) = (Vec::new(), Vec::new());
+        log.read(next, last.index, BATCH_BYTES, &mut entries)?;
+        next = next.plus(entries.len() as u64);
+        entries.retain(|entry| entry.kind == EntryKind::Command);
+        service.apply(&entries, &mut replies)?;
+    }
+    Ok(last.max(newest))
+}
+
+/// Of a log that was never purged.
+fn has_command(log: &Log) -> Result<bool, StoreError> {
+    for index in (1..=log.summary().last().index.get()).map(LogIndex::new) {
+        let mut entries = Vec::new();
+        log.read(index, index, usize::MAX, &mut entries)?;
+        if entries.iter().any(|entry| entry.kind == EntryKind::Command) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+pub(crate) fn is_bad_sector(error: &StartError) -> bool {
+    let StartError::Files(WalError::Io { what, message, .. }) = error else { return false };
+    let is_message = |code: &i32| *message == std::io::Error::from_raw_os_error(*code).to_string();
+    what.starts_with("reading ") && os::BAD_SECTOR.iter().any(is_message)
+}

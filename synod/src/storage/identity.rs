@@ -1,0 +1,70 @@
+//! Who a data directory belongs to. Every kind of node stores it in the same way:
+//!
+//! ```text
+//!  identity/node:  store u64 │ incarnation u64 │ what this kind of node adds
+//! ```
+
+use std::path::{Path, PathBuf};
+
+use synod_transport::ids::Incarnation;
+use synod_transport::store::{StateStore, StoreError};
+use synod_transport::wire::{Reader, WireError, Writer};
+
+use crate::base::environment::Environment;
+
+const RECORD: &str = "node";
+/// The version of the directory's layout and of the identity. Directories without a version have this one.
+pub(crate) const VERSION: u32 = 2;
+
+/// The identity of a node, and the store that keeps it.
+pub(crate) struct Identity {
+    /// Has room for other small records. While it is open, no other process can use the directory.
+    pub(crate) state: Box<dyn StateStore + Send>,
+    /// A random number that was created with the directory. Peers notice by it that a node has lost its disk.
+    pub(crate) store: u64,
+    /// How often the directory was opened. It must be saved before the node connects to anybody.
+    pub(crate) incarnation: Incarnation,
+}
+
+impl Identity {
+    /// Begins the next incarnation, or the first one. Also returns what `decode` makes of the rest of an existing record.
+    pub(crate) fn load<T>(
+        state: Box<dyn StateStore + Send>,
+        environment: &Environment,
+        decode: impl FnOnce(&mut Reader) -> Result<T, WireError>,
+    ) -> Result<(Self, Option<T>), StoreError> {
+        let Some(record) = state.get(RECORD)? else {
+            let (store, incarnation) = (environment.random()?, Incarnation::default().next());
+            return Ok((Self { state, store, incarnation }, None));
+        };
+        let read = |mut from: Reader| {
+            let fields = (from.u64()?, Incarnation::new(from.u64()?), decode(&mut from)?);
+            from.finish().map(|()| fields)
+        };
+        let damaged = |error| StoreError::Fatal(format!("the identity is damaged: {error}"));
+        let (store, last, rest) = read(Reader::new(record)).map_err(damaged)?;
+        Ok((Self { state, store, incarnation: last.next() }, Some(rest)))
+    }
+
+    pub(crate) fn save(&mut self, encode: impl FnOnce(&mut Writer)) -> Result<(), StoreError> {
+        let mut out = Writer::default();
+        out.u64(self.store);
+        out.u64(self.incarnation.get());
+        encode(&mut out);
+        self.state.set(RECORD, &out.take())
+    }
+}
+
+/// The process may change its working directory. An empty path means the current one.
+pub(crate) fn absolute(directory: &Path) -> Result<PathBuf, StoreError> {
+    std::path::absolute(Path::new(".").join(directory))
+        .map_err(|error| StoreError::Fatal(format!("{}: {error}", directory.display())))
+}
+
+/// Locks a data directory, and opens the store of its identity.
+#[cfg(feature = "registers")]
+pub(crate) fn open_state(directory: &Path) -> Result<Box<dyn StateStore + Send>, synod_wal::WalError> {
+    let mut state = synod_wal::FileStateStore::open(directory.join("identity"))?;
+    state.check_version(VERSION)?;
+    Ok(Box::new(state))
+}

@@ -1,0 +1,210 @@
+//! What a node stores about itself, outside its log.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synod_membership::configuration::StoreId;
+use synod_transport::ids::{ClusterId, LogIndex, NodeId};
+use synod_transport::store::{StateStore, StoreError};
+
+use super::identity::Identity;
+use crate::base::environment::Environment;
+use crate::net::rpc::Charter;
+
+/// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
+const OUTDATED: &str = "outdated";
+/// These contain a version and a value in postcard, or nothing.
+pub(crate) const JOINING: &str = "joining";
+const CHARTER: &str = "charter";
+const NAMES: &str = "names";
+const ADDRESS: &str = "address";
+const VERSION: u8 = 1;
+
+/// The host names of the members, by data directory. `None` for a member that is known to have no name.
+pub(crate) type Book = BTreeMap<u64, Option<String>>;
+
+/// Which node of which cluster a data directory belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Place {
+    /// The cluster. It has a new id when it is recovered.
+    pub cluster: ClusterId,
+    /// The node.
+    pub id: NodeId,
+}
+
+/// A join that isn't finished. It is stored before the cluster hears of the node, so any later start can finish it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Joining {
+    pub(crate) seeds: Vec<String>,
+    pub(crate) wants_vote: bool,
+    /// Whether the node has caught up once.
+    pub(crate) has_data: bool,
+}
+
+/// All methods block.
+pub(crate) struct Record {
+    pub(crate) identity: Identity,
+    pub(crate) place: Option<Place>,
+    /// Everything up to here is committed. While a node runs, this is a few seconds old.
+    pub(crate) committed: LogIndex,
+    /// A path in the data directory, if there is one.
+    pub(crate) sentinel: Option<PathBuf>,
+}
+
+impl Record {
+    pub(crate) fn load(
+        state: Box<dyn StateStore + Send>,
+        sentinel: Option<PathBuf>,
+        environment: &Environment,
+    ) -> Result<Self, StoreError> {
+        let (identity, rest) = Identity::load(state, environment, |from| {
+            let committed = from.index()?;
+            let place = match from.bool("place")? {
+                true => Some(Place { cluster: ClusterId(from.u128()?), id: from.node()? }),
+                false => None,
+            };
+            Ok((committed, place))
+        })?;
+        let (committed, place) = rest.unwrap_or_default();
+        Ok(Self { identity, place, committed, sentinel })
+    }
+
+    pub(crate) fn save(&mut self) -> Result<(), StoreError> {
+        self.identity.save(|out| {
+            out.u64(self.committed.get());
+            out.bool(self.place.is_some());
+            if let Some(Place { cluster, id }) = self.place {
+                out.u128(cluster.0);
+                out.u64(id.get());
+            }
+        })
+    }
+
+    pub(crate) fn store(&self) -> StoreId {
+        StoreId(self.identity.store)
+    }
+
+    /// Whether nobody has deleted or moved the data.
+    pub(crate) fn exists(&self) -> bool {
+        self.sentinel.as_ref().is_none_or(|path| path.exists())
+    }
+
+    /// Remembers what is committed, for a later recovery.
+    pub(crate) fn note_committed(&mut self, committed: LogIndex) -> Result<(), StoreError> {
+        if committed <= self.committed {
+            return Ok(());
+        }
+        self.committed = committed;
+        self.save()
+    }
+
+    /// Remembers that a peer has met a later state of this node, so that it never starts again.
+    pub(crate) fn note_outdated(&mut self) -> Result<(), StoreError> {
+        self.identity.state.set(OUTDATED, &self.identity.store.to_le_bytes())
+    }
+
+    pub(crate) fn is_outdated(&self) -> Result<bool, StoreError> {
+        Ok(self
+            .identity
+            .state
+            .get(OUTDATED)?
+            .is_some_and(|store| *store == self.identity.store.to_le_bytes()))
+    }
+
+    pub(crate) fn joining(&self) -> Result<Option<Joining>, StoreError> {
+        self.get(JOINING)
+    }
+
+    pub(crate) fn set_joining(&mut self, joining: Option<&Joining>) -> Result<(), StoreError> {
+        self.set(JOINING, joining)
+    }
+
+    /// How the cluster was created, if that was from a list of peers.
+    pub(crate) fn charter(&self) -> Result<Option<Charter>, StoreError> {
+        let cluster = self.place.map(|place| place.cluster.0.to_be_bytes());
+        Ok(self.get(CHARTER)?.filter(|it: &Charter| Some(it.cluster) == cluster))
+    }
+
+    pub(crate) fn set_charter(&mut self, charter: &Charter) -> Result<(), StoreError> {
+        self.set(CHARTER, Some(charter))
+    }
+
+    pub(crate) fn names(&self) -> Result<Book, StoreError> {
+        self.get(NAMES).map(Option::unwrap_or_default)
+    }
+
+    pub(crate) fn set_names(&mut self, mut names: Book) -> Result<(), StoreError> {
+        names.retain(|_, name| name.is_some());
+        self.set(NAMES, Some(&names).filter(|names| !names.is_empty()))
+    }
+
+    /// What the node's own name resolved to at its last start.
+    pub(crate) fn address(&self) -> Result<Option<SocketAddr>, StoreError> {
+        self.get(ADDRESS)
+    }
+
+    pub(crate) fn set_address(&mut self, address: Option<SocketAddr>) -> Result<(), StoreError> {
+        self.set(ADDRESS, address.as_ref())
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
+        let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
+        match self.identity.state.get(key)?.as_deref() {
+            None | Some([]) => Ok(None),
+            Some([VERSION, value @ ..]) => postcard::from_bytes(value)
+                .map(Some)
+                .map_err(|error| unreadable(format!("is damaged: {error}"))),
+            Some([version, ..]) => {
+                Err(unreadable(format!("has version {version}, and this program reads {VERSION}")))
+            }
+        }
+    }
+
+    /// Writes only what has changed.
+    pub(crate) fn set(&mut self, key: &str, value: Option<&impl Serialize>) -> Result<(), StoreError> {
+        let encoded = value.map(|value| postcard::to_extend(value, vec![VERSION])).transpose();
+        let encoded = encoded.map_err(|error| StoreError::Fatal(error.to_string()))?.unwrap_or_default();
+        if self.identity.state.get(key)?.unwrap_or_default() == encoded {
+            return Ok(());
+        }
+        self.identity.state.set(key, &encoded)
+    }
+}
+
+/// The record of a running node, for all its tasks.
+#[derive(Clone)]
+pub(crate) struct SharedRecord {
+    record: Arc<Mutex<Option<Record>>>,
+    environment: Environment,
+}
+
+impl SharedRecord {
+    pub(crate) fn new(record: Record, environment: Environment) -> Self {
+        Self { record: Arc::new(Mutex::new(Some(record))), environment }
+    }
+
+    /// Uses the record on a blocking thread.
+    pub(crate) async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Record) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let record = Arc::clone(&self.record);
+        let work = move || {
+            let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
+            work(record.as_mut().ok_or(StoreError::Misuse("the node has stopped"))?)
+        };
+        self.environment.blocking(work).await
+    }
+
+    /// Unlocks the data directory.
+    pub(crate) async fn close(&self) {
+        let record = Arc::clone(&self.record);
+        self.environment
+            .blocking(move || drop(record.lock().unwrap_or_else(PoisonError::into_inner).take()))
+            .await;
+    }
+}
