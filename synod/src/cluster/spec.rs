@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synod_service::internal::Feed;
+use synod_service::internal::{Extension, Feed};
 use synod_service::{App, Replica, StoreError};
 use synod_tcp::{Network, Tcp, parse_address, split_addresses};
 
@@ -49,13 +49,13 @@ pub(crate) struct AnyApp {
 }
 
 /// Takes the built-in services and the entries to skip. It blocks if the application has a database.
-type Wrap = dyn FnOnce(Builtins, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send;
+type Wrap = dyn FnOnce(Box<dyn Extension>, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send;
 
 impl AnyApp {
     pub(crate) fn new<A: App>(app: A) -> Self {
-        let wrap = move |builtins: Builtins, skipped: Vec<u64>| {
+        let wrap = move |builtins: Box<dyn Extension>, skipped: Vec<u64>| {
             let replica =
-                skipped.into_iter().fold(Replica::new(app)?.with_extension(builtins)?, Replica::skip);
+                skipped.into_iter().fold(Replica::new(app)?.with_any_extension(builtins)?, Replica::skip);
             let feed = replica.feed();
             Ok((AnyService::new(replica), feed))
         };
@@ -102,7 +102,7 @@ impl NodeSpec {
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
                 let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
-                let (replica, _) = (app.wrap)(Builtins::default(), skipped)?;
+                let (replica, _) = (app.wrap)(Builtins::empty(None), skipped)?;
                 directory.recover(replica, address)
             };
             environment.blocking(recover).await

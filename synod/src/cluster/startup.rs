@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use synod_node::Consistency;
 use synod_service::Format;
-use synod_service::internal::Feed;
+use synod_service::internal::{Extension, Feed};
 use synod_tcp::Tcp;
 
 use super::entry::{Entry, Plan, enter};
@@ -56,8 +56,8 @@ impl Extras {
         Ok(())
     }
 
-    pub(crate) fn builtins(&self) -> Builtins {
-        Builtins::new(self.groups.as_ref().map(|it| Arc::clone(&it.catalog)))
+    pub(crate) fn builtins(&self) -> Box<dyn Extension> {
+        Builtins::empty(self.groups.as_ref().map(|it| Arc::clone(&it.catalog)))
     }
 }
 

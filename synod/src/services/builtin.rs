@@ -34,8 +34,9 @@ pub(crate) struct Builtins {
 }
 
 impl Builtins {
-    pub(crate) fn new(mirror: Option<Arc<Mirror>>) -> Self {
-        Self { mirror, ..Self::default() }
+    /// The empty state. Its type is erased here, so that programs don't compile its methods.
+    pub(crate) fn empty(mirror: Option<Arc<Mirror>>) -> Box<dyn Extension> {
+        Box::new(Self { mirror, ..Self::default() })
     }
 
     pub(crate) fn of(replica: &dyn AnyReplica) -> Option<&Self> {

@@ -182,12 +182,7 @@ impl<A: App> Client<A> {
             Err(refused) => refused,
         };
         let bytes = encode(Format::Cbor, command)?;
-        // Boxed, so that this future stays small.
-        if Box::pin(self.connection.is_migrated(deadline)).await? {
-            Ok((Format::Cbor, bytes))
-        } else {
-            Err(refused)
-        }
+        if self.connection.is_migrated(deadline).await? { Ok((Format::Cbor, bytes)) } else { Err(refused) }
     }
 
     async fn typed<Q: Query<A>>(

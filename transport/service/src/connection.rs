@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf as _, Bytes};
+use futures_core::future::BoxFuture;
 use synod_transport::time::Instant;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -74,10 +75,18 @@ impl Connection {
         turn.reserved =
             abandoned.lock().unwrap_or_else(PoisonError::into_inner).take().or_else(|| self.slots.reserve());
         if turn.reserved.is_none() || self.slots.format() == Some(Format::Postcard) {
-            // Boxed, so that this future stays small.
-            Box::pin(self.find_session(&mut turn, deadline)).await?;
+            self.find_session_boxed(&mut turn, deadline).await?;
         }
         Ok(turn)
+    }
+
+    /// The box keeps the caller's future small, and a plain function is compiled here instead of in every program.
+    fn find_session_boxed<'a, 't>(
+        &'a self,
+        turn: &'t mut Turn<'a>,
+        deadline: Instant,
+    ) -> BoxFuture<'t, Result<(), CallError>> {
+        Box::pin(self.find_session(turn, deadline))
     }
 
     async fn find_session<'a>(&'a self, turn: &mut Turn<'a>, deadline: Instant) -> Result<(), CallError> {
@@ -135,9 +144,11 @@ impl Connection {
     }
 
     /// Asks whether the cluster has been migrated since its last reply.
-    pub(crate) async fn is_migrated(&self, deadline: Instant) -> Result<bool, CallError> {
-        let answer = self.query_in_cbor(&Ask::Query(Bytes::from_static(MARK)), deadline).await;
-        Ok(answer.map_err(|error| CallError::Unavailable(error.to_string()))?.is_some())
+    pub(crate) fn is_migrated(&self, deadline: Instant) -> BoxFuture<'_, Result<bool, CallError>> {
+        Box::pin(async move {
+            let answer = self.query_in_cbor(&Ask::Query(Bytes::from_static(MARK)), deadline).await;
+            Ok(answer.map_err(|error| CallError::Unavailable(error.to_string()))?.is_some())
+        })
     }
 
     pub(crate) fn prefers_postcard_queries(&self) -> bool {

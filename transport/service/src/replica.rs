@@ -87,8 +87,14 @@ impl<A: App> Replica<A> {
 
     /// Adds the built-in services.
     #[doc(hidden)]
-    pub fn with_extension(mut self, extension: impl Extension + 'static) -> Result<Self, StoreError> {
-        self.extension.attach(Box::new(extension)).map(|()| self)
+    pub fn with_extension(self, extension: impl Extension + 'static) -> Result<Self, StoreError> {
+        self.with_any_extension(Box::new(extension))
+    }
+
+    /// Like [`with_extension`](Self::with_extension), whatever their type.
+    #[doc(hidden)]
+    pub fn with_any_extension(mut self, extension: Box<dyn Extension>) -> Result<Self, StoreError> {
+        self.extension.attach(extension).map(|()| self)
     }
 
     /// The built-in services, if they have this type.
@@ -390,25 +396,12 @@ impl<A: App> Service for Replica<A> {
 
     /// The version, the last index and the notes come first, then the state.
     fn snapshot(&self) -> Result<Frozen, StoreError> {
-        let (last, sessions, format) = (self.last, self.sessions.clone(), self.format);
-        let (state, extension) = (self.app.freeze_as(format)?, self.extension.freeze()?);
-        Ok(Box::new(move |out| {
-            let mut notes = sessions.notes().map_err(io::Error::other)?;
-            notes.extend(extension()?);
-            notes.extend(format_note(format));
-            let head = encode_own(&(A::VERSION, last, notes)).map_err(io::Error::other)?;
-            out.write_all(&(head.len() as u64).to_le_bytes())?;
-            out.write_all(&head)?;
-            state(out)
-        }))
+        let state = self.app.freeze_as(self.format)?;
+        freeze((A::VERSION, self.last), self.format, &self.sessions, &self.extension, state)
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let (mut len, mut head) = ([0; 8], Vec::new());
-        snapshot.read_exact(&mut len)?;
-        snapshot.take(u64::from_le_bytes(len)).read_to_end(&mut head)?;
-        let unreadable = |error| StoreError::Fatal(format!("this version can't read the snapshot: {error}"));
-        let (version, last, notes) = decode_own::<(u32, u64, Vec<Note>)>(&head).map_err(unreadable)?;
+        let (version, last, notes) = read_head(snapshot)?;
         let (sessions, extension, format) = read_notes(notes.clone())?;
         self.restore_state(version, snapshot)?;
         let before = self.sessions.notes()?.into_iter().map(|(key, _)| key).chain(self.extension.keys());
@@ -486,6 +479,35 @@ fn unreadable(index: u64, cause: &dyn core::fmt::Display) -> StoreError {
     StoreError::Fatal(format!(
         "can't read the command in entry {index}: {cause}; does this program have other types than the sender?"
     ))
+}
+
+/// Puts the head of a snapshot before the application's state. It isn't generic, so that it is compiled once.
+fn freeze(
+    (version, last): (u32, u64),
+    format: Format,
+    sessions: &Sessions,
+    extension: &Hosted,
+    state: Frozen,
+) -> Result<Frozen, StoreError> {
+    let (sessions, extension) = (sessions.clone(), extension.freeze()?);
+    Ok(Box::new(move |out| {
+        let mut notes = sessions.notes().map_err(io::Error::other)?;
+        notes.extend(extension()?);
+        notes.extend(format_note(format));
+        let head = encode_own(&(version, last, notes)).map_err(io::Error::other)?;
+        out.write_all(&(head.len() as u64).to_le_bytes())?;
+        out.write_all(&head)?;
+        state(out)
+    }))
+}
+
+/// The version, the last index and the notes.
+fn read_head(snapshot: &mut dyn Read) -> Result<(u32, u64, Vec<Note>), StoreError> {
+    let (mut len, mut head) = ([0; 8], Vec::new());
+    snapshot.read_exact(&mut len)?;
+    snapshot.take(u64::from_le_bytes(len)).read_to_end(&mut head)?;
+    let unreadable = |error| StoreError::Fatal(format!("this version can't read the snapshot: {error}"));
+    decode_own(&head).map_err(unreadable)
 }
 
 /// Postcard has none, so that format version 2 can read everything.

@@ -1,5 +1,6 @@
 //! Serde recurses once per level of a value, so every value has a depth limit that its thread's stack can afford.
 
+use std::io;
 use std::panic::resume_unwind;
 use std::thread;
 
@@ -37,10 +38,27 @@ pub(crate) fn large_stack() -> thread::Builder {
 pub(crate) fn with_large_stack<T: Send>(
     work: impl FnOnce() -> Result<T, CodecError> + Send,
 ) -> Result<T, CodecError> {
+    let (output, ()) = beside_large_stack(work, || ())
+        .map_err(|error| CodecError::new(format_args!("can't start a thread: {error}")))?;
+    output
+}
+
+/// Runs `work` on a thread with a [`large_stack`] and `meanwhile` on this one, and waits for both.
+pub(super) fn beside_large_stack<T: Send, U>(
+    work: impl FnOnce() -> T + Send,
+    meanwhile: impl FnOnce() -> U,
+) -> io::Result<(T, U)> {
+    let (mut theirs, mut ours) = (None, None);
+    run_both(Box::new(|| theirs = Some(work())), Box::new(|| ours = Some(meanwhile())))?;
+    theirs.zip(ours).ok_or_else(|| io::Error::other("the thread has ended without a result"))
+}
+
+/// It isn't generic, because the code that starts a thread would be compiled again for each type of state.
+fn run_both(work: Box<dyn FnOnce() + Send + '_>, meanwhile: Box<dyn FnOnce() + '_>) -> io::Result<()> {
     thread::scope(|scope| {
-        let thread = large_stack().spawn_scoped(scope, work);
-        let thread =
-            thread.map_err(|error| CodecError::new(format_args!("can't start a thread: {error}")))?;
-        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+        let thread = large_stack().spawn_scoped(scope, work)?;
+        meanwhile();
+        thread.join().unwrap_or_else(|panic| resume_unwind(panic));
+        Ok(())
     })
 }

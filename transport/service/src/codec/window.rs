@@ -4,11 +4,9 @@
 //! through a short queue.
 
 use std::io::{self, Read};
-use std::panic::resume_unwind;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread;
 
-use super::limits::large_stack;
+use super::limits::beside_large_stack;
 use super::order::Histogram;
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -27,22 +25,16 @@ pub(super) struct Window {
     pub(super) histogram: Histogram,
 }
 
-/// Runs `decode` on a thread with a [`large_stack`]. `None` unless it succeeds and consumes exactly `len` bytes.
+/// Runs `decode` on a thread with a large stack. `None` unless it succeeds and consumes exactly `len` bytes.
 pub(super) fn with_window<T: Send>(
     stream: &mut dyn Read,
     len: u64,
     decode: impl FnOnce(&mut Window) -> Option<T> + Send,
 ) -> io::Result<Option<T>> {
-    let (sender, chunks) = sync_channel(QUEUE);
-    let mut window =
-        Window { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() };
-    thread::scope(|scope| {
-        let work = move || decode(&mut window).filter(|_| window.remaining() == 0);
-        let decoder = large_stack().spawn_scoped(scope, work)?;
-        let fed = feed(&mut stream.take(len), sender);
-        let decoded = decoder.join().unwrap_or_else(|panic| resume_unwind(panic));
-        fed.map(|()| decoded)
-    })
+    let (sender, mut window) = Window::new(len);
+    let work = move || decode(&mut window).filter(|_| window.remaining() == 0);
+    let (decoded, fed) = beside_large_stack(work, || feed(&mut stream.take(len), sender))?;
+    fed.map(|()| decoded)
 }
 
 /// Ends with the stream, or when the decoder has given up.
@@ -57,6 +49,11 @@ fn feed(stream: &mut dyn Read, chunks: SyncSender<Vec<u8>>) -> io::Result<()> {
 }
 
 impl Window {
+    fn new(len: u64) -> (SyncSender<Vec<u8>>, Self) {
+        let (sender, chunks) = sync_channel(QUEUE);
+        (sender, Self { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() })
+    }
+
     /// At least the next `count` bytes, unless the stream ends before.
     #[inline]
     pub(super) fn ahead(&mut self, count: usize) -> &[u8] {

@@ -30,7 +30,7 @@ impl Kind {
                 return Err(StoreError::Misuse("the state of a group must be in memory, not in a database"));
             }
             // A group has no locks, and these refuse every fenced command.
-            let mut replica = Replica::new(app)?.with_extension(Builtins::default())?;
+            let mut replica = Replica::new(app)?.with_any_extension(Builtins::empty(None))?;
             // No release that writes postcard has groups.
             replica.apply(&[Entry { payload: migration(), ..Entry::default() }], &mut Vec::new())?;
             let feed = replica.feed();

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use minicbor::Decoder;
+use minicbor::data::Tag;
 use minicbor::decode::Error;
 use serde::de::Visitor;
 
@@ -21,7 +22,22 @@ const LAST_SHORT_STRING: u8 = 0x77;
 /// The fields of a struct, or the variants of an enum.
 pub(super) type Names = &'static [&'static str];
 
+/// Declares methods that consume an item with the [`Decoder`]'s method of the same name. A closure in the deserializer would do the
+/// same, but it would be another type for each visitor, and be compiled again.
+macro_rules! consuming {
+    ($($method:ident -> $type:ty),*) => {$(
+        fn $method(&mut self) -> Read<$type> {
+            self.next(|input| Decoder::$method(input))
+        }
+    )*};
+}
+
 pub(super) trait Input<'de> {
+    consuming! {
+        u64 -> u64, u128 -> u128, i128 -> i128, f32 -> f32, f64 -> f64, bool -> bool, null -> (),
+        array -> Option<u64>, map -> Option<u64>, tag -> Tag
+    }
+
     /// Consumes a scalar other than a string, or the head of an array, a map or a tagged item.
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T>;
 

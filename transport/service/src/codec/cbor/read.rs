@@ -62,13 +62,12 @@ impl<'de, I: Input<'de>> Reader<I> {
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         match self.datatype()? {
             Type::Array | Type::ArrayIndef => {
-                let mut items =
-                    Items { left: self.input.next(|input| input.array())?, fields: &[], reader: self };
+                let mut items = Items { left: self.input.array()?, fields: &[], reader: self };
                 let value = visitor.visit_seq(&mut items)?;
                 items.finish().map(|()| value)
             }
             Type::Map | Type::MapIndef => {
-                let left = self.input.next(|input| input.map())?;
+                let left = self.input.map()?;
                 let mut items = Items { left, fields: core::mem::take(&mut self.fields), reader: self };
                 let value = visitor.visit_map(&mut items)?;
                 items.finish().map(|()| value)
@@ -80,11 +79,9 @@ impl<'de, I: Input<'de>> Reader<I> {
 
     fn scalar<V: Visitor<'de>>(&mut self, kind: Type, visitor: V) -> Read<V::Value> {
         match kind {
-            Type::U8 | Type::U16 | Type::U32 | Type::U64 => {
-                visitor.visit_u64(self.input.next(|input| input.u64())?)
-            }
+            Type::U8 | Type::U16 | Type::U32 | Type::U64 => visitor.visit_u64(self.input.u64()?),
             Type::I8 | Type::I16 | Type::I32 | Type::I64 | Type::Int => {
-                let value = self.input.next(|input| input.i128())?;
+                let value = self.input.i128()?;
                 match i64::try_from(value) {
                     Ok(value) => visitor.visit_i64(value),
                     Err(_) => visitor.visit_i128(value),
@@ -92,11 +89,11 @@ impl<'de, I: Input<'de>> Reader<I> {
             }
             Type::String => self.input.visit_str(visitor),
             Type::Bytes => self.input.visit_bytes(visitor),
-            Type::Bool => visitor.visit_bool(self.input.next(|input| input.bool())?),
-            Type::F32 => visitor.visit_f32(self.input.next(|input| input.f32())?),
-            Type::F64 => visitor.visit_f64(self.input.next(|input| input.f64())?),
+            Type::Bool => visitor.visit_bool(self.input.bool()?),
+            Type::F32 => visitor.visit_f32(self.input.f32()?),
+            Type::F64 => visitor.visit_f64(self.input.f64()?),
             Type::Null => {
-                self.input.next(|input| input.null())?;
+                self.input.null()?;
                 visitor.visit_unit()
             }
             other => Err(CodecError::new(format_args!("unexpected CBOR item: {other}"))),
@@ -105,14 +102,14 @@ impl<'de, I: Input<'de>> Reader<I> {
 
     fn tagged<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         match self.tag()? {
-            tags::BIG => visitor.visit_u128(self.input.next(|input| input.u128())?),
-            tags::BIG_NEGATIVE => visitor.visit_i128(self.input.next(|input| input.i128())?),
+            tags::BIG => visitor.visit_u128(self.input.u128()?),
+            tags::BIG_NEGATIVE => visitor.visit_i128(self.input.i128()?),
             tags::U8_ARRAY => {
-                self.input.next(|input| input.tag())?;
+                self.input.tag()?;
                 self.byte_sequence(visitor)
             }
             tags::SOME => {
-                self.input.next(|input| input.tag())?;
+                self.input.tag()?;
                 self.nested(|reader| visitor.visit_some(reader))
             }
             other => Err(CodecError::new(format_args!("unexpected CBOR tag {other}"))),
@@ -216,7 +213,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
     /// Others write a `Vec<u8>` and ask for bytes.
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         if self.datatype()? == Type::Tag && self.tag()? == tags::U8_ARRAY {
-            self.input.next(|input| input.tag())?;
+            self.input.tag()?;
         }
         self.item(visitor)
     }
@@ -228,7 +225,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         match self.datatype()? {
             Type::Null => {
-                self.input.next(|input| input.null())?;
+                self.input.null()?;
                 visitor.visit_none()
             }
             Type::Tag if self.tag()? == tags::SOME => self.tagged(visitor),
@@ -251,7 +248,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
         visitor: V,
     ) -> Read<V::Value> {
         let has_data = self.datatype()? != Type::String;
-        if has_data && self.input.next(|input| input.map())? != Some(1) {
+        if has_data && self.input.map()? != Some(1) {
             return Err(CodecError::new("expected a variant, found a map"));
         }
         let name = match self.input.known_name(variants) {
