@@ -1,4 +1,4 @@
-//! What users call. Only this layer knows the type of the application.
+//! What users call. It erases the type of the application for the layers below.
 
 pub mod backup;
 pub(crate) mod builder;

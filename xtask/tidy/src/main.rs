@@ -6,6 +6,7 @@
 mod banned;
 mod cycles;
 mod dependencies;
+mod layers;
 mod lengths;
 mod links;
 mod manifests;
@@ -77,6 +78,7 @@ const RULES: &[Rule] = &[
     lengths::check,
     traits::check,
     cycles::check,
+    layers::check,
     paths::check,
     links::check,
 ];
