@@ -21,6 +21,14 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
             findings.add(RULE, (&file.path, 1), "this file belongs to no layer", instead);
             continue;
         };
+        for line in ["crate as", "super as", "crate::{self"].iter().flat_map(|alias| file.find(alias)) {
+            findings.add(
+                RULE,
+                (&file.path, line),
+                "an alias hides the layers of its paths",
+                "name each module",
+            );
+        }
         for Token { text, line } in names_in_root(file, module.len()).filter(|it| !file.is_test(it.line)) {
             match LAYERS.iter().position(|layer| layer == text) {
                 Some(used) if used <= rank => {}
@@ -71,6 +79,7 @@ mod tests {
             "pub(crate) use crate::cluster::Lobby;",
             "use crate::cluster::*;",
             "use crate::{base::Retry, cluster::Lobby};",
+            "use crate::{base::Retry, cluster::*};",
             "use super::super::cluster::Lobby;",
             "fn f() { crate::cluster::start() }",
             "fn f() { assert!(crate::cluster::is_up()) }",
@@ -89,6 +98,10 @@ mod tests {
     fn the_root_and_new_modules_are_no_way_around() {
         let expected = "synod/src/net/rpc.rs:1: Node comes from the crate's root, which hides its layer";
         assert_eq!(check("fn f(_: crate::Node) {}"), [expected]);
+        assert_eq!(
+            check("use crate as root;"),
+            ["synod/src/net/rpc.rs:1: an alias hides the layers of its paths"]
+        );
         let stray = findings(super::check, &[("synod/src/misc.rs", "")]);
         assert_eq!(stray, ["synod/src/misc.rs:1: this file belongs to no layer"]);
     }

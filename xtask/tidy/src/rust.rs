@@ -194,7 +194,11 @@ fn write_out(tree: &syn::UseTree, prefix: &mut Vec<String>, out: &mut Vec<Token>
         }
         syn::UseTree::Name(it) => leaf(&it.ident, prefix),
         syn::UseTree::Rename(it) => leaf(&it.ident, prefix),
-        syn::UseTree::Glob(_) => {}
+        syn::UseTree::Glob(it) => {
+            if let Some((last, before)) = prefix.split_last() {
+                leaf(&syn::Ident::new(last, it.star_token.span), before);
+            }
+        }
         syn::UseTree::Path(it) => {
             prefix.push(it.ident.to_string());
             write_out(&it.tree, prefix, out);
