@@ -29,6 +29,7 @@ mod server;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
@@ -37,7 +38,6 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use synod_service::{App, Replica};
 use tokio::net::TcpListener;
 
@@ -73,7 +73,10 @@ fn routes(node: &RunningNode, app: AppType) -> Router {
         .with_state(Arc::new(routes))
 }
 
-fn listen(address: String, node: &RunningNode, app: AppType) -> BoxFuture<'_, io::Result<SocketAddr>> {
+/// Unlike a `BoxFuture`, it keeps the future of [`serve`] `Sync`.
+type Listening<'a> = Pin<Box<dyn Future<Output = io::Result<SocketAddr>> + Send + Sync + 'a>>;
+
+fn listen(address: String, node: &RunningNode, app: AppType) -> Listening<'_> {
     Box::pin(async move {
         let listener = TcpListener::bind(&address).await.map_err(|error| {
             io::Error::new(error.kind(), format!("cannot serve HTTP at {address}: {error}"))

@@ -1,5 +1,6 @@
 //! The callers' side of a node, and the requests that reach the driver.
 
+use core::panic::AssertUnwindSafe;
 use core::pin::Pin;
 use std::sync::Arc;
 
@@ -75,7 +76,8 @@ pub struct Handle<V> {
 enum ReadSender<V> {
     Direct(mpsc::Sender<Read<V>>),
     /// The driver's service contains a `V`: see [`Handle::project`].
-    Projected(Arc<dyn Fn(Read<V>) -> Sent + Send + Sync>),
+    /// The closure only holds another sender, so a panic can't leave it in an invalid state.
+    Projected(AssertUnwindSafe<Arc<dyn Fn(Read<V>) -> Sent + Send + Sync>>),
 }
 
 /// Whether the driver has got a read.
@@ -85,7 +87,7 @@ impl<V> ReadSender<V> {
     async fn send(&self, read: Read<V>) -> bool {
         match self {
             Self::Direct(channel) => channel.send(read).await.is_ok(),
-            Self::Projected(send) => send(read).await,
+            Self::Projected(send) => (send.0)(read).await,
         }
     }
 }
@@ -94,7 +96,7 @@ impl<V> Clone for ReadSender<V> {
     fn clone(&self) -> Self {
         match self {
             Self::Direct(channel) => Self::Direct(channel.clone()),
-            Self::Projected(send) => Self::Projected(Arc::clone(send)),
+            Self::Projected(send) => Self::Projected(AssertUnwindSafe(Arc::clone(send))),
         }
     }
 }
@@ -141,13 +143,14 @@ impl<V> Handle<V> {
     {
         const MISSING: ReadError = ReadError::Service(StoreError::Misuse("the service has another type"));
         let whole = self.reads.clone();
-        self.with_reads(ReadSender::Projected(Arc::new(move |Read { consistency, run }| {
+        let send = move |Read { consistency, run }: Read<U>| -> Sent {
             let run = Box::new(move |service: Result<&V, ReadError>| {
                 run(service.and_then(|service| part(service).ok_or(MISSING)));
             });
             let whole = whole.clone();
             Box::pin(async move { whole.send(Read { consistency, run }).await })
-        })))
+        };
+        self.with_reads(ReadSender::Projected(AssertUnwindSafe(Arc::new(send))))
     }
 
     fn with_reads<U>(&self, reads: ReadSender<U>) -> Handle<U> {
