@@ -11,6 +11,7 @@ pub mod fuzzing;
 pub mod groups;
 #[cfg(feature = "http")]
 pub mod http;
+mod locks;
 pub(crate) mod node;
 pub(crate) mod remote;
 #[cfg(feature = "sim")]

@@ -11,7 +11,6 @@ use super::node::Node;
 use crate::base::error::StartError;
 use crate::base::options::NodeOptions;
 use crate::cluster::entry::Start;
-use crate::services::locks::{LockTable, Locks};
 
 /// A [`NodeBuilder`] with the default parts.
 pub struct Opening<A>(NodeBuilder<A>);
@@ -28,22 +27,6 @@ impl<A: App> Node<Replica<A>> {
         let mut builder = Self::builder(path.into(), app);
         builder.spec.is_strict = false;
         Opening(builder)
-    }
-}
-
-impl Locks {
-    /// Prepares a node of a cluster that has only locks. A node with an application has them too: see [`Node::locks`].
-    ///
-    /// ```no_run
-    /// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
-    /// use synod::{Locks, Start};
-    ///
-    /// let node = Locks::open("data/1").listen("127.0.0.1:7001").start(Start::Found).await?;
-    /// let lock = node.locks().lock("jobs/7").await?;
-    /// # Ok(()) }
-    /// ```
-    pub fn open(folder: impl Into<PathBuf>) -> Opening<LockTable> {
-        Node::open(folder, LockTable::default())
     }
 }
 

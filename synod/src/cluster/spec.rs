@@ -20,6 +20,7 @@ use crate::base::options::NodeOptions;
 use crate::base::protocol::Protocol;
 use crate::replica::erased::{AnyService, AppType};
 use crate::replica::launch::{Engine, Launch};
+use crate::replica::space;
 use crate::services::backup::error::BackupError;
 use crate::services::backup::restore::restore_with;
 use crate::services::builtin::Builtins;
@@ -86,9 +87,7 @@ impl NodeSpec {
     ) -> BoxFuture<'static, Result<RunningNode, StartError>> {
         Box::pin(async move {
             let directory = self.storage.directory().map(Path::to_owned);
-            self.run(app, entry)
-                .await
-                .map_err(|error| crate::replica::space::explain(error, directory.as_deref()))
+            self.run(app, entry).await.map_err(|error| space::explain(error, directory.as_deref()))
         })
     }
 

@@ -32,7 +32,7 @@ impl AnyService {
     }
 
     pub(crate) fn downcast<V: 'static>(&self) -> Option<&V> {
-        self.0.as_any().downcast_ref()
+        (*self.0).as_any().downcast_ref()
     }
 }
 

@@ -11,7 +11,11 @@ use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::replica::erased::AnyService;
 use crate::services::groups::client::Groups;
 use crate::services::locks::Locks;
+#[cfg(feature = "idgen")]
+use crate::services::locks::{LockError, Snowflakes};
 use crate::services::registers::RegisterClient;
+#[cfg(feature = "membership")]
+use crate::standalone::members::Members;
 use crate::storage::Storage;
 
 impl<A: App> Node<Replica<A>> {
@@ -73,10 +77,7 @@ impl<A: App> Node<Replica<A>> {
     /// # Errors
     /// See [`LockError`](crate::LockError).
     #[cfg(feature = "idgen")]
-    pub async fn snowflakes(
-        &self,
-        name: &str,
-    ) -> Result<crate::services::locks::Snowflakes, crate::services::locks::LockError> {
+    pub async fn snowflakes(&self, name: &str) -> Result<Snowflakes, LockError> {
         self.locks().snowflakes(name).await
     }
 
@@ -93,8 +94,8 @@ impl<A: App> Node<Replica<A>> {
     /// Which nodes are running, according to the failure detector. `None` without [`NodeBuilder::gossip`]. Each result gets all events from now
     /// on, and dropping it changes nothing.
     #[cfg(feature = "membership")]
-    pub fn gossip(&self) -> Option<crate::standalone::members::Members> {
-        self.running.gossip.as_deref().map(crate::standalone::members::Members::subscribe)
+    pub fn gossip(&self) -> Option<Members> {
+        self.running.gossip.as_deref().map(Members::subscribe)
     }
 
     /// Looks at the application on this node. A linearizable read reflects every command that was acknowledged before. While there is no

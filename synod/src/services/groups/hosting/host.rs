@@ -11,6 +11,7 @@ use synod_transport::ids::NodeId;
 use super::default::DefaultGroup;
 use super::replica::Replica;
 use crate::base::environment::Environment;
+use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::options::groups::GroupOptions;
 use crate::net::rpc::{Request, Response, Router};
@@ -109,9 +110,7 @@ impl Host {
 }
 
 /// The response to a request of the catalog.
-pub(super) fn reply<T: serde::Serialize>(
-    reply: Result<T, crate::base::error::groups::GroupError>,
-) -> Response {
+pub(super) fn reply<T: serde::Serialize>(reply: Result<T, GroupError>) -> Response {
     match minicbor_serde::to_vec(reply) {
         Ok(reply) => Response::Done(reply.into()),
         Err(error) => Response::InDoubt(format!("the reply can't be encoded: {error}")),

@@ -11,6 +11,7 @@ use super::host::{Host, reply};
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::message::catalog::GroupSpec;
+use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response};
 use crate::services::groups::catalog::{Assignment, Catalog, Change, Record};
 use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo, ReplicaState};
@@ -56,7 +57,7 @@ impl GroupServer {
 
     /// Waits until the catalog knows this node.
     pub(crate) fn registered(&self) -> impl Future<Output = ()> + use<> {
-        let (host, mut retry) = (Arc::clone(&self.host), crate::base::retry::Retry::forever());
+        let (host, mut retry) = (Arc::clone(&self.host), Retry::forever());
         async move { while !host.catalog.read(|it| it.hosts.contains_key(&host.id)) && retry.pause().await {} }
     }
 
