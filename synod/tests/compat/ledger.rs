@@ -58,6 +58,26 @@ impl synod::App for Ledger {
     fn query(&self, question: Command) -> Option<Reply> {
         (question == Command::Count).then_some(Reply::Count(self.history.len() as u64))
     }
+
+    // Not in the generator, because 9fda05c has no typed queries.
+    #[cfg(test)]
+    fn queries(queries: &mut synod::Queries<Self>) {
+        queries.add::<Whole>();
+    }
+}
+
+/// Asks for the whole state, which a group's client can't read otherwise.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Whole;
+
+#[cfg(test)]
+impl synod::Query<Ledger> for Whole {
+    const NAME: &str = "whole";
+    type Reply = Ledger;
+
+    fn run(self, ledger: &Ledger) -> Ledger {
+        ledger.clone()
+    }
 }
 
 /// How many commands are in the fixtures' snapshots, and how many in the fixtures altogether.
