@@ -195,8 +195,11 @@ pub(crate) async fn open_session(node: &Node<Replica<KeyValue>>) -> Result<Json<
     }
 }
 
-/// Reads `X-Client-Id` and `X-Request-Id`.
+/// Reads `X-Client-Id` and `X-Request-Id`. The latter alone means nothing, because proxies add it to every request.
 pub(crate) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
+    if !headers.contains_key("x-client-id") {
+        return Ok(None);
+    }
     let number = |name| match headers.get_all(name).iter().collect::<Vec<_>>().as_slice() {
         [] => Ok(None),
         [value] => match value.to_str().ok().and_then(|text| text.parse().ok()) {
@@ -206,10 +209,9 @@ pub(crate) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Probl
         _ => Err(Problem::BadRequest(format!("{name} occurs twice"))),
     };
     match (number("x-client-id")?, number("x-request-id")?) {
-        (None, None) => Ok(None),
         (Some(_), Some(u64::MAX)) => Err(Problem::BadRequest("the request id is too high".to_owned())),
         (Some(client), Some(number)) => Ok(Some(RequestId { client, number })),
-        _ => Err(Problem::BadRequest("x-client-id and x-request-id need each other".to_owned())),
+        _ => Err(Problem::BadRequest("x-client-id needs x-request-id".to_owned())),
     }
 }
 

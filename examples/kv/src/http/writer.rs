@@ -70,7 +70,7 @@ impl Writer {
             // A request id stands for a single command, so it can't cover a second attempt.
             (None, Some(_)) => {
                 return Err(Problem::BadRequest(
-                    "with x-request-id, a condition is * or one tag in If-Match".into(),
+                    "with x-client-id, a condition is * or one tag in If-Match".into(),
                 ));
             }
         };

@@ -94,7 +94,8 @@ fn flags_routes_and_client_of_version_1_work_on_empty_directories() {
         (ids(3), 412, "mismatch"),
         (ids(u64::MAX), 400, "bad-request"),
         ("X-Client-Id: 999\r\nX-Request-Id: 1\r\n".to_owned(), 410, "session-expired"),
-        ("X-Request-Id: 1\r\n".to_owned(), 400, "bad-request"),
+        (format!("X-Client-Id: {client}\r\n"), 400, "bad-request"),
+        (format!("X-Client-Id: {client}\r\nX-Request-Id: a-b\r\n"), 400, "bad-request"),
     ];
     for (headers, status, code) in refused {
         let response = cluster.request(2, "PUT /kv/k", &headers, b"other");
@@ -125,4 +126,24 @@ fn a_new_cluster_has_the_sessions_of_version_1_too() {
     let headers = format!("X-Client-Id: {client}\r\nX-Request-Id: 0\r\n");
     let [first, retry] = [(); 2].map(|()| cluster.request(1, "PUT /kv/k", &headers, b"v"));
     assert_eq!((first.status, first.json()), (200, retry.json()));
+}
+
+#[test]
+fn a_request_id_without_a_client_id_is_ignored() {
+    let mut cluster = Cluster::empty(1);
+    cluster.start(1, "found");
+    let twice = "1\r\nX-Request-Id: 2";
+    for id in ["12345", "0b9c1f0e-7a52-4c3d-9d1e-5f6a7b8c9d0e", "18446744073709551615", "ü", "", twice] {
+        let header = format!("X-Request-Id: {id}\r\n");
+        // The second key needs decoding, so its puts go through the router.
+        for line in ["PUT /kv/a", "PUT /kv/%61", "GET /kv/a", "DELETE /kv/a", "POST /session", "GET /status"]
+        {
+            assert_eq!(cluster.request(1, line, &header, b"").status, 200, "{line} with {id:?}");
+        }
+        // A session would refuse this condition, and answer the second put like the first.
+        let headers = format!("{header}If-None-Match: \"1\", \"2\"\r\n");
+        let [first, second] = [(); 2].map(|()| cluster.request(1, "PUT /kv/a", &headers, b"x"));
+        assert_eq!((first.status, second.status), (200, 200), "{id:?}");
+        assert_ne!(first.json(), second.json());
+    }
 }
