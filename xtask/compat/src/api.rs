@@ -1,4 +1,4 @@
-//! Compares the public API with the release's.
+//! Compares the public API with the latest release's, which includes what is left of earlier ones.
 //!
 //! `cargo-semver-checks` sees one crate at a time and, given rustdoc's JSON, no manifest. So packages, features and re-exports
 //! of other crates are compared here. Neither notices a changed type of a parameter, result or field.
@@ -16,7 +16,7 @@ use crate::release;
 pub(crate) fn check(root: &Path) -> Result<bool> {
     let checker = output(&mut Command::new(root.join(".ci/install-semver-checks")))?;
     let rustdoc = root.join("xtask/compat/rustdoc-unstable");
-    let (old, new) = (release::extract(root)?, Workspace::open(root, None)?);
+    let (old, new) = (release::extract(root, release::LATEST)?, Workspace::open(root)?);
     let (old_api, new_api) = (release::api(&old, &rustdoc)?, new.describe_api(&rustdoc)?);
     let mut holds = true;
     for (package, old_features) in &old.published {
@@ -25,48 +25,58 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             holds = false;
             continue;
         };
-        let [before, after] = [&old_api, &new_api].map(|folder| folder.join(api_file(package)));
+        let (before, after) = (read(&old_api, package)?, read(&new_api, package)?);
         let mut lost = lost_features(old_features, new_features);
-        let mut api = read(&after)?;
-        lost.extend(lost_exports(&read(&before)?, &api));
+        lost.extend(lost_exports(&before, &after));
         lost.iter().for_each(|what| println!("{package}: {what} is gone"));
-
-        unhide(&mut api);
-        let after = tempfile::NamedTempFile::new()?;
-        std::fs::write(&after, serde_json::to_vec(&api)?)?;
-        let mut semver = Command::new(&checker);
-        semver.args(["semver-checks", "--release-type", "minor", "--baseline-rustdoc"]).arg(before);
-        let result = semver
-            .arg("--current-rustdoc")
-            .arg(after.path())
-            .output()
-            .context("cannot start cargo-semver-checks")?;
-        let report = [result.stdout, result.stderr].concat();
-        let report = String::from_utf8_lossy(&report);
-        if result.status.success() {
-            println!(
-                "{package}: {}",
-                report.lines().find(|line| line.contains("Checked")).unwrap_or("passed").trim()
-            );
+        holds &= lost.is_empty();
+        if before.get("index") == after.get("index") {
+            println!("{package}: unchanged");
         } else {
-            println!("{package}:\n{report}");
+            holds &= compare(&checker, package, &before, &after)?;
         }
-        holds &= result.status.success() && lost.is_empty();
     }
     Ok(holds)
 }
 
-fn read(path: &Path) -> Result<Value> {
-    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    serde_json::from_slice(&bytes).with_context(|| format!("cannot parse {}", path.display()))
+/// Runs `cargo-semver-checks` and prints its result.
+fn compare(checker: &str, package: &str, before: &Value, after: &Value) -> Result<bool> {
+    let folder = tempfile::tempdir()?;
+    let mut semver = Command::new(checker);
+    semver.args(["semver-checks", "--release-type", "minor"]);
+    for (side, api) in [("baseline", before), ("current", after)] {
+        let file = folder.path().join(side);
+        std::fs::write(&file, serde_json::to_vec(api)?)?;
+        semver.arg(format!("--{side}-rustdoc")).arg(file);
+    }
+    let result = semver.output().context("cannot start cargo-semver-checks")?;
+    let report = [result.stdout, result.stderr].concat();
+    let report = String::from_utf8_lossy(&report);
+    let summary = report.lines().find(|line| line.contains("Checked")).filter(|_| result.status.success());
+    println!("{package}: {}", summary.unwrap_or(&report).trim());
+    Ok(result.status.success())
 }
 
-/// Our hidden forwarders are part of the API. The checker would count them as removed, and a trait with a hidden alias as sealed.
-fn unhide(api: &mut Value) {
-    let items =
-        api.get_mut("index").and_then(Value::as_object_mut).into_iter().flat_map(|it| it.values_mut());
-    for attributes in items.filter_map(|item| item.get_mut("attrs")?.as_array_mut()) {
-        attributes.retain(|it| it.get("other").is_none_or(|text| text != "#[doc(hidden)]"));
+fn read(folder: &Path, package: &str) -> Result<Value> {
+    let path = folder.join(api_file(package));
+    let bytes = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let mut api =
+        serde_json::from_slice(&bytes).with_context(|| format!("cannot parse {}", path.display()))?;
+    normalise(&mut api);
+    Ok(api)
+}
+
+/// Hidden items are part of the API, because they include the forwarders for earlier releases. The checker would skip them in the
+/// release, and count them as removed in this version. Only a module `internal` may change, as its documentation says.
+fn normalise(api: &mut Value) {
+    let index = api.get_mut("index").and_then(Value::as_object_mut);
+    for item in index.into_iter().flat_map(|it| it.values_mut()).filter_map(Value::as_object_mut) {
+        if let Some(attributes) = item.get_mut("attrs").and_then(Value::as_array_mut) {
+            attributes.retain(|it| it.get("other").is_none_or(|text| text != "#[doc(hidden)]"));
+        }
+        if item.get("name").is_some_and(|name| name == "internal") {
+            item.insert("visibility".to_owned(), "crate".into());
+        }
     }
 }
 

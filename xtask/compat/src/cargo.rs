@@ -1,4 +1,4 @@
-//! Runs cargo in a workspace, which is this one or a copy of the release.
+//! Runs cargo in a workspace, which is this one or a copy of a release.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,26 +12,34 @@ pub(crate) type Features = BTreeMap<String, Vec<String>>;
 
 pub(crate) struct Workspace {
     root: PathBuf,
-    target: PathBuf,
+    pub(crate) target: PathBuf,
+    is_release: bool,
+    /// The published libraries.
     pub(crate) published: BTreeMap<String, Features>,
 }
 
 impl Workspace {
-    /// `target` overrides the target directory.
-    pub(crate) fn open(root: &Path, target: Option<PathBuf>) -> Result<Self> {
+    pub(crate) fn open(root: &Path) -> Result<Self> {
         let metadata = output(command(root).args(["metadata", "--no-deps", "--format-version", "1"]))?;
         let metadata: Value = serde_json::from_str(&metadata)?;
         let text = |value: &Value, name| Some(value.get(name)?.as_str()?.to_owned());
         let mut published = BTreeMap::new();
         for package in metadata.get("packages").and_then(Value::as_array).context("no packages")? {
-            if package.get("publish").is_none_or(Value::is_null) {
+            let mut targets = package.get("targets").and_then(Value::as_array).into_iter().flatten();
+            let has_library = targets.any(|it| it.pointer("/kind/0").is_some_and(|kind| kind == "lib"));
+            if has_library && package.get("publish").is_none_or(Value::is_null) {
                 let features =
                     serde_json::from_value(package.get("features").context("no features")?.clone())?;
                 published.insert(text(package, "name").context("no name")?, features);
             }
         }
-        let target = target.or_else(|| text(&metadata, "target_directory").map(PathBuf::from));
-        Ok(Self { root: root.to_owned(), target: target.context("no target directory")?, published })
+        let target = text(&metadata, "target_directory").context("no target directory")?.into();
+        Ok(Self { root: root.to_owned(), target, is_release: false, published })
+    }
+
+    pub(crate) fn open_release(root: &Path) -> Result<Self> {
+        // In a shared target directory, cargo would mistake the crates of one workspace for those of the other.
+        Ok(Self { target: root.join("target"), is_release: true, ..Self::open(root)? })
     }
 
     /// Builds the server and the client of `examples/kv`, and returns their directory.
@@ -54,6 +62,10 @@ impl Workspace {
     fn command(&self, task: &str) -> Command {
         let mut cargo = command(&self.root);
         cargo.args([task, "--quiet", "--target-dir"]).arg(&self.target);
+        if self.is_release {
+            // A release is built once, and nobody debugs it.
+            cargo.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
+        }
         cargo
     }
 }

@@ -1,8 +1,9 @@
-//! `cargo xtask compat`: checks that programs, data and clusters of the last release keep working.
+//! `cargo xtask compat`: checks that programs, data and clusters of the releases keep working.
 
 mod api;
 mod cargo;
 mod cluster;
+mod features;
 mod load;
 mod release;
 mod upgrade;
@@ -13,7 +14,7 @@ use anyhow::{Context as _, Result};
 use clap::{Parser, ValueEnum};
 use xtask::Verdict;
 
-/// Checks that programs, data and clusters of the last release keep working.
+/// Checks that programs, data and clusters of the releases keep working.
 #[derive(Parser)]
 #[command(name = "cargo xtask compat", bin_name = "cargo xtask compat")]
 struct Args {
@@ -24,11 +25,11 @@ struct Args {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Part {
-    /// Compare the public API and the features of all published crates with the release.
+    /// Compare the public API and the features of all published crates with the last release.
     Api,
     /// Run the test modules `compat` and `compat_api`, which open the releases' data and call their API.
     Fixtures,
-    /// Upgrade three processes of the release one by one under load, and roll one back on the way.
+    /// Upgrade three processes of a release one by one under load, and roll one back on the way.
     Upgrade,
 }
 
@@ -41,7 +42,7 @@ fn run(args: &Args) -> Result<Verdict> {
     let mut verdict = Verdict::Holds;
     for part in &args.parts {
         let holds = match part {
-            Part::Api => api::check(&root)?,
+            Part::Api => api::check(&root)? & features::check(&root)?,
             Part::Fixtures => {
                 // With the features of `cargo test --workspace`, so nothing is built twice.
                 let mut test = cargo::command(&root);

@@ -1,4 +1,4 @@
-//! Upgrades a cluster of the release under load. Each version leads the other, and installs the other's snapshots.
+//! Upgrades a cluster of each release under load. Each version leads the other, and installs the other's snapshots.
 
 use std::path::Path;
 
@@ -7,21 +7,29 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use crate::cargo::Workspace;
 use crate::cluster::{Cluster, Node, client, retry};
 use crate::load::{Load, Writer};
-use crate::release::{self, COMMIT};
+use crate::release;
 
 /// A node takes a snapshot after 64 MiB of commands, which are 256 values of the largest size.
 const BULK_BYTES: usize = 256 << 10;
 const MOST_BULK_WRITES: usize = 2000;
 
 pub(crate) fn check(root: &Path) -> Result<bool> {
-    let (old, new) = (release::programs(root)?, Workspace::open(root, None)?.build_kv()?);
-    for protocol in ["raft", "paxos"] {
-        let folder = tempfile::tempdir()?;
-        match run(Cluster::new(folder.path(), protocol)?, &old, &new) {
-            Ok(writes) => println!("{protocol}: all three nodes have all {writes} acknowledged writes"),
-            Err(error) => {
-                println!("{protocol}: {error:#}\nThe logs and the data are in {}", folder.keep().display());
-                return Ok(false);
+    let new = Workspace::open(root)?.build_kv()?;
+    for commit in release::UPGRADABLE {
+        let old = release::programs(root, commit)?;
+        for protocol in ["raft", "paxos"] {
+            let folder = tempfile::tempdir()?;
+            match run(Cluster::new(folder.path(), protocol)?, &old, &new) {
+                Ok(writes) => {
+                    println!("{commit}, {protocol}: all three nodes have all {writes} acknowledged writes")
+                }
+                Err(error) => {
+                    println!(
+                        "{commit}, {protocol}: {error:#}\nThe logs and the data are in {}",
+                        folder.keep().display()
+                    );
+                    return Ok(false);
+                }
             }
         }
     }
@@ -40,8 +48,11 @@ fn run(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
     load.during(|| {
         load.wait_for_writes()?;
         let step = |cluster: &mut Cluster, node: &Node, programs: &Path, catch_up| {
-            let step =
-                format!("node {} to {}", node.id, if programs == old { COMMIT } else { "this version" });
+            let step = format!(
+                "node {} to {}",
+                node.id,
+                if programs == old { "the release" } else { "this version" }
+            );
             println!("{step}");
             replace(cluster, node, programs, catch_up).and_then(|()| load.wait_for_writes()).context(step)
         };
@@ -52,6 +63,7 @@ fn run(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
         step(&mut cluster, first, old, CatchUp::Snapshot)?;
         step(&mut cluster, third, new, CatchUp::Log)?;
         step(&mut cluster, first, new, CatchUp::Log)?;
+        // A cluster of d5204a4 uses CBOR already, and must accept the request all the same.
         println!("migration to CBOR");
         retry(|| client(new, &nodes, &["migrate"]))?;
         load.wait_for_writes()?;
