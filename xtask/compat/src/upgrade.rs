@@ -21,7 +21,7 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             let folder = tempfile::tempdir()?;
             match run(Cluster::new(folder.path(), protocol)?, &old, &new) {
                 Ok(writes) => {
-                    println!("{commit}, {protocol}: all three nodes have all {writes} acknowledged writes")
+                    println!("{commit}, {protocol}: all three nodes have all {writes} acknowledged writes");
                 }
                 Err(error) => {
                     println!(
