@@ -1,4 +1,4 @@
-//! `cargo xtask browser`: tests the pages of recorded runs in Chromium. The tests are in `xtask/picture/browser`.
+//! `cargo xtask browser`: tests the pages of recorded runs in Chromium. The tests are in `xtask/picture/tests/browser`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -46,8 +46,8 @@ fn command(root: &Path, artefacts: &Path, only: Option<&str>) -> Command {
     command
         .current_dir(root)
         .args(["test", "--quiet", "--locked", "--test", "browser"])
-        .args(["--features", "synod-picture-browser/chromium"])
-        .arg(if xtask::shares_features() { "--workspace" } else { "--package=synod-picture-browser" })
+        .args(["--features", "synod-picture/chromium"])
+        .arg(if xtask::shares_features() { "--workspace" } else { "--package=synod-picture" })
         .args(only)
         .env("SYNOD_ARTEFACTS", artefacts)
         .stdin(Stdio::null());

@@ -89,21 +89,17 @@ struct Forward {
     args: Vec<OsString>,
 }
 
-const DEMO: Tool = tool("synod-demo", "one to two minutes");
-const DEPLOY: Tool = tool("synod-deploy", "one to two minutes");
-const TORTURE: Tool = tool("synod-torture", "one to two minutes");
-const VERIFY: Tool = tool("synod-verify", "about a minute");
-const PICTURE: Tool = tool("synod-picture", "about a minute");
-const BENCH: Tool = tool("synod-benches", "half a minute");
-const COMPAT: Tool = tool("synod-compat", "half a minute");
-const GALLERY: Tool = tool("synod-gallery", "about a minute");
-const NODES: Tool = tool("synod-node-check", "about a minute");
-const NTP: Tool = tool("synod-ntp", "half a minute");
-const TIDY: Tool = tool("synod-tidy", "half a minute");
-
-const fn tool(package: &'static str, first_build: &'static str) -> Tool {
-    Tool { package, first_build }
-}
+const DEMO: Tool = Tool::of("synod-rig", "a minute").program("synod-demo").without_default_features();
+const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
+const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
+const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture");
+const GALLERY: Tool = Tool::of("synod-verify", "a minute");
+const VERIFY: Tool = GALLERY.without_default_features();
+const PICTURE: Tool = Tool::of("synod-picture", "a minute");
+const BENCH: Tool = Tool::of("synod-benches", "half a minute");
+const COMPAT: Tool = Tool::of("synod-compat", "half a minute");
+const NODES: Tool = Tool::of("synod-node-check", "a minute");
+const TIDY: Tool = Tool::of("synod-tidy", "half a minute");
 
 fn main() -> ExitCode {
     let verify = |task: &str, Forward { args }: Forward| VERIFY.run(&[vec![task.into()], args].concat());
@@ -125,7 +121,7 @@ fn main() -> ExitCode {
         Task::Plant(it) => verify("plant", it),
         Task::Loom(args) => loom::run(&args),
         Task::Fuzz(args) => fuzz::run(&args),
-        Task::Gallery(it) => GALLERY.run(&it.args),
+        Task::Gallery(it) => GALLERY.run(&[vec!["gallery".into()], it.args].concat()),
         Task::Mutants(args) => mutants::run(&args),
         Task::Ntp(it) => NTP.run(&it.args),
         Task::Bench(it) => BENCH.run(&it.args),

@@ -8,11 +8,14 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use xtask::{Verdict, workspace_root};
 
-/// A package with a program of the same name.
+/// A program of another package.
+#[derive(Clone, Copy)]
 pub(crate) struct Tool {
-    pub(crate) package: &'static str,
+    package: &'static str,
+    program: &'static str,
+    has_default_features: bool,
     /// How long the first build usually takes.
-    pub(crate) first_build: &'static str,
+    first_build: &'static str,
 }
 
 /// Builds a program of the benchmarks with all optimisations, and replaces this process with it.
@@ -24,26 +27,40 @@ pub(crate) fn run_optimised(program: &str, feature: &str, args: &[OsString]) -> 
 }
 
 impl Tool {
+    /// The program with the name of its package.
+    pub(crate) const fn of(package: &'static str, first_build: &'static str) -> Self {
+        Self { package, program: package, has_default_features: true, first_build }
+    }
+
+    pub(crate) const fn program(self, program: &'static str) -> Self {
+        Self { program, ..self }
+    }
+
+    pub(crate) const fn without_default_features(self) -> Self {
+        Self { has_default_features: false, ..self }
+    }
+
     /// Builds the program and replaces this process with it.
     pub(crate) fn run(&self, args: &[OsString]) -> Result<Verdict> {
         // Cargo puts all programs of a profile into the folder in which this one is.
-        let program = std::env::current_exe()?.with_file_name(self.package);
+        let program = std::env::current_exe()?.with_file_name(self.program);
         let mut cargo = xtask::cargo();
         cargo.current_dir(workspace_root()?).arg("build");
-        cargo.args(["--bin", self.package]);
+        cargo.args(["--bin", self.program]);
         if xtask::shares_features() {
-            // Examples enable the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
-            cargo.args(["--workspace", "--examples"]);
+            // Any example enables the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
+            cargo.args(["--workspace", "--example", "replace_voter"]);
         } else {
             cargo.args(["--package", self.package]);
+            cargo.args((!self.has_default_features).then_some("--no-default-features"));
         }
         if program.exists() {
             cargo.arg("--quiet");
         } else {
-            eprintln!("Building {}. The first build takes {}.", self.package, self.first_build);
+            eprintln!("Building {}. The first build takes about {}.", self.program, self.first_build);
         }
         let status = cargo.status().context("cannot start cargo")?;
-        ensure!(status.success(), "{} does not build", self.package);
+        ensure!(status.success(), "{} does not build", self.program);
         let error = Command::new(&program).args(args).exec();
         Err(error).with_context(|| format!("cannot start {}", program.display()))
     }

@@ -1,5 +1,6 @@
 //! The tests are one program, so that they share compiled code.
 
 mod drawing;
+mod expected;
 mod garbage;
 mod simulations;

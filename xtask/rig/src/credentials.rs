@@ -10,7 +10,7 @@ use synod::{Authority, Role};
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// An old and a new CA.
-pub struct Credentials(Source);
+pub(crate) struct Credentials(Source);
 
 enum Source {
     Pem { old: Box<Authority>, new: Box<Authority> },
@@ -19,7 +19,7 @@ enum Source {
 
 /// In the order of a rotation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Before it.
     OnlyOld,
     /// Both are trusted, and the old one signs.
@@ -32,17 +32,17 @@ pub enum Phase {
 
 impl Credentials {
     /// Hosts get PEM files.
-    pub fn pem() -> Result<Self> {
+    pub(crate) fn pem() -> Result<Self> {
         Ok(Self(Source::Pem { old: Authority::generate()?.into(), new: Authority::generate()?.into() }))
     }
 
     /// Hosts share a secret.
-    pub fn secret() -> Result<Self> {
+    pub(crate) fn secret() -> Result<Self> {
         Ok(Self(Source::Secret { old: Authority::new_secret()?, new: Authority::new_secret()? }))
     }
 
     /// The table `[tls]`.
-    pub fn settings(&self) -> &'static str {
+    pub(crate) fn settings(&self) -> &'static str {
         match &self.0 {
             Source::Pem { .. } => "[tls]\ncert = 'cert.pem'\nkey = 'key.pem'\nca = 'ca.pem'\n",
             Source::Secret { .. } => "[tls]\nsecret_file = 'cluster.secret'\n",
@@ -50,7 +50,7 @@ impl Credentials {
     }
 
     /// Overwrites the files in place, one after the other, as `cp` would.
-    pub fn write(&self, directory: &Path, name: &str, role: Role, phase: Phase) -> Result<()> {
+    pub(crate) fn write(&self, directory: &Path, name: &str, role: Role, phase: Phase) -> Result<()> {
         match &self.0 {
             Source::Secret { old, new } => {
                 fs::write(directory.join("cluster.secret"), phase.trusted(old, new))?;

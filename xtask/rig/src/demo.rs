@@ -21,11 +21,11 @@ mod workload;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use crate::stage::Stage;
 use anyhow::{bail, ensure};
 use clap::Parser;
 use rustix::process::Signal;
 use synod::Protocol;
-use synod_rig::stage::Stage;
 use synod_sim::linear::Operation;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -131,7 +131,8 @@ struct Run {
     span: Duration,
 }
 
-fn main() -> std::process::ExitCode {
+/// Runs the task with the arguments of this process.
+pub fn main() -> std::process::ExitCode {
     xtask::finish(run(&Args::parse()))
 }
 

@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
+use crate::{network, process};
 use anyhow::{Context as _, Result};
 use clap::Parser;
-use synod_rig::tools::Unavailable;
-use synod_rig::{network, process};
+use xtask::tools::Unavailable;
 use xtask::{Verdict, workspace_root};
 
 /// Checks deployments. Logs and screenshots go to target/deploy, and downloaded programs to target/tools.
@@ -37,7 +37,8 @@ enum Task {
     Client { config: PathBuf },
 }
 
-fn main() -> ExitCode {
+/// Runs the task with the arguments of this process.
+pub fn main() -> ExitCode {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     xtask::finish(match Task::parse() {
         Task::Manifests => check("manifests", manifests::run),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use synod_sim::linear::{Answer, Kind, Operation};
 
 /// The acknowledged writes that are missing although nothing overwrote them, given the final value of each key.
-pub fn lost_writes<'a, 'b>(
+pub(crate) fn lost_writes<'a, 'b>(
     history: &'a [Operation],
     ends: impl IntoIterator<Item = (&'b str, Option<&'b str>)>,
 ) -> Vec<&'a Operation> {
@@ -19,7 +19,7 @@ pub fn lost_writes<'a, 'b>(
 }
 
 /// A line of a history file.
-pub fn to_json(operation: &Operation) -> Value {
+pub(crate) fn to_json(operation: &Operation) -> Value {
     let (kind, expect, value) = match &operation.kind {
         Kind::Get => ("get", None, None),
         Kind::Put(value) => ("put", None, Some(value)),

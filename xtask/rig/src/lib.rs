@@ -1,12 +1,17 @@
-//! What `cargo xtask demo`, `deploy` and `torture` share.
+//! The tasks that run real processes, and what they share.
 
 #[cfg(feature = "hosts")]
-pub mod credentials;
-pub mod history;
+mod credentials;
+pub mod demo;
 #[cfg(feature = "hosts")]
-pub mod network;
+pub mod deploy;
+mod history;
 #[cfg(feature = "hosts")]
-pub mod process;
-pub mod stage;
+mod network;
 #[cfg(feature = "hosts")]
-pub use xtask::tools;
+pub mod ntp;
+#[cfg(feature = "hosts")]
+mod process;
+mod stage;
+#[cfg(feature = "hosts")]
+pub mod torture;

@@ -43,7 +43,8 @@ enum Plant {
 /// Returns what is wrong, if anything.
 type Check = fn(Option<Plant>) -> Result<Option<String>>;
 
-fn main() -> std::process::ExitCode {
+/// Runs the task with the arguments of this process.
+pub fn main() -> std::process::ExitCode {
     xtask::finish(run(&Args::parse()))
 }
 

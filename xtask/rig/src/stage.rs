@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 /// Shared by all tasks of a run.
 #[derive(Clone)]
-pub struct Stage {
+pub(crate) struct Stage {
     start: Instant,
     wall: SystemTime,
     length: Duration,
@@ -19,7 +19,7 @@ pub struct Stage {
 
 impl Stage {
     /// Starts the clock. The progress bar only appears on a terminal.
-    pub fn new(length: Duration) -> Self {
+    pub(crate) fn new(length: Duration) -> Self {
         let bar = ProgressBar::new(u64::try_from(length.as_millis()).unwrap_or(u64::MAX));
         if let Ok(style) = ProgressStyle::with_template("{bar:40.cyan/dim} {msg}") {
             bar.set_style(style);
@@ -28,51 +28,51 @@ impl Stage {
     }
 
     /// Time since the start.
-    pub fn at(&self) -> Duration {
+    pub(crate) fn at(&self) -> Duration {
         self.start.elapsed()
     }
 
     /// Time since the start in nanoseconds, as used in histories.
-    pub fn nanos(&self) -> u64 {
+    pub(crate) fn nanos(&self) -> u64 {
         u64::try_from(self.at().as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// The wall-clock time at the start, in nanoseconds since 1970.
-    pub fn unix_nanos(&self) -> u64 {
+    pub(crate) fn unix_nanos(&self) -> u64 {
         let since = self.wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// How much longer clients run.
-    pub fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         self.length.saturating_sub(self.at())
     }
 
     /// Updates the progress bar.
-    pub fn tick(&self, operations: u64) {
+    pub(crate) fn tick(&self, operations: u64) {
         let at = self.at().min(self.length);
         self.bar.set_position(u64::try_from(at.as_millis()).unwrap_or(u64::MAX));
         self.bar.set_message(format!("{operations} operations"));
     }
 
     /// Prints a line with the time.
-    pub fn say(&self, what: Arguments<'_>) {
+    pub(crate) fn say(&self, what: Arguments<'_>) {
         let line = format!("{:7.2} s  {what}", self.at().as_secs_f64());
         if self.bar.is_hidden() { println!("{line}") } else { self.bar.println(line) }
     }
 
     /// Tells the clients to stop.
-    pub fn call_off(&self) {
+    pub(crate) fn call_off(&self) {
         self.over.store(true, Ordering::Relaxed);
     }
 
     /// Whether clients must stop.
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.over.load(Ordering::Relaxed)
     }
 
     /// Removes the progress bar.
-    pub fn finish(&self) {
+    pub(crate) fn finish(&self) {
         self.bar.finish_and_clear();
     }
 }

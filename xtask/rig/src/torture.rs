@@ -53,7 +53,8 @@ enum Task {
     Delay { milliseconds: u64 },
 }
 
-fn main() -> ExitCode {
+/// Runs the task with the arguments of this process.
+pub fn main() -> ExitCode {
     xtask::finish(run(Cli::parse()))
 }
 

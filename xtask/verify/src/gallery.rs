@@ -9,7 +9,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use clap::Parser;
 use synod_picture::{Kind, Look, Run, page, read_lines, svg};
 use synod_raft_check::{registry::Plant, simulate_traced};
 use synod_sim::SharedBuffer;
@@ -19,20 +18,14 @@ use xtask::{Verdict, page_path, workspace_root, write_file};
 
 use entries::{ENTRIES, Entry, Source};
 
-/// Generates the pictures in docs/gallery, and their interactive pages in target/pages/gallery.
-#[derive(Parser)]
-#[command(name = "cargo xtask gallery", bin_name = "cargo xtask gallery")]
-struct Args {
+#[derive(clap::Args)]
+pub(crate) struct Args {
     /// Write nothing, but check that the files in docs/gallery are up to date.
     #[arg(long)]
     check: bool,
 }
 
-fn main() -> std::process::ExitCode {
-    xtask::finish(run(&Args::parse()))
-}
-
-fn run(args: &Args) -> Result<Verdict> {
+pub(crate) fn run(args: &Args) -> Result<Verdict> {
     let folder = folder()?;
     let (mut stale, mut count) = (Vec::new(), 0usize);
     let mut files = vec![("README.md".to_owned(), index())];

@@ -1,9 +1,11 @@
-//! Everything that runs protocols against their checkers: simulations, exploration, planted faults, and validation of
-//! traces against a specification.
+//! Everything that runs protocols against their checkers: simulations, exploration, planted faults, validation of
+//! traces against a specification, and the gallery of such runs.
 
 mod cores;
 mod explore;
 mod explore_paxos;
+#[cfg(feature = "gallery")]
+mod gallery;
 mod pages;
 mod plant;
 mod sim;
@@ -25,6 +27,9 @@ enum Task {
     Validate(validate::Args),
     /// Plant faults and check that they are found.
     Plant(plant::Args),
+    /// Generate the pictures in docs/gallery, and their interactive pages in target/pages/gallery.
+    #[cfg(feature = "gallery")]
+    Gallery(gallery::Args),
 }
 
 fn main() -> ExitCode {
@@ -33,5 +38,7 @@ fn main() -> ExitCode {
         Task::Explore(args) => explore::run(&args),
         Task::Validate(args) => validate::run(&args),
         Task::Plant(args) => plant::run(&args),
+        #[cfg(feature = "gallery")]
+        Task::Gallery(args) => gallery::run(&args),
     })
 }

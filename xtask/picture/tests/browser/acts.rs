@@ -1,8 +1,8 @@
 //! Tests every key, button and gesture.
 
+use crate::expected::{planted_simulation, quiet_simulation, simulation};
 use anyhow::{Result, ensure};
 use synod_picture::{LaneKind, Lasting, Run};
-use synod_picture_browser::{planted_simulation, quiet_simulation, simulation};
 
 use crate::chrome::Browser;
 use crate::page::{DESKTOP, Page, spoiled, text_of};
@@ -204,12 +204,8 @@ pub(crate) async fn filters_hide_messages_and_nodes(browser: &Browser) -> Result
 }
 
 async fn filters(page: &Page<'_>, run: &Run) -> Result<()> {
-    page.look_at(&synod_picture_browser::Window {
-        axis: synod_picture_browser::Axis::Order,
-        from: 2.0,
-        to: 120.0,
-    })
-    .await?;
+    page.look_at(&crate::expected::Window { axis: crate::expected::Axis::Order, from: 2.0, to: 120.0 })
+        .await?;
     page.click("#filter").await;
     let shown = page.numbers("#drawing [data-arrow]", "data-arrow").await;
     let kind = run.arrows[*shown.iter().next().expect("an arrow")].kind.clone();
@@ -330,12 +326,8 @@ async fn plays(page: &Page<'_>) -> Result<()> {
 pub(crate) async fn hovering_and_clicking_show_details(browser: &Browser) -> Result<()> {
     let run = quiet_simulation(1, 3);
     let page = Page::of(browser, &run).await?;
-    page.look_at(&synod_picture_browser::Window {
-        axis: synod_picture_browser::Axis::Order,
-        from: 20.0,
-        to: 80.0,
-    })
-    .await?;
+    page.look_at(&crate::expected::Window { axis: crate::expected::Axis::Order, from: 20.0, to: 80.0 })
+        .await?;
     let step =
         *page.numbers("#drawing .dot[data-step]", "data-step").await.range(40..).next().expect("a dot");
     let at = page.middle(&format!("#drawing .dot[data-step='{step}']")).await;

@@ -1,8 +1,8 @@
 //! Tests pages of hostile and unusual traces.
 
+use crate::expected::{quiet_simulation, unusual_runs};
 use anyhow::{Result, ensure};
 use synod_picture::{LaneKind, Run};
-use synod_picture_browser::{quiet_simulation, unusual_runs};
 
 use crate::chrome::Browser;
 use crate::page::{DESKTOP, PHONE, Page, spoiled, text_of};

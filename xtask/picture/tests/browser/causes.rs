@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::expected::{Causes, short_simulation};
 use anyhow::{Result, ensure};
 use synod_picture::{LaneKind, Run};
-use synod_picture_browser::{Causes, short_simulation};
 
 use crate::chrome::Browser;
 use crate::page::{DESKTOP, Page, spoiled, text_of};

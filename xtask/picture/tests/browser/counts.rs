@@ -1,8 +1,8 @@
 //! Tests that a page shows exactly what happened in the visible window.
 
+use crate::expected::{Axis, Window, quiet_simulation, simulation};
 use anyhow::{Result, ensure};
 use synod_picture::{LaneKind, Run};
-use synod_picture_browser::{Axis, Window, quiet_simulation, simulation};
 
 use crate::chrome::Browser;
 use crate::page::{DESKTOP, Page, spoiled, text_of};

@@ -1,9 +1,9 @@
 //! Tests screen sizes, themes, printing and touch. It also saves screenshots, for people to look at.
 
+use crate::expected::{contrast, planted_simulation, simulation, variables};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use synod_picture::{Look, Run, page};
-use synod_picture_browser::{contrast, planted_simulation, simulation, variables};
 
 use crate::acts::violating_seed;
 use crate::chrome::Browser;

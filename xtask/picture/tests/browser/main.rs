@@ -14,6 +14,8 @@ mod attack;
 mod causes;
 mod chrome;
 mod counts;
+#[path = "../expected/mod.rs"]
+mod expected;
 mod looks;
 mod page;
 mod scale;

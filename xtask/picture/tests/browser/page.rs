@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::expected::Window;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use synod_picture::{Look, Run, page};
-use synod_picture_browser::Window;
 
 use crate::chrome::Browser;
 

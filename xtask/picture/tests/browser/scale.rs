@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use crate::expected::long_simulation;
 use anyhow::{Result, ensure};
-use synod_picture_browser::long_simulation;
 
 use crate::chrome::Browser;
 use crate::page::{DESKTOP, Page, spoiled, text_of};

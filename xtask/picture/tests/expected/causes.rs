@@ -6,14 +6,14 @@ use synod_picture::Run;
 
 /// The direct causes and effects of each step.
 #[derive(Clone, Debug)]
-pub struct Causes {
+pub(crate) struct Causes {
     causes: Vec<Vec<usize>>,
     effects: Vec<Vec<usize>>,
 }
 
 impl Causes {
     /// Finds them in a run. A step can be caused by the previous step of its lane, a message, or the call of a client.
-    pub fn of(run: &Run) -> Self {
+    pub(crate) fn of(run: &Run) -> Self {
         let count = run.steps.len();
         let mut all = Self { causes: vec![Vec::new(); count], effects: vec![Vec::new(); count] };
         let mut last = vec![None; run.lanes.len()];
@@ -34,12 +34,12 @@ impl Causes {
     }
 
     /// All steps that happened before this one.
-    pub fn past(&self, step: usize) -> BTreeSet<usize> {
+    pub(crate) fn past(&self, step: usize) -> BTreeSet<usize> {
         walk(&self.causes, step)
     }
 
     /// All steps that happened after this one.
-    pub fn future(&self, step: usize) -> BTreeSet<usize> {
+    pub(crate) fn future(&self, step: usize) -> BTreeSet<usize> {
         walk(&self.effects, step)
     }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 /// The contrast of two colours, from 1 to 21, or `None` if one is not of the form `#rrggbb`.
-pub fn contrast(one: &str, other: &str) -> Option<f64> {
+pub(crate) fn contrast(one: &str, other: &str) -> Option<f64> {
     let (one, other) = (luminance(one)?, luminance(other)?);
     Some((one.max(other) + 0.05) / (one.min(other) + 0.05))
 }
 
 /// The variables that a style sheet sets with `--name: value;`. The last value of each counts.
-pub fn variables(rule: &str) -> BTreeMap<String, String> {
+pub(crate) fn variables(rule: &str) -> BTreeMap<String, String> {
     let declared = rule.split([';', '{', '}']).filter_map(|it| it.trim().strip_prefix("--")?.split_once(':'));
     declared.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect()
 }

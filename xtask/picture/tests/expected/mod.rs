@@ -1,15 +1,14 @@
-#![doc = include_str!("../README.md")]
-//!
-//! This library needs no browser. It computes what a page must show, independently of the page's own code.
+//! What a page must show, computed without a browser and independently of the page's own code.
+#![allow(dead_code, unused_imports, reason = "each of the two test programs uses a part")]
 
 mod causes;
 mod contrast;
 mod simulations;
 mod window;
 
-pub use causes::Causes;
-pub use contrast::{contrast, variables};
-pub use simulations::{
+pub(crate) use causes::Causes;
+pub(crate) use contrast::{contrast, variables};
+pub(crate) use simulations::{
     long_simulation, planted_simulation, quiet_simulation, short_simulation, simulation, unusual_runs,
 };
-pub use window::{Axis, Window};
+pub(crate) use window::{Axis, Window};

@@ -10,28 +10,19 @@ use synod_sim::options::{Fault, Options, Rate};
 use synod_transport::trace::{Line, Value, read};
 
 /// A simulation with the faults that the seed chooses.
-///
-/// # Panics
-/// If its trace is invalid, which would be a bug in the simulator.
-pub fn simulation(seed: u64, nodes: u64) -> Run {
+pub(crate) fn simulation(seed: u64, nodes: u64) -> Run {
     covered(seed, nodes, None)
 }
 
 /// The same with a planted fault.
-///
-/// # Panics
-/// If no fault has this name.
-pub fn planted_simulation(seed: u64, nodes: u64, plant: &str) -> Run {
+pub(crate) fn planted_simulation(seed: u64, nodes: u64, plant: &str) -> Run {
     let plant = Plant::from_name(plant);
     assert!(plant.is_some(), "no such fault");
     covered(seed, nodes, plant)
 }
 
 /// A few hundred steps with three nodes and one client. Messages are lost and duplicated.
-///
-/// # Panics
-/// For the same reason as [`simulation`].
-pub fn short_simulation(seed: u64) -> Run {
+pub(crate) fn short_simulation(seed: u64) -> Run {
     let for_long = Duration::from_millis(900);
     let options = Options { faulty: (for_long, for_long), clients: (1, 1), ..Options::quiet(3) }
         .with(Fault::Loss, Rate::Fixed(60_000))
@@ -40,19 +31,13 @@ pub fn short_simulation(seed: u64) -> Run {
 }
 
 /// A simulation without faults.
-///
-/// # Panics
-/// For the same reason as [`simulation`].
-pub fn quiet_simulation(seed: u64, nodes: u64) -> Run {
+pub(crate) fn quiet_simulation(seed: u64, nodes: u64) -> Run {
     let for_long = Duration::from_millis(800);
     run_of(lines(seed, &Options { faulty: (for_long, for_long), clients: (2, 2), ..Options::quiet(nodes) }))
 }
 
 /// A simulation whose trace has exactly this many lines. It runs longer if necessary, and the rest is cut off.
-///
-/// # Panics
-/// For the same reason as [`simulation`].
-pub fn long_simulation(seed: u64, nodes: u64, count: usize) -> Run {
+pub(crate) fn long_simulation(seed: u64, nodes: u64, count: usize) -> Run {
     let mut seconds = 1;
     loop {
         let for_long = Duration::from_secs(seconds);
@@ -70,10 +55,7 @@ pub fn long_simulation(seed: u64, nodes: u64, count: usize) -> Run {
 }
 
 /// Unusual runs with their names: hostile text, extreme numbers, a single step, or very many nodes.
-///
-/// # Panics
-/// If one of them cannot be read.
-pub fn unusual_runs() -> Vec<(&'static str, Run)> {
+pub(crate) fn unusual_runs() -> Vec<(&'static str, Run)> {
     const HOSTILE: [&str; 6] = [
         "</script><script>window.broken = 1</script>",
         "<img src=x onerror=\"window.broken = 2\">",

@@ -6,7 +6,7 @@ use synod_picture::{Arrow, Fate, LaneKind, Run};
 
 /// The horizontal axis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Axis {
+pub(crate) enum Axis {
     /// Nanoseconds.
     Time,
     /// Steps, by their number in the trace.
@@ -15,7 +15,7 @@ pub enum Axis {
 
 impl Axis {
     /// The name in addresses.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Time => "time",
             Self::Order => "order",
@@ -25,24 +25,24 @@ impl Axis {
 
 /// A part of a run, including both ends.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Window {
+pub(crate) struct Window {
     /// The unit of the ends.
-    pub axis: Axis,
+    pub(crate) axis: Axis,
     /// The left end.
-    pub from: f64,
+    pub(crate) from: f64,
     /// The right end.
-    pub to: f64,
+    pub(crate) to: f64,
 }
 
 impl Window {
     /// The part of the address that shows it.
-    pub fn fragment(&self) -> String {
+    pub(crate) fn fragment(&self) -> String {
         format!("axis={}&from={}&to={}", self.axis.name(), self.from, self.to)
     }
 
     /// The positions of messages that are in flight in this window. The arrow of a message that did not arrive has a part of
     /// the usual length.
-    pub fn arrows(&self, run: &Run) -> BTreeSet<usize> {
+    pub(crate) fn arrows(&self, run: &Run) -> BTreeSet<usize> {
         let delay = usual_delay(run, self.axis);
         let is_in = |arrow: &Arrow| {
             let (start, end) = self.interval(run, arrow, delay);
@@ -52,7 +52,7 @@ impl Window {
     }
 
     /// The steps of nodes in this window.
-    pub fn steps(&self, run: &Run) -> BTreeSet<usize> {
+    pub(crate) fn steps(&self, run: &Run) -> BTreeSet<usize> {
         let is_in = |step: usize| {
             let x = place(run, self.axis, step);
             x >= self.from && x <= self.to && is_node(run, step)
@@ -114,7 +114,7 @@ fn number(it: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::short_simulation;
+    use crate::expected::short_simulation;
 
     #[test]
     fn a_window_of_the_whole_run_contains_everything() {

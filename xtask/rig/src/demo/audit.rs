@@ -1,8 +1,8 @@
 //! Checks a run: is the history linearizable, does every acknowledged write exist, and do all nodes agree?
 
+use crate::history::lost_writes;
+use crate::stage::Stage;
 use anyhow::Context as _;
-use synod_rig::history::lost_writes;
-use synod_rig::stage::Stage;
 use synod_sim::linear::{Answer, Failure, Kind, Operation, check};
 
 use super::calls::Call;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::stage::Stage;
 use anyhow::{Context, bail};
 use synod::{Admin, NodeStatus};
-use synod_rig::stage::Stage;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::Cluster;

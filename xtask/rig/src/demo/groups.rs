@@ -8,10 +8,10 @@ mod script;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::stage::Stage;
 use anyhow::{Context as _, ensure};
 use synod::groups::{GroupSpec, Groups};
 use synod::{Protocol, Remote};
-use synod_rig::stage::Stage;
 use synod_sim::linear::{Kind, Operation};
 use tokio::task::JoinSet;
 use xtask::Verdict;

@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::stage::Stage;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use synod::{Admin, LockHolder, Locks};
-use synod_rig::stage::Stage;
 use tokio::time::{Instant, sleep, timeout};
 use xtask::Verdict;
 

@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::stage::Stage;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use rustix::process::Signal;
 use synod::Registers;
-use synod_rig::stage::Stage;
 use synod_sim::linear::{self, Answer, Kind, Operation};
 use synod_transport::rng::Rng;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

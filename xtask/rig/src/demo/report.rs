@@ -5,8 +5,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use crate::history::to_json;
 use serde_json::json;
-use synod_rig::history::to_json;
 use synod_sim::linear::{Kind, Operation};
 
 use super::Run;

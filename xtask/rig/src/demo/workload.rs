@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::stage::Stage;
 use anyhow::Context;
 use synod::{Admin, CallError, Remote};
 use synod_kv::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
-use synod_rig::stage::Stage;
 use synod_sim::linear::{Answer, Kind, Operation};
 use synod_transport::rng::Rng;
 use tokio::task::JoinSet;

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::process::{Process, eventually, fetch, free_addresses};
 use anyhow::{Context as _, Result};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use synod_rig::process::{Process, eventually, fetch, free_addresses};
-use synod_rig::tools;
+use xtask::tools;
 
 pub(crate) struct Browser {
     /// The URL of the session.

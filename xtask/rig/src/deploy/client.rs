@@ -7,15 +7,15 @@ use std::process::{ChildStdin, ChildStdout, Command};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::process::Process;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::{CallError, Config, Lock, Remote};
-use synod_rig::process::Process;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use crate::app::{All, Ledger};
+use crate::deploy::app::{All, Ledger};
 
 const WRITERS: u64 = 4;
 /// After each write. It bounds the load.

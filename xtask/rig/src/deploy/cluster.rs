@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
+use crate::credentials::{Credentials, Phase};
+use crate::network::{Family, Network};
+use crate::process::{Process, eventually, fetch, step};
 use anyhow::{Context as _, Result, ensure};
 use synod::Role;
-use synod_rig::credentials::{Credentials, Phase};
-use synod_rig::network::{Family, Network};
-use synod_rig::process::{Process, eventually, fetch, step};
-use synod_rig::tools;
+use xtask::tools;
 
-use crate::client::{Client, Member, Request};
+use crate::deploy::client::{Client, Member, Request};
 
 const NODES: [&str; 3] = ["db-0", "db-1", "db-2"];
 const CLIENT: &str = "client";

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::process::{Process, eventually, free_addresses, output, step};
 use anyhow::{Result, ensure};
 use synod::{Authority, Config};
-use synod_rig::process::{Process, eventually, free_addresses, output, step};
-use synod_rig::tools;
+use xtask::tools;
 use xtask::workspace_root;
 
 pub(crate) fn run(out: &Path) -> Result<()> {

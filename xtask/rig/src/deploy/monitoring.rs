@@ -6,17 +6,17 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
+use crate::credentials::{Credentials, Phase};
+use crate::process::{Process, eventually, fetch, free_addresses, step};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod::Role;
-use synod_rig::credentials::{Credentials, Phase};
-use synod_rig::process::{Process, eventually, fetch, free_addresses, step};
-use synod_rig::tools;
+use xtask::tools;
 use xtask::workspace_root;
 
-use crate::browser::Browser;
-use crate::client::{Client, Request};
+use crate::deploy::browser::Browser;
+use crate::deploy::client::{Client, Request};
 
 const HOSTILE_NAME: &str =
     "</bdi></table><script>document.title='owned'</script><img src=x onerror=alert(1)>";

@@ -26,17 +26,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::stage::Stage;
 use anyhow::{Context as _, Result, anyhow};
 use synod::transport::rng::Rng;
-use synod_rig::stage::Stage;
-use synod_rig::tools::installed;
 use synod_sim::linear::{Answer, Kind, Operation};
 use xtask::Verdict;
+use xtask::tools::installed;
 
-use crate::cluster::Cluster;
-use crate::control::{Engine, IDS, Options, Request};
-use crate::sandbox::{self, Output};
-use crate::{disk, link};
+use crate::torture::cluster::Cluster;
+use crate::torture::control::{Engine, IDS, Options, Request};
+use crate::torture::sandbox::{self, Output};
+use crate::torture::{disk, link};
 pub(crate) use args::Args;
 use args::Plant;
 use groups::Opened;

@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::credentials::{Credentials, Phase};
+use crate::network::{Family, Network};
+use crate::process::{Process, append, eventually};
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use serde_json::json;
 use synod::{Remote, Role, Tls};
-use synod_rig::credentials::{Credentials, Phase};
-use synod_rig::network::{Family, Network};
-use synod_rig::process::{Process, append, eventually};
 
-use crate::control::{Engine, Options, Request, Settings, Status};
-use crate::disk;
-use crate::host::Host;
+use crate::torture::control::{Engine, Options, Request, Settings, Status};
+use crate::torture::disk;
+use crate::torture::host::Host;
 
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,11 +8,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::process::{Process, eventually, output};
 use anyhow::{Context as _, Result, ensure};
 use synod::transport::rng::Rng;
-use synod_rig::process::{Process, eventually, output};
 
-use crate::host::Host;
+use crate::torture::host::Host;
 
 const SIZE_BYTES: u64 = 2 << 30;
 const BLOCK_BYTES: usize = 4096;

@@ -10,18 +10,18 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::process::output;
 use anyhow::{Context as _, Result, bail, ensure};
 use synod::transport::rng::Rng;
 use synod::{Client, Remote};
-use synod_rig::process::output;
-use synod_rig::tools;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
 use xtask::Verdict;
+use xtask::tools;
 
-use crate::app::{Command, Store};
-use crate::control::Engine;
-use crate::sandbox::{self, Output};
+use crate::torture::app::{Command, Store};
+use crate::torture::control::Engine;
+use crate::torture::sandbox::{self, Output};
 use system::{ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Program, System};
 
 /// Of our median to that of etcd.

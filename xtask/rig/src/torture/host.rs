@@ -4,11 +4,11 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use crate::network::Family;
 use anyhow::{Context as _, Result};
 use serde::de::DeserializeOwned;
-use synod_rig::network::Family;
 
-use crate::control::{self, Request};
+use crate::torture::control::{self, Request};
 
 /// The last number of its address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

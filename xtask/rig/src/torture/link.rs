@@ -3,13 +3,13 @@
 use std::io::{BufRead as _, BufReader};
 use std::time::Duration;
 
+use crate::network::Network;
+use crate::process::{Process, output};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use synod_rig::network::Network;
-use synod_rig::process::{Process, output};
-use synod_rig::tools::installed;
+use xtask::tools::installed;
 
-use crate::host::Host;
+use crate::torture::host::Host;
 
 /// How much a slow link buffers before it drops packets.
 const QUEUE: &str = "100ms";

@@ -7,12 +7,12 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
+use crate::process::Process;
 use anyhow::{Context as _, Result, anyhow, ensure};
-use synod_rig::process::Process;
 use xtask::Verdict;
 
-use crate::control::Engine;
-use crate::sandbox::{self, Output};
+use crate::torture::control::Engine;
+use crate::torture::sandbox::{self, Output};
 use measure::Outcome;
 use row::Row;
 
@@ -40,7 +40,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         fs::write(directory.join(OUTCOME), serde_json::to_string(&measure::run(&directory, row)?)?)?;
         return Ok(Verdict::Holds);
     }
-    crate::link::check_tools()?;
+    crate::torture::link::check_tools()?;
     let output = Output::claim("links")?;
     // The longest begin first.
     rows.sort_by_key(|(_, row)| row.ideal_time());

@@ -8,10 +8,10 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 
+use crate::process::{Process, catch_interrupts, output};
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::fs::{FlockOperation, flock};
-use synod_rig::process::{Process, catch_interrupts, output};
-use synod_rig::tools::installed;
+use xtask::tools::installed;
 use xtask::{Verdict, workspace_root};
 
 /// Tells the inner process where its files go.

@@ -8,8 +8,8 @@ use synod::groups::{Groups, ReplicaState};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::cluster::Cluster;
-use crate::report::Row;
+use crate::demo::cluster::Cluster;
+use crate::demo::report::Row;
 
 /// How far the number of groups that a node leads may be from the mean.
 const TOLERANCE_PERCENT: usize = 20;

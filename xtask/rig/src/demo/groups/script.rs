@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use crate::stage::Stage;
 use anyhow::{Context as _, ensure};
 use synod::Admin;
 use synod::groups::Groups;
-use synod_rig::stage::Stage;
 use tokio::time::sleep;
 
 use super::census::{Census, SETTLE_TIMEOUT};
-use crate::cluster::Cluster;
-use crate::faults::Failure;
+use crate::demo::cluster::Cluster;
+use crate::demo::faults::Failure;
 
 /// The time before each step.
 const CALM: Duration = Duration::from_secs(1);

@@ -6,10 +6,10 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 
 use super::scene::{Injected, RECOVERY_TIMEOUT, Scene};
-use crate::cluster::{Cluster, last_line};
-use crate::control::{Engine, Request, Status};
-use crate::disk;
-use crate::host::Host;
+use crate::torture::cluster::{Cluster, last_line};
+use crate::torture::control::{Engine, Request, Status};
+use crate::torture::disk;
+use crate::torture::host::Host;
 
 /// A node that has exited this often doesn't heal by itself.
 const REFUSALS: usize = 2;

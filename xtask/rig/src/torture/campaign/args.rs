@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 
 use super::kind::Kind;
-use crate::control::Engine;
+use crate::torture::control::Engine;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {

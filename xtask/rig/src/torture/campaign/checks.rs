@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_rig::history::lost_writes;
+use crate::history::lost_writes;
 use synod_sim::linear::{self, Answer, Kind};
 
 use super::journal::{Journal, Log, Seen};
-use crate::control::Engine;
+use crate::torture::control::Engine;
 
 pub(super) struct Check {
     pub(super) name: &'static str,
@@ -134,7 +134,7 @@ fn ids(journal: &Journal) -> Check {
 mod tests {
     use super::super::journal::Tenure;
     use super::*;
-    use crate::host::Host;
+    use crate::torture::host::Host;
 
     fn change(sequence: u64, value: &str) -> Seen {
         Seen::Change { index: sequence * 2, sequence, value: Some(value.to_owned()) }

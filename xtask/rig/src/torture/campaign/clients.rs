@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 use super::args::Plant;
 use super::groups;
 use super::journal::{Recorder, group_of, reason};
-use crate::app::{Command, Get, Store};
-use crate::control::Engine;
+use crate::torture::app::{Command, Get, Store};
+use crate::torture::control::Engine;
 
 pub(super) const COUNT: u64 = 4;
 const TICK_NANOS: u64 = 200_000_000;

@@ -3,16 +3,16 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use crate::process::Process;
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
-use synod_rig::process::Process;
 
 use super::scene::{Injected, Scene};
-use crate::cluster::Cluster;
-use crate::control::{Request, Status};
-use crate::disk;
-use crate::host::Host;
-use crate::link::{Rule, SlowLink};
+use crate::torture::cluster::Cluster;
+use crate::torture::control::{Request, Status};
+use crate::torture::disk;
+use crate::torture::host::Host;
+use crate::torture::link::{Rule, SlowLink};
 
 pub(super) fn kill(scene: &mut Scene<'_>) -> Result<Injected> {
     let host = scene.victim;

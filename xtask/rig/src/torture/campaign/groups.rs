@@ -11,9 +11,9 @@ use tokio::time::sleep;
 
 use super::args::Args;
 use super::journal::{Recorder, reason};
-use crate::app::{Command, Get, Sequence, Store};
-use crate::cluster::{Cluster, Formation};
-use crate::control::{KIND, Request};
+use crate::torture::app::{Command, Get, Sequence, Store};
+use crate::torture::cluster::{Cluster, Formation};
+use crate::torture::control::{KIND, Request};
 
 /// The first groups are never idle. There is one for each protocol.
 pub(super) const BUSY: u64 = 2;

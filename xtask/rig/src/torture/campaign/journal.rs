@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use synod_rig::stage::Stage;
+use crate::stage::Stage;
 use synod_sim::linear::Operation;
 
-use crate::host::Host;
+use crate::torture::host::Host;
 
 #[derive(Default)]
 pub(super) struct Journal {

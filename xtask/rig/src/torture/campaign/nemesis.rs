@@ -13,9 +13,9 @@ use super::journal::Recorder;
 use super::kind::{Fault, Kind};
 use super::scene::{Heal, Injected, RECOVERY_TIMEOUT, Scene};
 use super::{accidents, faults, groups};
-use crate::cluster::{Cluster, Formation, leader};
-use crate::disk::pick;
-use crate::host::Host;
+use crate::torture::cluster::{Cluster, Formation, leader};
+use crate::torture::disk::pick;
+use crate::torture::host::Host;
 
 /// Between two rounds.
 const CALM: Duration = Duration::from_millis(500);

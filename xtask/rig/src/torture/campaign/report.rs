@@ -6,9 +6,9 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use crate::history::to_json;
 use anyhow::Result;
 use serde_json::json;
-use synod_rig::history::to_json;
 use synod_sim::linear;
 
 use super::args::{Args, name};

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use synod::transport::rng::Rng;
 
-use crate::cluster::{Cluster, Formation, leader};
-use crate::disk::pick;
-use crate::host::Host;
+use crate::torture::cluster::{Cluster, Formation, leader};
+use crate::torture::disk::pick;
+use crate::torture::host::Host;
 
 /// How long a cluster may take to become healthy after its faults have ended.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::process::Process;
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
-use synod_rig::process::Process;
 use tokio::time::{sleep, timeout};
 
 use super::http;
-use crate::control::{self, Engine, Options, Request, Settings, Status};
+use crate::torture::control::{self, Engine, Options, Request, Settings, Status};
 
 /// Both are the defaults of both systems.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);

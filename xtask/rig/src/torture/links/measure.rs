@@ -9,12 +9,12 @@ use synod::Remote;
 use tokio::task::JoinSet;
 
 use super::row::Row;
-use crate::app::{Command, Store};
-use crate::cluster::{Cluster, leader};
-use crate::control::{Options, Request, Status};
-use crate::disk;
-use crate::host::Host;
-use crate::link::SlowLink;
+use crate::torture::app::{Command, Store};
+use crate::torture::cluster::{Cluster, leader};
+use crate::torture::control::{Options, Request, Status};
+use crate::torture::disk;
+use crate::torture::host::Host;
+use crate::torture::link::SlowLink;
 
 const VALUE_BYTES: u64 = 128 << 10;
 /// More than any payload has.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::control::Engine;
+use crate::torture::control::Engine;
 
 const NEW: bool = true;
 const LAGGING: bool = false;

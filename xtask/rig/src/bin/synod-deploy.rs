@@ -1,0 +1,5 @@
+//! `cargo xtask deploy`.
+
+fn main() -> std::process::ExitCode {
+    synod_rig::deploy::main()
+}
