@@ -2,7 +2,7 @@
 //!
 //! In reading order: `cluster` runs the processes, `workload` is the clients, `calls` records what they did, `faults`
 //! kills and pauses processes meanwhile, `audit` checks the history, `report` prints it, and `traces` reads what the
-//! processes recorded. `locks`, `registers` and `groups` are scenarios of their own.
+//! processes recorded. `locks` and `groups` are scenarios of their own.
 
 mod audit;
 mod calls;
@@ -13,7 +13,6 @@ mod locks;
 mod node;
 mod page;
 mod processes;
-mod registers;
 mod report;
 mod traces;
 mod workload;
@@ -88,15 +87,12 @@ enum Engine {
     Raft,
     /// The same with Multi-Paxos.
     Paxos,
-    /// Registers without a leader. Only for the scenario `faults`.
-    Register,
 }
 
 impl Engine {
-    /// The protocol of nodes with a log.
     const fn protocol(self) -> Protocol {
         match self {
-            Self::Raft | Self::Register => Protocol::Raft,
+            Self::Raft => Protocol::Raft,
             Self::Paxos => Protocol::Paxos,
         }
     }
@@ -166,9 +162,6 @@ async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<(
     match (role, args) {
         (Role::LockNode, [folder, address, seeds @ ..]) => locks::serve(folder, engine, address, seeds).await,
         (Role::LockWorker, [_, number, file, nodes @ ..]) => locks::work(number, file, nodes).await,
-        (Role::RegisterNode, [folder, number, port, nodes @ ..]) => {
-            registers::serve(folder, number.parse()?, port, nodes).await
-        }
         (Role::KvNode | Role::GroupNode, [data, address, trace, seeds @ ..]) => {
             node::serve(engine, role, data, address, trace, seeds).await
         }
@@ -177,10 +170,6 @@ async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<(
 }
 
 async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {
-    if args.engine == Engine::Register {
-        ensure!(args.scenario == Scenario::Faults, "registers only play the scenario faults");
-        return registers::show(&files.folder.join("registers"), args).await;
-    }
     if args.scenario == Scenario::Locks {
         return locks::show(&files.folder.join("locks"), args).await;
     }

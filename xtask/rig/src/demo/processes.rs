@@ -14,8 +14,6 @@ pub(super) enum Role {
     LockNode,
     /// It appends to the file.
     LockWorker,
-    /// It has registers.
-    RegisterNode,
     /// It is a node of the key-value service.
     KvNode,
     /// The same, with further groups.
