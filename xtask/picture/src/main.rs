@@ -1,15 +1,13 @@
-//! `cargo xtask trace`: draws a recorded run as an interactive page or a picture, or converts it for another viewer.
+//! `cargo xtask trace`: draws a recorded run as an interactive page or a picture.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::Parser;
-use synod_picture::{
-    Frame, Look, Run, page, processes, processes_in, read_file, shiviz, svg, unchecked_story,
-};
+use synod_picture::{Frame, Look, Run, page, processes, processes_in, read_file, svg, unchecked_story};
 use xtask::{Verdict, write_file};
 
-/// Draws a recorded run as an interactive page or a picture, or converts it for another viewer.
+/// Draws a recorded run as an interactive page or a picture.
 #[derive(Parser)]
 #[command(name = "cargo xtask trace", bin_name = "cargo xtask trace")]
 struct Args {
@@ -22,9 +20,6 @@ struct Args {
     /// Write a picture.
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
-    /// Write a log for ShiViz. Its first line is the regular expression that ShiViz needs.
-    #[arg(long, value_name = "FILE")]
-    shiviz: Option<PathBuf>,
     /// The title of the page [default: the name of the trace].
     #[arg(long)]
     title: Option<String>,
@@ -47,8 +42,7 @@ fn main() -> std::process::ExitCode {
 }
 
 fn run(args: &Args) -> Result<Verdict> {
-    let outputs = [&args.html, &args.svg, &args.shiviz];
-    ensure!(outputs.iter().any(|it| it.is_some()), "nothing to write: add --html, --svg or --shiviz");
+    ensure!(args.html.is_some() || args.svg.is_some(), "nothing to write: add --html or --svg");
     let run = read(&args.traces)?;
     let look = look(args, &run);
     println!("{} steps, {} messages, {} lanes", run.steps.len(), run.arrows.len(), run.lanes.len());
@@ -67,9 +61,6 @@ fn run(args: &Args) -> Result<Verdict> {
         let (from, to, without) = (args.from, args.to, args.without.clone());
         let frame = Frame { from, to, by_time: args.by_time, without, ..Frame::default() };
         write_file(path, &svg(&run, &look, &frame)?)?;
-    }
-    if let Some(path) = &args.shiviz {
-        write_file(path, &shiviz(&run))?;
     }
     Ok(Verdict::Holds)
 }

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 use rquickjs::{Context, Function, Runtime};
-use synod_picture::{Frame, Look, Run, clocks, data, page, read_lines, shiviz, svg};
+use synod_picture::{Frame, Look, Run, data, page, read_lines, svg};
+
+use crate::expected::Causes;
 use synod_raft_check::script;
 use synod_transport::trace::read;
 
@@ -55,7 +57,8 @@ fn a_picture_contains_every_lane_message_and_step_once() {
 #[test]
 fn the_page_computes_the_same_causes_as_the_library() {
     let run = run_of("figure_8");
-    let clocks = clocks(&run);
+    let causes = Causes::of(&run);
+    let pasts: Vec<_> = (0..run.steps.len()).map(|step| causes.past(step)).collect();
     let question = "run => { const { before } = Picture.clocks(run), all = []; \
                     for (let a = 0; a < run.count; a++) for (let b = 0; b < run.count; b++) all.push(before(a, b)); return all; }";
     let answers = ask(&run, question);
@@ -65,7 +68,7 @@ fn the_page_computes_the_same_causes_as_the_library() {
     for (at, answer) in answers.iter().enumerate() {
         assert_eq!(
             answer.as_bool().unwrap(),
-            clocks.before(at / count, at % count),
+            pasts[at % count].contains(&(at / count)),
             "{} before {}",
             at / count,
             at % count
@@ -103,34 +106,4 @@ fn pages_are_reproducible_and_their_data_cannot_end_the_script() {
         let own = if outside == "http://" { text.matches("http://www.w3.org/2000/svg").count() } else { 0 };
         assert_eq!(text.matches(outside).count(), own, "{outside}");
     }
-}
-
-#[test]
-fn shiviz_gets_a_line_with_a_vector_clock_for_each_step() {
-    let run = run_of("split_vote");
-    let text = shiviz(&run);
-    let mut lines = text.lines();
-    assert_eq!(lines.next(), Some(r"(?<date>\d+) (?<host>\S+) (?<clock>{.*?}) (?<event>.*)"));
-    assert_eq!(lines.next(), Some(""));
-    let clocks = clocks(&run);
-    let mut count = 0;
-    for (line, at) in lines.zip(0..) {
-        let (_, rest) = line.split_once(' ').unwrap();
-        let (host, rest) = rest.split_once(' ').unwrap();
-        let (clock, events) = rest.split_once("} ").unwrap();
-        let clock: serde_json::Map<String, serde_json::Value> =
-            serde_json::from_str(&format!("{clock}}}")).unwrap();
-        let step = &run.steps[at];
-        assert_eq!(host, run.lanes[step.lane].name.replace(' ', "-"));
-        // Its own entry counts the steps of its host.
-        let own = run.steps[..=at].iter().filter(|other| other.lane == step.lane).count();
-        assert_eq!(clock[host], own, "{line}");
-        for (lane, known) in clocks.of(at).iter().enumerate() {
-            let name = run.lanes[lane].name.replace(' ', "-");
-            assert_eq!(clock.get(&name).map_or(0, |it| it.as_u64().unwrap()), u64::from(*known), "{line}");
-        }
-        assert!(events.starts_with(step.cause()));
-        count += 1;
-    }
-    assert_eq!(count, run.steps.len());
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 use proptest::prelude::*;
-use synod_picture::{Look, clocks, data, page, processes_in, read_lines, shiviz};
+use synod_picture::{Look, data, page, processes_in, read_lines};
 use synod_transport::trace::{Line, Ndjson, Recorder as _, Value};
 
 const EVENTS: &[&str] = &[
@@ -122,10 +122,6 @@ proptest! {
             prop_assert!(serde_json::from_str::<serde_json::Value>(&data).is_ok());
             prop_assert_eq!(details.lines().count(), run.steps.len());
             prop_assert_eq!(page(&run, &Look::default()).matches("<script").count(), 4);
-            let text = shiviz(&run);
-            prop_assert!(text.lines().count() >= 2);
-            let clocks = clocks(&run);
-            prop_assert!((0..run.steps.len()).all(|step| !clocks.before(step, step)));
         }
     }
 
@@ -142,7 +138,7 @@ proptest! {
             prop_assert!(times.is_sorted());
             let forward = run.arrows.iter().filter_map(|arrow| Some((arrow.from.1?, arrow.to.1?)));
             prop_assert!(forward.clone().all(|(from, to)| from < run.steps.len() && to < run.steps.len()));
-            prop_assert!(!shiviz(&run).is_empty());
+            prop_assert!(!page(&run, &Look::default()).is_empty());
         }
     }
 }

@@ -3,11 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use synod_picture::{Clocks, Fate, LaneKind, Lasting, Run, WriteEnd, clocks, read_lines};
+use synod_picture::{Fate, LaneKind, Lasting, Run, WriteEnd, read_lines};
 use synod_raft_check::registry::Plant;
 use synod_raft_check::simulate_traced;
 use synod_sim::SharedBuffer;
 use synod_transport::trace::{Line, Value, read};
+
+use crate::expected::Causes;
 
 fn trace(seed: u64, nodes: u64, plant: Option<&str>) -> Vec<Line> {
     let out = SharedBuffer::default();
@@ -73,42 +75,6 @@ fn a_missing_sender_is_noticed() {
         .retain(|line| !(line.event.starts_with("Send") && line.peer == Some(to) && line.message == message));
     let run = read_lines(lines.clone(), "a simulation").unwrap();
     assert!(faults(&lines, &run).iter().any(|fault| fault.starts_with("without a sender")));
-}
-
-/// Every step that happened before this one. Follows the causes backwards, without vector clocks.
-fn past(run: &Run, step: usize) -> BTreeSet<usize> {
-    let (mut seen, mut open) = (BTreeSet::new(), vec![step]);
-    while let Some(at) = open.pop() {
-        let own = (0..at).rev().find(|before| run.steps[*before].lane == run.steps[at].lane);
-        let sent = run.arrows.iter().filter(|arrow| arrow.to.1 == Some(at)).filter_map(|arrow| arrow.from.1);
-        let linked = run.links.iter().filter(|(_, to)| *to == at).map(|(from, _)| *from);
-        for before in own.into_iter().chain(sent).chain(linked) {
-            if seen.insert(before) {
-                open.push(before);
-            }
-        }
-    }
-    seen
-}
-
-fn agrees(run: &Run, clocks: &Clocks) -> bool {
-    (0..run.steps.len()).step_by(7).all(|step| {
-        let past = past(run, step);
-        (0..run.steps.len()).all(|other| clocks.before(other, step) == past.contains(&other))
-    })
-}
-
-#[test]
-fn vector_clocks_agree_with_following_the_arrows() {
-    for seed in [3, 7] {
-        let lines = trace(seed, 3, None);
-        let run = read_lines(lines.into_iter().take(1500).collect(), "a simulation").unwrap();
-        assert!(agrees(&run, &clocks(&run)), "seed {seed}");
-        // They differ if a node receives nothing.
-        let mut less = run.clone();
-        less.arrows.retain(|arrow| arrow.to.0 != 1);
-        assert!(!agrees(&run, &clocks(&less)), "seed {seed}");
-    }
 }
 
 #[test]
@@ -180,13 +146,12 @@ fn completed_operations_went_through_a_node() {
     assert_eq!(run.operations.len(), count(&lines, |event| event == "Invoke"));
     let ended = run.operations.iter().filter(|operation| operation.to.is_some()).count();
     assert_eq!(ended, count(&lines, |event| event == "Complete"));
-    let clocks = clocks(&run);
+    let causes = Causes::of(&run);
     let done = run.operations.iter().filter(|operation| operation.status == "Done");
     for operation in done.clone() {
         // The call caused a step, and the step caused the answer.
-        let between = (operation.from..operation.to.unwrap())
-            .any(|step| clocks.before(operation.from, step) && clocks.before(step, operation.to.unwrap()));
-        assert!(between, "{operation:?}");
+        let (effects, causes) = (causes.future(operation.from), causes.past(operation.to.unwrap()));
+        assert!(!effects.is_disjoint(&causes), "{operation:?}");
     }
     assert!(done.count() > 10);
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | load | `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
 //! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, and `accidents` those that lose data or members |
-//! | result | `checks`, `report`, `plot` |
+//! | result | `checks`, `report` |
 
 mod accidents;
 mod args;
@@ -16,7 +16,6 @@ mod journal;
 mod kind;
 mod locks;
 mod nemesis;
-mod plot;
 mod report;
 mod scene;
 mod watches;

@@ -15,7 +15,6 @@ use super::args::{Args, name};
 use super::checks::Check;
 use super::journal::{Journal, group_of};
 use super::kind::Fault;
-use super::plot;
 
 /// How many problems of each check are printed.
 const MAX_PROBLEMS: usize = 5;
@@ -32,11 +31,8 @@ pub(super) struct Run<'a> {
 
 impl Run<'_> {
     pub(super) fn publish(&self, directory: &Path) -> Result<()> {
-        let (history, plot) = (directory.join("history.ndjson"), directory.join("plot.svg"));
+        let history = directory.join("history.ndjson");
         self.write_history(&history)?;
-        let title =
-            format!("Torture of {}, seed {}: {} faults", self.args.engine, self.args.seed, self.faults.len());
-        fs::write(&plot, plot::draw(&title, self.span, &self.journal.history, self.faults))?;
         for check in self.checks.iter().filter(|it| !it.problems.is_empty()) {
             println!("\n{}: {} problems", check.name, check.problems.len());
             check.problems.iter().take(MAX_PROBLEMS).for_each(|problem| println!("  {problem}"));
@@ -48,7 +44,7 @@ impl Run<'_> {
             println!("  {name:19}{:10}{evidence}", if problems.is_empty() { "holds" } else { "VIOLATED" });
         }
         println!("\n  {:19}{:.2} s", "checked in", self.checking.as_secs_f64());
-        println!("  {:19}{}\n  {:19}{}", "history", history.display(), "plot", plot.display());
+        println!("  {:19}{}", "history", history.display());
         Ok(())
     }
 
