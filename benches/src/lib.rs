@@ -22,7 +22,6 @@ pub mod measure;
 pub mod membership;
 #[cfg(feature = "network")]
 pub mod network;
-pub mod plot;
 #[cfg(feature = "raft")]
 pub mod raft;
 #[cfg(feature = "store")]

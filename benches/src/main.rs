@@ -1,15 +1,14 @@
 //! `cargo xtask bench`: builds and runs the benchmarks of each primitive, and prints their figures as tables.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::BufWriter;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Parser, ValueEnum};
-use synod_benches::figure::{Figure, parse, write_all};
+use synod_benches::figure::{parse, write_all};
 use synod_benches::measure::Effort;
-use synod_benches::plot::charts;
 use synod_benches::table::render;
 use xtask::cargo;
 
@@ -22,25 +21,16 @@ struct Args {
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Also draw bar charts into this directory, as SVG.
-    #[arg(long, value_name = "DIR")]
-    plots: Option<PathBuf>,
-    /// Take the figures from a file that `--json` has written, instead of measuring. May be repeated.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "json", "quick", "long", "instructions", "etcd"])]
-    from: Vec<PathBuf>,
     #[command(flatten)]
     effort: Effort,
     /// Also count instructions. Needs valgrind.
     #[arg(long)]
     instructions: bool,
-    /// Run `cargo bench` in the primitive's own package instead.
-    #[arg(long, conflicts_with_all = ["json", "plots", "from"])]
-    criterion: bool,
     /// The program `etcd`, which `cluster` and `locks` are compared with.
     #[arg(long, value_name = "FILE")]
     etcd: Option<String>,
     /// Only the rows of `cluster` whose name contains one of these, such as `puts/leader/64/`.
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "criterion"])]
+    #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
 }
 
@@ -83,26 +73,6 @@ impl Name {
             Self::Runtime => "runtime",
             Self::Transport => "transport",
             Self::Wal => "wal",
-        }
-    }
-
-    /// The package that has its criterion benchmarks.
-    const fn package(self) -> Option<&'static str> {
-        match self {
-            Self::Clock => Some("synod-clock"),
-            Self::Idgen => Some("synod-idgen"),
-            Self::Lease => Some("synod-lease"),
-            Self::Membership => Some("synod-membership"),
-            Self::Paxos => Some("synod-paxos"),
-            Self::Raft => Some("synod-raft"),
-            Self::Wal => Some("synod-wal"),
-            Self::Cluster
-            | Self::Groups
-            | Self::Large
-            | Self::Locks
-            | Self::Node
-            | Self::Runtime
-            | Self::Transport => None,
         }
     }
 
@@ -201,8 +171,7 @@ impl Name {
             Self::Paxos => vec![run("bench-raft", &["--paxos"]), run("bench-raft-allocations", &["--paxos"])],
             Self::Raft => {
                 let kept = Run { keep_memory: true, ..run("bench-raft", &["--memory-kept"]) };
-                let followers = run("bench-raft-followers", &[]);
-                vec![run("bench-raft", &[]), run("bench-raft-allocations", &[]), kept, followers]
+                vec![run("bench-raft", &[]), run("bench-raft-allocations", &[]), kept]
             }
             Self::Runtime => vec![run("bench-runtime", &[])],
             Self::Transport => vec![run("bench-transport", &[])],
@@ -230,12 +199,7 @@ struct Run<'a> {
 }
 
 fn main() -> Result<()> {
-    let args = Args::parse();
-    if args.criterion {
-        return criterion(&args);
-    }
-    let figures = if args.from.is_empty() { measure(&args)? } else { load(&args.from)? };
-    args.plots.as_deref().map_or(Ok(()), |dir| plot(&figures, dir))
+    measure(&Args::parse())
 }
 
 /// The chosen primitive, or all that need no more than a Rust and a C compiler.
@@ -246,11 +210,10 @@ fn names(args: &Args) -> Vec<Name> {
 }
 
 /// Runs the benchmarks and prints their tables.
-fn measure(args: &Args) -> Result<Vec<Figure>> {
+fn measure(args: &Args) -> Result<()> {
     let create =
         |path: &PathBuf| File::create(path).with_context(|| format!("can't create {}", path.display()));
     let mut json = args.json.as_ref().map(create).transpose()?.map(BufWriter::new);
-    let mut all = Vec::new();
     for name in names(args) {
         let mut figures = Vec::new();
         for run in name.runs(args) {
@@ -263,31 +226,6 @@ fn measure(args: &Args) -> Result<Vec<Figure>> {
             figures.extend(new);
         }
         println!("{}\n{}", name.description(), render(&figures));
-        all.extend(figures);
-    }
-    Ok(all)
-}
-
-/// Reads saved figures and prints their tables.
-fn load(files: &[PathBuf]) -> Result<Vec<Figure>> {
-    let mut figures = Vec::new();
-    for file in files {
-        let text = fs::read_to_string(file).with_context(|| format!("can't read {}", file.display()))?;
-        let saved =
-            parse(&text).with_context(|| format!("{} was not written by `--json`", file.display()))?;
-        ensure!(!saved.is_empty(), "{} contains no figures", file.display());
-        figures.extend(saved);
-    }
-    println!("{}", render(&figures));
-    Ok(figures)
-}
-
-fn plot(figures: &[Figure], dir: &Path) -> Result<()> {
-    fs::create_dir_all(dir).with_context(|| format!("can't create {}", dir.display()))?;
-    for (name, svg) in charts(figures)? {
-        let path = dir.join(name);
-        fs::write(&path, svg).with_context(|| format!("can't write {}", path.display()))?;
-        eprintln!("wrote {}", path.display());
     }
     Ok(())
 }
@@ -310,21 +248,4 @@ fn output(run: &Run<'_>) -> Result<String> {
     let output = command.output().context("can't start cargo")?;
     ensure!(output.status.success(), "{binary} failed: {}", output.status);
     String::from_utf8(output.stdout).with_context(|| format!("unexpected output of {binary}"))
-}
-
-fn criterion(args: &Args) -> Result<()> {
-    let packages: Vec<_> = names(args).into_iter().filter_map(Name::package).collect();
-    if packages.is_empty() {
-        eprintln!("there is no criterion benchmark for this");
-    }
-    for package in packages {
-        let mut command = cargo();
-        command.args(["bench", "--package", package]);
-        if args.effort.quick {
-            command.args(["--", "--quick"]);
-        }
-        let status = command.status().context("can't start cargo")?;
-        ensure!(status.success(), "the benchmarks of {package} failed: {status}");
-    }
-    Ok(())
 }

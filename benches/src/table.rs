@@ -16,14 +16,14 @@ pub fn render(figures: &[Figure]) -> String {
 }
 
 /// The figures of one benchmark with one set of parameters.
-pub(crate) struct Table<'a> {
-    pub(crate) bench: &'a str,
-    pub(crate) parameters: &'a Parameters,
-    pub(crate) figures: Vec<&'a Figure>,
+struct Table<'a> {
+    bench: &'a str,
+    parameters: &'a Parameters,
+    figures: Vec<&'a Figure>,
 }
 
 /// Groups the figures, in order of appearance.
-pub(crate) fn tables(figures: &[Figure]) -> Vec<Table<'_>> {
+fn tables(figures: &[Figure]) -> Vec<Table<'_>> {
     let mut tables: Vec<Table<'_>> = Vec::new();
     for figure in figures {
         let (bench, parameters) = (figure.bench.as_str(), &figure.parameters);
@@ -35,7 +35,7 @@ pub(crate) fn tables(figures: &[Figure]) -> Vec<Table<'_>> {
     tables
 }
 
-pub(crate) fn describe(parameters: &Parameters) -> String {
+fn describe(parameters: &Parameters) -> String {
     let named: Vec<String> = parameters.iter().map(|(name, value)| format!("{name} {value}")).collect();
     named.join(", ")
 }
@@ -82,12 +82,12 @@ fn cells(figures: &[&Figure]) -> Vec<Vec<String>> {
     rows
 }
 
-pub(crate) fn column(figure: &Figure) -> String {
+fn column(figure: &Figure) -> String {
     format!("{} [{}]", figure.metric, figure.unit)
 }
 
 /// About three significant digits.
-pub(crate) fn short(value: f64) -> String {
+fn short(value: f64) -> String {
     match value.abs() {
         it if it >= 100.0 => format!("{value:.0}"),
         it if it >= 10.0 => format!("{value:.1}"),

@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Parser;
-use synod_benches::plot::{self, Bar, Colour, Panel};
 use synod_membership::quorum::{Analysis, Expression, Flexible};
 use synod_paxos::log::MultiPaxos;
 use synod_transport::host::Host;
@@ -26,7 +25,7 @@ use synod_transport::time::Instant;
 #[derive(Parser)]
 #[command(name = "cargo xtask sim quorums", bin_name = "cargo xtask sim quorums")]
 struct Options {
-    /// Where to write the report and its chart.
+    /// Where to write the report.
     #[arg(long, value_name = "FOLDER", default_value = "docs/reports")]
     folder: PathBuf,
 }
@@ -54,13 +53,9 @@ fn delay(from: NodeId, to: NodeId, rng: &mut Rng) -> Duration {
 }
 
 fn main() -> Result<()> {
-    let folder = Options::parse().folder;
-    let choices = choices()?;
-    for (name, content) in [("quorums.svg", chart(&choices)?), ("quorums.md", report(&choices))] {
-        let path = folder.join(name);
-        fs::write(&path, content).with_context(|| format!("can't write {}", path.display()))?;
-        println!("wrote {}", path.display());
-    }
+    let path = Options::parse().folder.join("quorums.md");
+    fs::write(&path, report(&choices()?)).with_context(|| format!("can't write {}", path.display()))?;
+    println!("wrote {}", path.display());
     Ok(())
 }
 
@@ -265,22 +260,6 @@ fn percentile(values: &[f64], percent: usize) -> f64 {
     sorted.get(sorted.len() * percent / 100).copied().unwrap_or_default()
 }
 
-/// Draws the times with a bar for each zone that the leader can be in.
-fn chart(choices: &[Choice]) -> Result<String> {
-    let panel = |title: &str, pick: fn(&Times) -> &[f64]| {
-        let mut bars = Vec::new();
-        for choice in choices {
-            for ((times, zone), colour) in choice.times.iter().zip('A'..).zip(Colour::ALL) {
-                let name = format!("{}, leader in {zone}", choice.name);
-                bars.push(Bar { name, value: percentile(pick(times), 50), colour });
-            }
-        }
-        Panel { title: title.to_owned(), metric: "median [ms]".to_owned(), bars }
-    };
-    let panels = [panel("write", |it| &it.writes), panel("promises for a new leader", |it| &it.promises)];
-    plot::bars("Quorums for nine nodes in three zones", &panels)
-}
-
 fn report(choices: &[Choice]) -> String {
     let mut out = String::from(INTRODUCTION);
     for Choice { name, writes, elections, load, may_fail, .. } in choices {
@@ -316,8 +295,6 @@ Read this if you build your own node from `synod-paxos`, and its members never c
   can be elected while two nodes of the same zone are down, and if the leader's zone is destroyed, the latest writes can be lost.
 - **Choose where the leader is.** Here, zone C is far away, so a leader there needs twice as long to reach the other zones. Give the
   nodes of such a zone an `election_delay`, so that they only lead if no other node can.
-
-![How long writes and elections take](quorums.svg)
 
 | | a write needs | an election needs | load | may fail |
 |---|---|---|---:|---|

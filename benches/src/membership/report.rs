@@ -13,7 +13,6 @@ use super::ours::Ours;
 use super::peer_foca::Peer;
 use super::scenarios::{Crash, Trouble, crashes, settled, slow_members, start};
 use crate::measure::number;
-use crate::plot::{Chart, Line};
 
 /// Simulates groups that watch each other, and compares them with our targets. The same seeds give the same figures.
 #[derive(Parser, Debug)]
@@ -22,7 +21,7 @@ pub struct Options {
     /// Only small groups and few runs, and no report.
     #[arg(long)]
     pub quick: bool,
-    /// Where to write the report and its charts.
+    /// Where to write the report.
     #[arg(long, value_name = "FOLDER", default_value = "docs/reports")]
     pub folder: PathBuf,
 }
@@ -41,8 +40,6 @@ struct Target {
 struct Section {
     targets: Vec<Target>,
     text: String,
-    /// Names and contents of files.
-    charts: Vec<(&'static str, String)>,
 }
 
 /// Measures everything. Returns whether all targets are met.
@@ -65,9 +62,6 @@ pub fn run(options: &Options) -> Result<bool> {
         let mut report = format!("{INTRODUCTION}{table}");
         for section in &sections {
             let _ = write!(report, "\n{}", section.text);
-            for (name, svg) in &section.charts {
-                fs::write(options.folder.join(name), svg).with_context(|| format!("can't write {name}"))?;
-            }
         }
         let path = options.folder.join("membership.md");
         fs::write(&path, report).with_context(|| format!("can't write {}", path.display()))?;
@@ -96,18 +90,18 @@ fn detection(is_quick: bool) -> Result<Section> {
     let sizes: &[u64] = if is_quick { &[8, 64] } else { &[8, 16, 32, 64, 125, 250, 500, 1000] };
     // Small groups are quick to simulate.
     let count = |nodes: u64| if is_quick { 500 } else { (40_000 / nodes).clamp(400, 2000) };
-    let (mut noticed, mut known, mut peer, mut messages) = (vec![], vec![], vec![], vec![]);
+    let (mut noticed, mut messages) = (vec![], vec![]);
     let mean = |crashes: &[Crash], pick: fn(&Crash) -> f64| {
         crashes.iter().map(pick).sum::<f64>() / number(crashes.len() as u64)
     };
     for nodes in sizes {
         let ours = many_crashes::<Ours<true>>(*nodes, count(*nodes))?;
         noticed.push(mean(&ours, |it| it.noticed));
-        known.push(mean(&ours, |it| it.known));
-        peer.push(mean(&many_crashes::<Peer>(*nodes, count(*nodes) / 10)?, |it| it.known));
+        let peer = many_crashes::<Peer>(*nodes, count(*nodes) / 10)?;
+        let [ours, peer] = [ours, peer].map(|crashes| mean(&crashes, |it| it.known));
+        eprintln!("{nodes} members all know of a crash after {ours:.1} s, or {peer:.1} s with foca");
         messages.push(quiet_messages(*nodes)?);
     }
-    let labels: Vec<String> = sizes.iter().map(ToString::to_string).collect();
     let is_near = |values: &[f64], goal: f64, most: f64| values.iter().all(|it| (it - goal).abs() <= most);
     let targets = vec![
         Target {
@@ -127,30 +121,14 @@ fn detection(is_quick: bool) -> Result<Section> {
             is_met: is_near(&messages, 2.0, 0.05),
         },
     ];
-    let flat = |value| vec![value; sizes.len()];
-    let chart = |title, lines: &[Line<'_>]| Chart { title, x: "members", labels: &labels, lines }.svg();
-    let first = chart(
-        "Periods until a crash is noticed",
-        &[line("synod", noticed), dashed("SWIM, in theory: 1.58", flat(1.58))],
-    )?;
-    let all =
-        chart("Seconds until everybody knows of a crash", &[line("synod", known), line("foca 2.0", peer)])?;
-    Ok(Section {
-        targets,
-        text: DETECTION.into(),
-        charts: vec![("membership-noticed.svg", first), ("membership-known.svg", all)],
-    })
+    Ok(Section { targets, text: DETECTION.into() })
 }
 
 const DETECTION: &str = "## Crashes
 
 Each member probes one peer per period, so the time until a crash is first detected doesn't depend on the size of the group.
 
-![Periods until a crash is noticed](membership-noticed.svg)
-
 The suspect then has time to refute, and more of it in a larger group, where gossip takes longer.
-
-![Seconds until everybody knows of a crash](membership-known.svg)
 ";
 
 /// Spreads the crashes over several groups, so that no group loses many members.
@@ -195,19 +173,7 @@ fn trouble(is_quick: bool) -> Result<Section> {
         let [plain, ours, foca] = [plain, ours, foca].map(|it| it.wrong_verdicts);
         let _ = writeln!(text, "| {pause} | {slow} | {plain} | {ours} | {foca} |");
     }
-    let labels: Vec<String> = pauses.iter().map(ToString::to_string).collect();
-    let wrong = |pick: fn(&Comparison) -> Trouble| {
-        let sum = |pause| all.iter().filter(|it| it.pause == pause).map(|it| pick(it).wrong_verdicts).sum();
-        pauses.iter().map(|pause| number(sum(*pause)) / number(GROUP)).collect()
-    };
-    let lines = [
-        line("synod", wrong(|it| it.ours)),
-        line("synod, as plain SWIM", wrong(|it| it.plain)),
-        line("foca 2.0", wrong(|it| it.foca)),
-    ];
-    let title = "How often a node declares healthy members dead while others are slow";
-    let chart = Chart { title, x: "length of each pause [s]", labels: &labels, lines: &lines }.svg()?;
-    Ok(Section { targets: trouble_targets(&all), text, charts: vec![("membership-slow.svg", chart)] })
+    Ok(Section { targets: trouble_targets(&all), text })
 }
 
 /// Runs groups with different seeds.
@@ -255,8 +221,6 @@ declares a healthy member dead. Plain SWIM is our own code without Lifeguard, wi
 group believes a slow member's false positives. `foca` has no Lifeguard either, but ignores members that it considers dead.
 The table adds up the verdicts of all nodes.
 
-![How often a node declares healthy members dead while others are slow](membership-slow.svg)
-
 | pause [s] | slow members | plain SWIM | ours | foca |
 |---:|---:|---:|---:|---:|
 ";
@@ -265,20 +229,18 @@ fn joining(is_quick: bool) -> Result<Section> {
     let sizes: &[u64] = if is_quick { &[100, 300] } else { &[125, 250, 500, 1000, 2000] };
     let most = sizes.last().copied().unwrap_or_default();
     let mut text = String::from(JOINING);
-    let (mut ours, mut peers) = (Vec::new(), Vec::new());
+    let mut seconds = 0.0;
     for nodes in sizes {
         let one = start::<Ours<true>>(*nodes, 1)?;
         let _ = write!(text, "| {nodes} | {:.1} | {:.1} |", one.seconds, one.seed_megabytes);
-        ours.push(one.seconds);
+        seconds = one.seconds;
         if *nodes <= MOST_PEERS {
             let other = start::<Peer>(*nodes, 1)?;
             let _ = writeln!(text, " {:.1} | {:.1} |", other.seconds, other.seed_megabytes);
-            peers.push(other.seconds);
         } else {
             text.push_str(" | |\n");
         }
     }
-    let seconds = ours.last().copied().unwrap_or_default();
     let target = Target {
         what: format!("{most} nodes join through one seed [s]"),
         published: "memberlist: 95, Rapid: 41 to 48",
@@ -287,17 +249,7 @@ fn joining(is_quick: bool) -> Result<Section> {
         target: "at most 41",
         is_met: seconds <= 41.0,
     };
-    let labels: Vec<String> = sizes.iter().map(ToString::to_string).collect();
-    let title = "Seconds until all nodes of a new group know each other";
-    let flat = |value| vec![value; sizes.len()];
-    let lines = [
-        line("synod", ours),
-        line("foca 2.0", peers),
-        dashed("Rapid, 2000 nodes: 41", flat(41.0)),
-        dashed("memberlist, 2000 nodes: 95", flat(95.0)),
-    ];
-    let chart = Chart { title, x: "members", labels: &labels, lines: &lines }.svg()?;
-    Ok(Section { targets: vec![target], text, charts: vec![("membership-join.svg", chart)] })
+    Ok(Section { targets: vec![target], text })
 }
 
 /// The largest group of `foca` that is started here.
@@ -311,19 +263,9 @@ takes minutes of CPU time.
 The seed sends each new node the list of all members. Its traffic therefore grows with the square of the
 group's size. No message is lost in this simulation.
 
-![Seconds until all nodes of a new group know each other](membership-join.svg)
-
 | members | ours [s] | sent and received by the seed [MB] | foca [s] | sent and received by the seed [MB] |
 |---:|---:|---:|---:|---:|
 ";
-
-fn line(name: &str, values: Vec<f64>) -> Line<'_> {
-    Line { name, values, is_dashed: false }
-}
-
-fn dashed(name: &str, values: Vec<f64>) -> Line<'_> {
-    Line { name, values, is_dashed: true }
-}
 
 fn span(sizes: &[u64]) -> String {
     let (first, last) = (sizes.first(), sizes.last());
