@@ -2,7 +2,6 @@
 #![cfg(feature = "lease")]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,9 +17,7 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-fn free_address() -> String {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().to_string()
-}
+use crate::support::{free_address, voters};
 
 type LockNode = Node<Replica<LockTable>>;
 
@@ -35,15 +32,12 @@ async fn node(folder: &TempDir, address: &str, start: Start) -> LockNode {
 
 /// Three nodes. The first one leads.
 async fn cluster(folder: &TempDir) -> Vec<LockNode> {
-    let seed = free_address();
+    let seed = free_address().to_string();
     let mut nodes = vec![node(folder, &seed, Start::Found).await];
     for _ in 0..2 {
-        nodes.push(node(folder, &free_address(), Start::join([&seed])).await);
+        nodes.push(node(folder, &free_address().to_string(), Start::join([&seed])).await);
     }
-    let voters = |members: &synod::membership::configuration::Configuration| {
-        members.iter().filter(|(id, _)| members.votes(*id)).count()
-    };
-    nodes[0].wait_for_members(|members| voters(members) == 3).await;
+    voters(&nodes[0], 3).await;
     nodes
 }
 
@@ -232,7 +226,7 @@ async fn a_folder_can_be_used_again_at_once() {
 async fn clients_cannot_harm_each_other() {
     type Command = <LockTable as App>::Command;
 
-    let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+    let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
     let node = node(&folder, &address, Start::Found).await;
     // If a client could do this, no lease would ever end.
     let forged = Command::Maintain(Upkeep::Lead { grantor: u64::MAX });
@@ -253,7 +247,7 @@ async fn clients_cannot_harm_each_other() {
 
 #[test]
 fn locks_survive_the_runtime_that_used_them_first() {
-    let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+    let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
     let runtime = || tokio::runtime::Runtime::new().unwrap();
     let service = runtime();
     let node = service.block_on(node(&folder, &address, Start::Found));
@@ -324,7 +318,7 @@ async fn a_released_lock_is_not_held_in_one_process() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_lock_is_not_held_in_a_cluster() {
-    let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+    let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
     let node = node(&folder, &address, Start::Found).await;
     check_that_released_locks_are_not_held(Locks::connect([&address])).await;
     node.stop().await;
@@ -364,7 +358,7 @@ fn the_first_lock_after_a_crash_has_a_fresh_lease() {
 /// The host sleeps for longer than a term while its request is pending.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_grant_that_arrives_late_has_a_fresh_lease() {
-    let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+    let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
     let node = node(&folder, &address, Start::Found).await;
     let first = node.locks().lock("a").await.unwrap();
     let asleep = Arc::new(AtomicU64::new(0));
@@ -388,7 +382,7 @@ async fn a_grant_that_arrives_late_has_a_fresh_lease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_with_a_short_term_keeps_its_place() {
     let folder = tempfile::tempdir().unwrap();
-    let opening = Locks::open(folder.path()).listen(free_address()).options(|options| {
+    let opening = Locks::open(folder.path()).listen(free_address().to_string()).options(|options| {
         options.consensus.election_timeout = Duration::from_millis(110);
         options.consensus.heartbeat_interval = Duration::from_millis(10);
     });

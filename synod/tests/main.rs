@@ -10,5 +10,8 @@ mod lock_example;
 mod locks;
 mod members;
 mod node;
+mod observe;
 mod open;
 mod registers;
+mod support;
+mod upgrade;

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
 
 use std::io::Read;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -11,6 +11,8 @@ use synod::transport::log::Entry;
 use synod::transport::service::Frozen;
 use synod::transport::store::StoreError;
 use synod::{Consistency, Folder, Node, NodeOptions, Service, StartError};
+
+use crate::support::free_address;
 
 /// Counts commands.
 #[derive(Default, Clone)]
@@ -36,10 +38,6 @@ impl Service for Counter {
         self.0 = u64::from_le_bytes(count);
         Ok(())
     }
-}
-
-fn free_address() -> SocketAddr {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
 async fn start(folder: Folder, change: impl FnOnce(&mut NodeOptions)) -> Node<Counter> {

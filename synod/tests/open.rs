@@ -15,25 +15,7 @@ use synod::{
 };
 use tokio::time::timeout;
 
-/// Adds numbers up.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sum(u64);
-
-impl App for Sum {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, add: u64, _index: u64) -> u64 {
-        self.0 += add;
-        self.0
-    }
-
-    fn query(&self, _question: u64) -> Option<u64> {
-        Some(self.0)
-    }
-}
-
-type SumNode = Node<Replica<Sum>>;
+use crate::support::{Sum, SumNode};
 
 fn quick(options: &mut NodeOptions) {
     options.consensus.election_timeout = Duration::from_millis(200);

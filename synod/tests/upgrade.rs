@@ -17,9 +17,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::service::from_snapshot;
 use synod::{Admin, App, Node, Start, connect};
-use tokio::process::{Child, Command as Process};
+use tokio::process::Child;
 use tokio::sync::watch;
 
+use crate::support::{rerun, role};
+
+const NAME: &str = "upgrade::nodes_are_killed_and_upgraded_under_load";
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A node takes a snapshot after this many commands, and each phase of the test has twice as many.
 const SNAPSHOT_EVERY: u64 = 25;
@@ -79,13 +82,11 @@ impl App for New {
     }
 }
 
-#[tokio::main]
-async fn main() {
-    let arguments: Vec<String> = std::env::args().collect();
-    match arguments.iter().map(String::as_str).collect::<Vec<_>>()[1..] {
-        ["--node", "old", data, address, first] => serve::<Old>(data, address, first).await,
-        ["--node", "new", data, address, first] => serve::<New>(data, address, first).await,
-        _ if arguments.iter().any(|argument| argument == "--list") => {}
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_are_killed_and_upgraded_under_load() {
+    match role().unwrap_or_default().lines().collect::<Vec<_>>()[..] {
+        ["old", data, address, first] => serve::<Old>(data, address, first).await,
+        ["new", data, address, first] => serve::<New>(data, address, first).await,
         _ => tokio::time::timeout(5 * PATIENCE, run()).await.expect("it ends"),
     }
 }
@@ -107,9 +108,9 @@ async fn serve<A: App + Default>(data: &str, address: &str, first: &str) {
 }
 
 fn start(version: &str, data: &Path, addresses: &[String], at: usize) -> Child {
-    let mut process = Process::new(std::env::current_exe().unwrap());
-    process.args(["--node", version]).arg(data.join(at.to_string())).args([&addresses[at], &addresses[0]]);
-    process.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap()
+    let role =
+        [version, data.join(at.to_string()).to_str().unwrap(), &addresses[at], &addresses[0]].join("\n");
+    rerun(NAME, &role).stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap()
 }
 
 async fn kill(node: &mut Child) {

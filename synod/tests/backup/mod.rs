@@ -18,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use synod::backup::{BackupError, DirectoryInfo, Inspection, inspect};
 use synod::{App, Consistency, Node, NodeBuilder, Recovered, Replica, Start, Storage};
 
+use crate::support::{soon, voters};
+
 /// Appends texts, and replies with the log index.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct List(Vec<String>);
@@ -47,19 +49,6 @@ async fn start(storage: impl Into<Storage>, start: Start) -> ListNode {
 
 fn join<A: App>(node: &Node<Replica<A>>) -> Start {
     Start::join([node.address().to_string()])
-}
-
-async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(90), future).await.unwrap()
-}
-
-async fn voters<A: App>(node: &Node<Replica<A>>, count: usize) {
-    soon(
-        node.wait_for_members(|it| {
-            !it.is_joint() && it.iter().filter(|(id, _)| it.votes(*id)).count() == count
-        }),
-    )
-    .await;
 }
 
 async fn texts(node: &ListNode) -> Vec<String> {

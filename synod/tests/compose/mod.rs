@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use synod::testing::Cluster;
 use synod::{App, Node, NodeOptions, Protocol, Queries, Query, Replica};
 
+use crate::support::{soon, voters};
+
 /// Appends numbers, and replies with the new length.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct List(Vec<u64>);
@@ -95,19 +97,6 @@ const PROTOCOLS: &[Protocol] = &[
 async fn cluster_of<A: App + Default>(nodes: usize, protocol: Protocol) -> Cluster<A> {
     let build = move |storage| Node::builder(storage, A::default()).options(|it| it.protocol = protocol);
     Cluster::start_with(nodes, build).await.unwrap()
-}
-
-async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(90), future).await.unwrap()
-}
-
-async fn voters(node: &ListNode, count: usize) {
-    soon(
-        node.wait_for_members(|it| {
-            !it.is_joint() && it.iter().filter(|(id, _)| it.votes(*id)).count() == count
-        }),
-    )
-    .await;
 }
 
 /// Lets paused time pass, and checks that the future doesn't end meanwhile.

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use super::lost::copy;
 use super::{Sum, soon};
+use crate::support::pass;
 
 type SumNode = Node<Replica<Sum>>;
 
@@ -25,11 +26,6 @@ struct Site {
 
 fn address(host: usize) -> String {
     format!("127.0.0.1:{}", 7000 + host)
-}
-
-/// Lets virtual time pass.
-async fn pass(seconds: u64) {
-    tokio::time::timeout(Duration::from_secs(seconds), std::future::pending::<()>()).await.unwrap_err();
 }
 
 impl Site {
@@ -67,7 +63,7 @@ impl Site {
 
 /// All nodes run at their addresses, know that of each other, and serve.
 async fn assert_healthy(nodes: &[SumNode]) {
-    pass(15).await;
+    pass(Duration::from_secs(15)).await;
     for node in nodes {
         soon(node.call(&1)).await.unwrap();
         let gossip = node.gossip().unwrap();
@@ -127,7 +123,7 @@ async fn a_copy_waits_out_a_brief_partition_of_the_original() {
         site.hosts[one].cut(&site.hosts[other]);
     }
     let (error, ()) = tokio::join!(site.refusal("copy", 3), async {
-        pass(4).await;
+        pass(Duration::from_secs(4)).await;
         site.hosts[0].heal();
     });
     assert!(error.contains(&address(0)), "{error}");
@@ -165,7 +161,7 @@ async fn a_node_moves_and_its_old_directory_is_refused() {
 async fn a_node_returns_elsewhere_while_its_old_connections_are_half_open() {
     let (site, mut nodes) = Site::start(Protocol::Raft, 3).await;
     site.hosts[0].isolate();
-    pass(6).await;
+    pass(Duration::from_secs(6)).await;
     site.copy(0, "moved");
     let old = std::mem::replace(&mut nodes[0], site.restart("moved", 3).await.unwrap());
     assert_eq!(soon(nodes[0].call(&1)).await, Ok(2));

@@ -8,13 +8,12 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use synod::{Client, MemoryStorage, Remote, Start, Stream};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::process::Command;
 
 use super::wire::{Raw, with_bytes};
 use super::{Padding, Sum, Total, builder, soon};
+use crate::support::{rerun, role};
 
 const NAME: &str = "deploy::memory::a_node_under_a_memory_cap_survives_ten_times_each_limit";
-const IS_NODE: &str = "TEST_RUNS_THE_NODE";
 const LIMIT: usize = 48;
 /// The thread that encodes snapshots reserves 256 MiB of it.
 const CAP: u64 = 448 << 20;
@@ -23,15 +22,10 @@ const PADDING: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffsynod\x03\xff\x
 
 #[tokio::test]
 async fn a_node_under_a_memory_cap_survives_ten_times_each_limit() {
-    if std::env::var_os(IS_NODE).is_some() {
+    if role().is_some() {
         return run_node().await;
     }
-    let mut node = Command::new(std::env::current_exe().unwrap());
-    node.args(["--exact", NAME, "--nocapture"])
-        .env(IS_NODE, "1")
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped());
-    let mut node = node.kill_on_drop(true).spawn().unwrap();
+    let mut node = rerun(NAME, "node").stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut output = BufReader::new(node.stderr.take().unwrap()).lines();
     let address: SocketAddr = soon(output.next_line()).await.unwrap().unwrap().parse().unwrap();
     let healthy: Client<Sum> = Remote::connect([address.to_string()]).client().with_timeout(super::FOREVER);

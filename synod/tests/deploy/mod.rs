@@ -17,60 +17,12 @@ mod wire;
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use synod::{App, MemoryStorage, Node, NodeBuilder, Queries, Query, Replica};
+use synod::{MemoryStorage, Node, NodeBuilder};
 
-/// Adds numbers, and replies with the sum.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sum(u64);
-
-type SumNode = Node<Replica<Sum>>;
-
-impl App for Sum {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, number: u64, _index: u64) -> u64 {
-        self.0 += number;
-        self.0
-    }
-
-    fn queries(queries: &mut Queries<Self>) {
-        queries.add::<Total>().add::<Padding>();
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-struct Total;
-
-impl Query<Sum> for Total {
-    const NAME: &str = "total";
-    type Reply = u64;
-
-    fn run(self, sum: &Sum) -> u64 {
-        sum.0
-    }
-}
-
-/// Replies with this many bytes.
-#[derive(Serialize, Deserialize)]
-struct Padding(usize);
-
-impl Query<Sum> for Padding {
-    const NAME: &str = "padding";
-    type Reply = String;
-
-    fn run(self, _: &Sum) -> String {
-        " ".repeat(self.0)
-    }
-}
+use crate::support::{Padding, Sum, SumNode, Total, soon};
 
 fn builder(storage: &MemoryStorage) -> NodeBuilder<Sum> {
     Node::builder(storage.clone(), Sum::default()).listen("127.0.0.1:0")
-}
-
-async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(90), future).await.unwrap()
 }
 
 /// The future must end long before a client's timeout of an hour would.

@@ -7,7 +7,7 @@ use synod::http::router;
 use synod::testing::Cluster;
 use tokio::time::Instant;
 
-use crate::{Sum, get, pass};
+use super::{Sum, get, pass};
 
 fn answer(status: u16, body: &str) -> (u16, String) {
     (status, format!("{body}\n"))

@@ -8,7 +8,7 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use synod::testing::Cluster;
 use synod::{Node, Protocol};
 
-use crate::{Sum, pass, value};
+use super::{Sum, pass, value};
 
 /// Long enough for an election and a sample.
 const SETTLE: Duration = Duration::from_secs(10);

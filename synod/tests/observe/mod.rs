@@ -8,35 +8,16 @@
 
 mod checks;
 mod measurements;
+mod own_recorder;
 mod server;
-
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use serde::{Deserialize, Serialize};
-use synod::App;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sum(u64);
-
-impl App for Sum {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, number: u64, _index: u64) -> u64 {
-        self.0 += number;
-        self.0
-    }
-}
-
-/// Advances paused time.
-async fn pass(time: Duration) {
-    tokio::time::timeout(time, std::future::pending::<()>()).await.unwrap_err();
-}
+use crate::support::{Sum, pass};
 
 /// The status and the body, without a socket.
 async fn get(router: &Router, path: &str) -> (u16, String) {

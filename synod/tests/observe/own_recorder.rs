@@ -1,35 +1,34 @@
-//! A process with a global recorder of its own. That can't be undone, so this is a program of its own.
-#![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
+//! A process with a global recorder of its own.
 
-use axum::body::{Body, to_bytes};
-use axum::http::Request;
 use axum::{Router, routing};
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use synod::LockTable;
 use synod::testing::Cluster;
 
-async fn get(router: Router, path: &str) -> String {
-    let request = Request::get(path).body(Body::empty()).unwrap();
-    let (head, body) = TowerToHyperService::new(router).call(request).await.unwrap().into_parts();
-    format!(
-        "{} {}",
-        head.status.as_u16(),
-        String::from_utf8_lossy(&to_bytes(body, usize::MAX).await.unwrap())
-    )
+use super::get;
+use crate::support::{rerun, role};
+
+const NAME: &str = "observe::own_recorder::the_recorder_of_the_application_gets_the_metrics";
+
+/// A global recorder can't be removed, so the test needs a process of its own.
+#[test]
+fn the_recorder_of_the_application_gets_the_metrics() {
+    if role().is_some() {
+        return check();
+    }
+    let output = rerun(NAME, "application").into_std().output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_recorder_of_the_application_gets_the_metrics() {
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn check() {
     let own = PrometheusBuilder::new().install_recorder().unwrap();
     let cluster = Cluster::start(1, LockTable::default).await.unwrap();
     let router = synod::http::router(cluster.node(0));
-    assert!(
-        get(router.clone(), "/metrics").await.starts_with("404 this process has its own metrics recorder")
-    );
+    let (status, body) = get(&router, "/metrics").await;
+    assert!(status == 404 && body.starts_with("this process has its own metrics recorder"), "{body}");
     let router =
         Router::new().route("/metrics", routing::get(async move || own.render())).fallback_service(router);
-    assert!(get(router.clone(), "/metrics").await.contains("# HELP synod_is_leader"));
-    assert_eq!(get(router, "/readyz").await, "200 ok\n");
+    assert!(get(&router, "/metrics").await.1.contains("# HELP synod_is_leader"));
+    assert_eq!(get(&router, "/readyz").await, (200, "ok\n".to_owned()));
 }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, interval, timeout};
 
-use crate::{Sum, value};
+use super::{Sum, value};
 
 async fn start(storage: impl Into<Storage>) -> (Node<Replica<Sum>>, SocketAddr) {
     let node = Node::builder(storage, Sum(0)).listen("127.0.0.1:0").start(Start::Found).await.unwrap();
