@@ -19,7 +19,6 @@
 //! - S28: after a partial network failure, no node can lead, or leaders keep replacing each other (OmniPaxos paper). See
 //!   `scripts/quorum_loss.txt`, `scripts/constrained_election.txt`, `scripts/chained.txt`,
 //!   `clusters_with_broken_links_recover_within_four_election_timeouts`.
-#![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,5 +1,4 @@
 //! Multi-Paxos on `synod-node`, in virtual time: how proposals end, and elections that the caller starts.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 mod registers;
 mod timed;

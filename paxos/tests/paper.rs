@@ -14,7 +14,6 @@
 //! - S9: quorums without a common node. See `quorums_without_a_common_acceptor_are_refused`.
 //! - S10: Raft uses quorums with which a term could have two leaders. `two_winners_of_a_round_choose_one_value` shows
 //!   that Paxos can use them. See also `quorums_that_could_elect_two_leaders_are_rejected` in `synod-raft`.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use synod_membership::quorum::{Expression, Flexible};
 use synod_paxos::single::{Acceptor, Choice, Learner, Promise, Proposal, Proposer, Rejected, choose};

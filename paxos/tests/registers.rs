@@ -15,7 +15,6 @@
 //! - S25: a checker accepts a cluster that is known to be broken (gryadka). See `paxos_s25_*`.
 //! - S26: a change that may have taken effect is repeated (scylladb 25602). See `paxos_s21_s26_*`, the fault
 //!   `repeat-change`.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,6 +1,5 @@
 //! `examples/lock.rs` as a real process: nothing that its command starts runs on without the lock.
 #![cfg(all(feature = "lease", target_os = "linux"))]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
 use std::path::PathBuf;
 use std::process::Stdio;

@@ -1,6 +1,5 @@
 //! Locks in one process, and in a cluster of real nodes.
 #![cfg(feature = "lease")]
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! Real instances on this computer.
 #![cfg(feature = "membership")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)] // a test
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Nodes that are created, restarted and recovered, and folders that can't be used.
 #![cfg(feature = "raft")]
-#![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
 
 use std::io::Read;
 use std::net::TcpListener;

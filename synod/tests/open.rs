@@ -1,6 +1,5 @@
 //! Applications on several nodes: joining, voting, clients everywhere, replacing a node.
 #![cfg(feature = "raft")]
-#![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
 
 use std::net::TcpListener;
 use std::path::Path;

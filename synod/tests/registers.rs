@@ -1,6 +1,5 @@
 //! Registers on real sockets and disks.
 #![cfg(feature = "registers")]
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, TcpListener};

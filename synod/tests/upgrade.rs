@@ -1,11 +1,5 @@
 //! Three processes of an application with JSON values, a tagged enum and a hash map. Under load, they take snapshots, are killed with
 //! SIGKILL, and are upgraded one by one to a program with other types. Nothing is lost, and no node reports a difference.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    reason = "a test's failure is a panic"
-)]
 
 use std::collections::HashMap;
 use std::net::TcpListener;

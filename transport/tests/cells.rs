@@ -1,5 +1,4 @@
 //! When a host sends answers that depend on a cell.
-#![allow(clippy::unwrap_used, reason = "a test may stop")]
 
 use core::convert::Infallible;
 use core::task::{Context, Waker};

@@ -1,5 +1,4 @@
 //! Which parts of snapshots a host passes on to its driver.
-#![allow(clippy::unwrap_used, reason = "a test may stop")]
 
 use core::convert::Infallible;
 

@@ -1,5 +1,4 @@
 //! Runs the conformance suite for cell stores on this crate's store, and on stores that are broken on purpose.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::task::{Context, Poll};
 use std::time::Duration;

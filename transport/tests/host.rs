@@ -1,5 +1,4 @@
 //! How a host sends messages with entries, and what it does when the disk stalls or fails.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may stop")]
 
 use std::cell::Cell;
 use std::convert::Infallible;

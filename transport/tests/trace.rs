@@ -1,6 +1,5 @@
 //! Traces of a host: every kind of event, complete steps, and no extra work without a recorder.
 #![cfg(feature = "trace")]
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may stop")]
 
 use std::cell::Cell;
 use std::convert::Infallible;

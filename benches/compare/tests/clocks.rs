@@ -1,5 +1,4 @@
 //! Checks the table of situations in `docs/compare-clock.md`.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::cell::Cell;
 use std::collections::HashMap;

@@ -1,6 +1,5 @@
 //! Checks that `output.txt` contains the output of each program, and that `docs/compare-idgen.md` names the programs and
 //! describes the pinned versions.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Five processes on five virtual computers, with real network faults. `cargo test -p synod-members -- --nocapture` shows how long
 //! everything takes.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests may panic")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 mod lab;
 

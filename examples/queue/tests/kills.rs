@@ -1,6 +1,5 @@
 //! Real processes, whose leader is killed again and again. `KILLS=40 cargo test -p synod-queue kills -- --nocapture` does it more
 //! often, and prints how long the clients had to wait.
-#![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 mod tutorial;
 

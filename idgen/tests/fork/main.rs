@@ -1,6 +1,6 @@
 //! P9: a child process must not repeat ids of its parent. Forking is only safe in a process with a single thread, so
 //! this program runs without the usual test harness.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 mod durable;
 mod generator;

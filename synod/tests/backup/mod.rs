@@ -1,10 +1,4 @@
 //! Backups of real nodes, restores, and offline checks.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test's failure is a panic"
-)]
 
 mod files;
 mod restores;

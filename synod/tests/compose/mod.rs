@@ -1,10 +1,4 @@
 //! One node that hosts everything, on any parts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test's failure is a panic"
-)]
 
 mod clients;
 mod failover;

@@ -1,6 +1,5 @@
 //! An application's data through real nodes: snapshots, restarts, changed types, migration, and the way back from a panic.
 #![cfg(feature = "raft")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
 mod shapes;
 

@@ -1,6 +1,5 @@
 //! What nodes do with their data directories: foreign files, damage, full disks, restored backups and later versions.
 #![cfg(all(feature = "paxos", feature = "registers"))]
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 mod copies;
 mod files;

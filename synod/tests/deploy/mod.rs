@@ -1,10 +1,4 @@
 //! What a cluster needs on a real network: one configuration, host names, TLS and limits.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test's failure is a panic"
-)]
 
 mod addresses;
 mod bootstrap;

@@ -1,10 +1,4 @@
 //! Metrics, health checks and the status page.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test's failure is a panic"
-)]
 
 mod checks;
 mod measurements;

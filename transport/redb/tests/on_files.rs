@@ -1,5 +1,4 @@
 //! The store on real files.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::path::Path;
 use std::sync::mpsc::channel;

@@ -1,12 +1,5 @@
 //! Clients, sessions and snapshots together, without a cluster.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::cast_possible_truncation,
-    reason = "tests"
-)]
+#![allow(clippy::cast_possible_truncation, reason = "tests")]
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,5 +1,4 @@
 //! Runs the conformance suites on the simulated disk and the simulated network.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // tests
 
 use std::task::{Context, Waker};
 

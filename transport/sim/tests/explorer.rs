@@ -1,5 +1,4 @@
 //! Tests the explorer with models whose results are known, and with random graphs and a reference implementation.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // tests
 
 mod graph;
 

@@ -1,5 +1,4 @@
 //! Tests the linearizability checker with correct and incorrect histories.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // tests
 
 use proptest::prelude::*;
 use synod_sim::linear::{Answer, Counterexample, Failure, Kind, Operation, check, check_within, parse};

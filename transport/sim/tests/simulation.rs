@@ -1,5 +1,4 @@
 //! Tests the simulator with a toy protocol: every fault occurs, every invariant can fail, and runs are reproducible.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // tests
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,10 +1,5 @@
 //! A protocol that purges its log: nodes restart from snapshots, and a node that is far behind receives one in parts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::needless_pass_by_value,
-    reason = "a test may stop"
-)]
+#![allow(clippy::needless_pass_by_value, reason = "a test may stop")]
 
 use std::convert::Infallible;
 use std::time::Duration;

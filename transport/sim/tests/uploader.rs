@@ -1,5 +1,4 @@
 //! The explorer finds exactly the mistakes of each stage of the uploader.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // tests
 
 #[path = "../examples/uploader/model.rs"]
 mod model;

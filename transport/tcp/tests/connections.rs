@@ -1,5 +1,4 @@
 //! Connections that fill up, break, hang and reconnect.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

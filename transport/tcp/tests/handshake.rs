@@ -1,5 +1,4 @@
 //! Which connections are accepted, and why others are refused.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::time::Duration;
 

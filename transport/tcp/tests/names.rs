@@ -1,5 +1,4 @@
 //! Addresses as text, and peers that are dialled by name.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

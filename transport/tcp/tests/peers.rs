@@ -1,5 +1,4 @@
 //! Peers that are added, removed, learned and moved while the node runs.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 mod copies;
 

@@ -1,5 +1,4 @@
 //! Runs the conformance suite for networks on real sockets.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
 //! How frames travel, and what happens when peers come, move and misbehave.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,4 @@
 //! Authentication: which frames are rejected, and that rejected ones change nothing.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use crate::common::{A, B, bind, cluster, deliver, frame, loopback, options, pair, receive, until, within};
 use synod_transport::ids::{ClusterId, NodeId};

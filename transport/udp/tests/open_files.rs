@@ -1,5 +1,4 @@
 //! A node that runs out of file descriptors accepts connections again when there are some.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::fs::File;
 use std::process::Command;

@@ -1,5 +1,4 @@
 //! Runs the conformance suite for log stores on real files.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use synod_transport::testing::log_store::{Harness, conformance};
 use synod_wal::{Options, SyncWork, WalStore};

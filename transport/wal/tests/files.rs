@@ -1,5 +1,4 @@
 //! The stores next to other people's files, processes and file systems.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs)] // a test
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};

@@ -1,5 +1,4 @@
 //! `inspect` shows every batch that was written.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, missing_docs)] // a test
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, Position};

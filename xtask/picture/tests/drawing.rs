@@ -1,5 +1,4 @@
 //! Tests the drawing code without a browser: pictures are complete, and the same run always gives the same picture.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 use rquickjs::{Context, Function, Runtime};
 use synod_picture::{Frame, Look, Run, data, page, read_lines, svg};

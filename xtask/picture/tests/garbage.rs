@@ -1,5 +1,4 @@
 //! Even a nonsensical trace results in a picture or an error.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 use proptest::prelude::*;
 use synod_picture::{Look, data, page, processes_in, read_lines};

@@ -1,5 +1,4 @@
 //! Compares pictures of simulations with their traces.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 use std::collections::BTreeSet;
 
