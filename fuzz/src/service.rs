@@ -66,7 +66,10 @@ pub fn service_snapshot(data: &[u8]) {
     let mut streamed = replica();
     let is_streamed = streamed.restore_streaming(&mut &data[..], data.len() as u64) == Ok(true);
     let is_restored = restored.restore(&mut &data[..]).is_ok();
-    assert!(!is_streamed || (is_restored && snapshot(&streamed) == snapshot(&restored)), "the stream was misread");
+    assert!(
+        !is_streamed || (is_restored && snapshot(&streamed) == snapshot(&restored)),
+        "the stream was misread"
+    );
     if is_restored {
         let mut again = replica();
         again.restore(&mut snapshot(&restored).as_slice()).expect("written by a replica");

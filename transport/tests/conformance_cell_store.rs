@@ -13,25 +13,7 @@ use synod_transport::store::{
 use synod_transport::testing::cell_store::{check, conformance};
 use synod_transport::testing::log_store::{self, Harness};
 
-struct Memory {
-    manual: bool,
-}
-
-impl Harness for Memory {
-    type Store = MemLogStore;
-
-    fn create(&mut self) -> MemLogStore {
-        if self.manual { MemLogStore::with_manual_sync() } else { MemLogStore::new() }
-    }
-
-    fn settle(&mut self, store: &mut MemLogStore) {
-        store.sync();
-    }
-
-    fn crash(&mut self, _: MemLogStore) -> Option<MemLogStore> {
-        None
-    }
-}
+use crate::conformance_log_store::Memory;
 
 #[test]
 fn the_in_memory_store_passes_with_automatic_and_manual_syncs() {
@@ -41,10 +23,7 @@ fn the_in_memory_store_passes_with_automatic_and_manual_syncs() {
     }
 }
 
-/// How a store is broken.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fault {
-    None,
+faults! {
     LosesCellsInACrash,
     LosesABatchOfCellsAlone,
     KeepsTheCellsOfATornBatch,
@@ -69,32 +48,6 @@ enum Fault {
     StoresTheCellsOfARefusedBatch,
     TakesCellsAfterAFailure,
 }
-
-const FAULTS: [Fault; 23] = [
-    Fault::LosesCellsInACrash,
-    Fault::LosesABatchOfCellsAlone,
-    Fault::KeepsTheCellsOfATornBatch,
-    Fault::TearsTheCellsOfABatch,
-    Fault::RestoresDeletedCells,
-    Fault::ReadsOnlyTheDurable,
-    Fault::ListsOnlyTheDurable,
-    Fault::MergesHeadAndBody,
-    Fault::ForgetsTheKeyOfAnEmptyCell,
-    Fault::RepliesDoNotWait,
-    Fault::RepliesWaitForTheWriteBefore,
-    Fault::RepliesWaitForAFutureWrite,
-    Fault::RepliesDoNotWaitForADeletion,
-    Fault::ListsDeletedCells,
-    Fault::ListsNewestFirst,
-    Fault::ListsTheFirstKeyAgain,
-    Fault::ListSkipsACell,
-    Fault::ListIgnoresTheMaximum,
-    Fault::ListClearsTheOutput,
-    Fault::KeepsCellsInTheBatch,
-    Fault::DrainsARefusedBatch,
-    Fault::StoresTheCellsOfARefusedBatch,
-    Fault::TakesCellsAfterAFailure,
-];
 
 #[derive(Clone, Default)]
 struct Owned {
@@ -350,7 +303,7 @@ fn a_correct_simulated_disk_passes() {
 
 #[test]
 fn every_broken_store_fails() {
-    for fault in FAULTS {
+    for &fault in FAULTS {
         match check(disks(fault), 100) {
             Err(violation) => println!("{fault:?}: {violation}"),
             Ok(tally) => panic!("{fault:?} was not found: {tally:?}"),

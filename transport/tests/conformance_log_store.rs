@@ -9,8 +9,8 @@ use synod_transport::rng::Rng;
 use synod_transport::store::{Batch, HardState, LogStore, LogSummary, MemLogStore, Receipt, StoreError};
 use synod_transport::testing::log_store::{Harness, check, conformance};
 
-struct Memory {
-    manual: bool,
+pub(crate) struct Memory {
+    pub(crate) manual: bool,
 }
 
 impl Harness for Memory {
@@ -40,10 +40,7 @@ fn the_in_memory_store_passes_with_automatic_and_manual_syncs() {
     }
 }
 
-/// How a store is broken.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fault {
-    None,
+faults! {
     AttestsBeforeTheSync,
     ReceiptGoesBack,
     ReceiptRunsAhead,
@@ -74,38 +71,6 @@ enum Fault {
     RecoversFromAFailedSync,
     TakesBatchesAfterAFailure,
 }
-
-const FAULTS: [Fault; 29] = [
-    Fault::AttestsBeforeTheSync,
-    Fault::ReceiptGoesBack,
-    Fault::ReceiptRunsAhead,
-    Fault::RepeatsAReceipt,
-    Fault::LosesTheTail,
-    Fault::TearsABatch,
-    Fault::KeepsALaterBatchOnly,
-    Fault::ForgetsATruncation,
-    Fault::ForgetsTheHardState,
-    Fault::ForgetsAPurge,
-    Fault::HardStateBeforeItsEntries,
-    Fault::TruncatesAfterTheAppend,
-    Fault::LosesTheTermOfTheBase,
-    Fault::KeepsEntriesInTheBatch,
-    Fault::DrainsARefusedBatch,
-    Fault::ChangesOnMisuse,
-    Fault::AcceptsAGap,
-    Fault::AcceptsAnyId,
-    Fault::KeepsEntriesOfAnotherLog,
-    Fault::IgnoresAPurgeBeyondTheLog,
-    Fault::IgnoresTheReadLimit,
-    Fault::ReadsNothingOverTheLimit,
-    Fault::ReadsWhatItHasOfAMissingRange,
-    Fault::ReadsOnlyTheDurable,
-    Fault::ClearsTheOutput,
-    Fault::NeverWakes,
-    Fault::WakesTheFirstWakerOnly,
-    Fault::RecoversFromAFailedSync,
-    Fault::TakesBatchesAfterAFailure,
-];
 
 #[derive(Clone)]
 struct Owned {
@@ -402,7 +367,7 @@ fn a_correct_simulated_disk_passes() {
 
 #[test]
 fn every_broken_store_fails() {
-    for fault in FAULTS {
+    for &fault in FAULTS {
         let mut seed = 0;
         let make = || {
             seed += 1;

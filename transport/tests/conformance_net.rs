@@ -125,10 +125,7 @@ fn a_closed_endpoint_can_be_opened_again_and_starts_empty() {
     assert_eq!(at_b.poll_recv(&mut Context::from_waker(Waker::noop()), &mut out, 9), Poll::Ready(Ok(1)));
 }
 
-/// How a transport is broken.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fault {
-    None,
+faults! {
     ReadsTheSenderFromThePayload,
     MixesClasses,
     OneQueueForAllClasses,
@@ -151,30 +148,6 @@ enum Fault {
     CutsAtTheLimit,
     StaysOpen,
 }
-
-const FAULTS: [Fault; 21] = [
-    Fault::ReadsTheSenderFromThePayload,
-    Fault::MixesClasses,
-    Fault::OneQueueForAllClasses,
-    Fault::BulkBeforeControl,
-    Fault::SwapsNeighbours,
-    Fault::RepeatsAFrame,
-    Fault::LosesAFrame,
-    Fault::DropsTheLastPart,
-    Fault::DropsEmptyFrames,
-    Fault::IgnoresFullQueues,
-    Fault::FullForEveryPeer,
-    Fault::NeverWakesReceiver,
-    Fault::NeverWakesSender,
-    Fault::KeepsTheFirstWaker,
-    Fault::IgnoresMax,
-    Fault::ClearsTheOutput,
-    Fault::CountsWrong,
-    Fault::AcceptsUnknownNodes,
-    Fault::TakesAnyLength,
-    Fault::CutsAtTheLimit,
-    Fault::StaysOpen,
-];
 
 /// A correct endpoint, wrapped to add a fault.
 struct Broken {
@@ -331,7 +304,7 @@ fn run(fault: Fault) -> Result<Tally, Violation> {
 #[test]
 fn every_broken_transport_is_rejected() {
     let mut accepted = Vec::new();
-    for fault in FAULTS {
+    for &fault in FAULTS {
         match run(fault) {
             Ok(tally) => accepted.push((fault, tally)),
             Err(violation) => println!("{fault:?}: {violation}"),

@@ -1,6 +1,19 @@
 //! The tests are one program, so that they share compiled code.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
+/// Declares `Fault`, the ways in which an implementation is broken on purpose, and `FAULTS`, all of them but `None`.
+macro_rules! faults {
+    ($($fault:ident,)+) => {
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        enum Fault {
+            None,
+            $($fault,)+
+        }
+
+        const FAULTS: &[Fault] = &[$(Fault::$fault),+];
+    };
+}
+
 mod cells;
 mod chunks;
 mod compat;

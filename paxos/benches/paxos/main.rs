@@ -5,6 +5,7 @@
     reason = "criterion's macros generate no docs and take no errors"
 )]
 
+#[path = "../../../raft/benches/raft/cluster.rs"]
 mod cluster;
 
 use std::hint::black_box;

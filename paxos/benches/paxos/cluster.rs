@@ -1,1 +1,0 @@
-../../../raft/benches/raft/cluster.rs
