@@ -2,7 +2,6 @@
 #![cfg(feature = "raft")]
 
 use std::io::Read;
-use std::net::TcpListener;
 use std::path::Path;
 
 use bytes::Bytes;

@@ -9,9 +9,7 @@ use serde::{Deserialize, Serialize};
 use synod::membership::autopilot::Goal;
 use synod::membership::configuration::Configuration;
 use synod::transport::ids::NodeId;
-use synod::{
-    Admin, AdminError, App, Consistency, Node, NodeOptions, Protocol, Replica, Start, StartError, connect,
-};
+use synod::{Admin, AdminError, App, Consistency, Node, NodeOptions, Protocol, Start, StartError, connect};
 use tokio::time::timeout;
 
 use crate::support::{Sum, SumNode};
