@@ -89,12 +89,15 @@ struct Forward {
     args: Vec<OsString>,
 }
 
-const DEMO: Tool = Tool::of("synod-rig", "a minute").program("synod-demo").without_default_features();
+/// It needs only the linearizability checker of `synod-sim`, which is quicker to run unoptimised than to optimise.
+const DEMO: Tool = Tool::of("synod-rig", "a minute")
+    .program("synod-demo")
+    .options(&["--no-default-features", "--config=profile.dev.package.synod-sim.opt-level=0"]);
 const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture");
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");
-const VERIFY: Tool = GALLERY.without_default_features();
+const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");
 const BENCH: Tool = Tool::of("synod-benches", "half a minute");
 const COMPAT: Tool = Tool::of("synod-compat", "half a minute");

@@ -13,7 +13,8 @@ use xtask::{Verdict, workspace_root};
 pub(crate) struct Tool {
     package: &'static str,
     program: &'static str,
-    has_default_features: bool,
+    /// Options of cargo that leave out what the task doesn't need.
+    options: &'static [&'static str],
     /// How long the first build usually takes.
     first_build: &'static str,
 }
@@ -29,15 +30,15 @@ pub(crate) fn run_optimised(program: &str, feature: &str, args: &[OsString]) -> 
 impl Tool {
     /// The program with the name of its package.
     pub(crate) const fn of(package: &'static str, first_build: &'static str) -> Self {
-        Self { package, program: package, has_default_features: true, first_build }
+        Self { package, program: package, options: &[], first_build }
     }
 
     pub(crate) const fn program(self, program: &'static str) -> Self {
         Self { program, ..self }
     }
 
-    pub(crate) const fn without_default_features(self) -> Self {
-        Self { has_default_features: false, ..self }
+    pub(crate) const fn options(self, options: &'static [&'static str]) -> Self {
+        Self { options, ..self }
     }
 
     /// Builds the program and replaces this process with it.
@@ -51,8 +52,7 @@ impl Tool {
             // Any example enables the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
             cargo.args(["--workspace", "--example", "replace_voter"]);
         } else {
-            cargo.args(["--package", self.package]);
-            cargo.args((!self.has_default_features).then_some("--no-default-features"));
+            cargo.args(["--package", self.package]).args(self.options);
         }
         if program.exists() {
             cargo.arg("--quiet");
