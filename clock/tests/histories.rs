@@ -57,19 +57,18 @@ pub(crate) fn run<C: Clocks>(steps: &[Step], mut clocks: C) -> Vec<Event<C::Stam
     events
 }
 
-/// The true causality between two events, from their pasts.
-pub(crate) fn causality(left: &BTreeSet<usize>, right: &BTreeSet<usize>) -> Causality {
-    Causality::from_inclusion(left.is_subset(right), right.is_subset(left))
-}
-
 /// Calls `check(truth, left, right)` for every pair of events.
 pub(crate) fn for_all_pairs<S>(
     events: &[Event<S>],
     check: impl Fn(Causality, &S, &S) -> Result<(), TestCaseError>,
 ) -> Result<(), TestCaseError> {
-    for left in events {
-        for right in events {
-            check(causality(&left.past, &right.past), &left.stamp, &right.stamp)?;
+    for (left_number, left) in events.iter().enumerate() {
+        for (right_number, right) in events.iter().enumerate() {
+            let truth = Causality::from_inclusion(
+                right.past.contains(&left_number),
+                left.past.contains(&right_number),
+            );
+            check(truth, &left.stamp, &right.stamp)?;
         }
     }
     Ok(())
