@@ -25,7 +25,7 @@ pub fn backup_file(data: &[u8]) {
             assert_eq!(info.state_bytes, (bytes.len() - HEAD) as u64);
             match restored {
                 Ok(restored) => {
-                    assert!(restored.next > info.last.index && restored.place.cluster != info.cluster)
+                    assert!(restored.next > info.last.index && restored.place.cluster != info.cluster);
                 }
                 Err(error) => assert!(matches!(error, BackupError::Clock), "{error}"),
             }

@@ -25,7 +25,7 @@ pub fn itc_stamp(data: &[u8]) {
     match left.join(right) {
         Ok(()) => assert_eq!(left.peek(), &merged, "join and merge differ"),
         Err(Overlap { other }) => {
-            assert_eq!((left.encode(), other.encode()), (one, two), "a failed join changed a stamp")
+            assert_eq!((left.encode(), other.encode()), (one, two), "a failed join changed a stamp");
         }
     }
 }
@@ -58,7 +58,7 @@ fn check_stamp(mut stamp: Stamp, bytes: &[u8]) {
     let joined = stamp.peek().clone();
     match stamp.event() {
         Ok(()) => {
-            assert_eq!(joined.compare(stamp.peek()), Causality::Before, "an event must make a stamp greater")
+            assert_eq!(joined.compare(stamp.peek()), Causality::Before, "an event must make a stamp greater");
         }
         Err(_) => assert_eq!(stamp.peek(), &joined, "a failed event changed the stamp"),
     }

@@ -57,7 +57,7 @@ fn run(data: &[u8]) -> usize {
                 execution.step(Input::Wake);
             }
             2 | 3 => {
-                execution.step(command(Command::Register(vec![tape.below(3)].into(), change(&mut tape))))
+                execution.step(command(Command::Register(vec![tape.below(3)].into(), change(&mut tape))));
             }
             4 => {
                 let (based_on, goal) = (tape.number(execution.last.version), members(&mut tape));

@@ -21,7 +21,7 @@ pub fn tcp_hello(data: &[u8]) {
         None => assert_ne!(bytes.len(), COVERED + 4),
         Some(Err(_)) => assert!(!fix || bytes[11] != 0, "a valid handshake was rejected"),
         Some(Ok(again)) => {
-            assert_eq!(again[10..COVERED], bytes[10..COVERED], "a handshake has two encodings")
+            assert_eq!(again[10..COVERED], bytes[10..COVERED], "a handshake has two encodings");
         }
     }
 }

@@ -39,7 +39,7 @@ pub fn wal_shared(data: &[u8]) {
     match first {
         Ok(before) => assert_eq!(run(dir.path(), contents), Ok(before), "the second start differs"),
         Err(WalError::Corrupt(damage)) => {
-            assert!(damage.from <= damage.to && damage.file.exists(), "{damage}")
+            assert!(damage.from <= damage.to && damage.file.exists(), "{damage}");
         }
         Err(error) => panic!("unexpected error: {error}"),
     }

@@ -1,4 +1,5 @@
 //! Runs every target on its seeds, on small changes of them, and on every input that ever found a bug.
+#![allow(clippy::expect_used, reason = "tests")]
 
 use std::fs;
 use std::path::Path;

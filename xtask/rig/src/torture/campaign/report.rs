@@ -1,7 +1,7 @@
 //! The table at the end of a run, and its files.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 use std::time::Duration;
