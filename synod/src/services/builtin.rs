@@ -169,8 +169,8 @@ mod tests {
     use synod_transport::log::{Entry, EntryKind};
     use synod_transport::service::Service;
 
-    use super::registers::operation::Change;
     use super::*;
+    use crate::services::registers::operation::Change;
 
     fn replica_with(commands: impl Iterator<Item = Command>) -> Replica<LockTable> {
         let mut replica =
