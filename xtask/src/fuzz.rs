@@ -145,11 +145,10 @@ fn chosen(all: &[String], wanted: &[String]) -> Result<Vec<String>> {
     Ok(if wanted.is_empty() { all.to_vec() } else { wanted.to_vec() })
 }
 
-/// A cargo command for the package with the targets, which is a separate workspace.
+/// A cargo command for the package with the targets.
 fn cargo(root: &Path, command: &str) -> Command {
     let mut cargo = xtask::cargo();
-    cargo.arg(command).arg("--quiet").arg("--manifest-path").arg(root.join("fuzz/Cargo.toml"));
-    cargo.arg("--target-dir").arg(root.join("target/fuzz")).current_dir(root);
+    cargo.args([command, "--quiet", "--package", "synod-fuzz"]).current_dir(root);
     cargo
 }
 
@@ -162,7 +161,8 @@ fn verdict(command: &mut Command) -> Result<Verdict> {
 /// and overflow checks find bugs at twice the speed.
 const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
-    -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 --cfg fuzzing";
+    -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 --cfg fuzzing \
+    -Cdebug-assertions=on -Coverflow-checks=on";
 
 /// Builds the fuzzer and returns its path.
 fn build(root: &Path) -> Result<PathBuf> {
@@ -171,6 +171,7 @@ fn build(root: &Path) -> Result<PathBuf> {
     let host = String::from_utf8(host.stdout)?.trim().to_owned();
     let mut build = cargo(root, "build");
     build.args(["--release", "--features", "libfuzzer-sys", "--bin", "fuzzer", "--target", &host]);
+    build.arg("--target-dir").arg(root.join("target/fuzz"));
     ensure!(verdict(build.env("RUSTFLAGS", COVERAGE))? == Verdict::Holds, "the fuzzer does not build");
     Ok(root.join("target/fuzz").join(host).join("release/fuzzer"))
 }
