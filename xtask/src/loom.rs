@@ -19,14 +19,14 @@ const CRATES: [&str; 7] = ["interleave", "wal", "tcp", "node", "clock", "idgen",
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// The crate [default: all].
+    /// The crates [default: all].
     #[arg(value_name = "CRATE", value_parser = CRATES)]
-    name: Option<String>,
+    names: Vec<String>,
     /// Allow at least this many preemptions in searches that limit them. More take longer.
     #[arg(long, value_name = "N")]
     preemptions: Option<usize>,
     /// Only run tests whose path contains this.
-    #[arg(long, value_name = "TEST", requires = "name")]
+    #[arg(long, value_name = "TEST", requires = "names")]
     only: Option<String>,
 }
 
@@ -129,8 +129,8 @@ impl Report {
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
     let root = crate::workspace_root()?;
     let begun = Instant::now();
-    let names: Vec<_> =
-        CRATES.into_iter().filter(|name| args.name.as_deref().is_none_or(|it| it == *name)).collect();
+    let is_wanted = |name: &&str| args.names.is_empty() || args.names.iter().any(|it| it == name);
+    let names: Vec<_> = CRATES.into_iter().filter(is_wanted).collect();
     let programs = build(&root, &names)?;
     let (mut properties, mut naive, mut interleavings) = (0, 0, 0u64);
     let mut broken = false;
