@@ -8,9 +8,12 @@ use crate::Verdict;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Run all TLA+ models, platforms and pages, of which CI runs a sample.
+    /// Run every campaign in full, instead of a sample.
     #[arg(long)]
     long: bool,
+    /// Go on after a step has failed.
+    #[arg(long)]
+    keep_going: bool,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<Verdict> {
@@ -18,6 +21,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<Verdict> {
     let script = root.join(".ci/run");
     let status = Command::new(&script)
         .args(args.long.then_some("--long"))
+        .args(args.keep_going.then_some("--keep-going"))
         .current_dir(&root)
         .status()
         .with_context(|| format!("cannot start {}", script.display()))?;

@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Also check the slow models.
     #[arg(long)]
     all: bool,
-    /// Check only a quarter of the models. This number decides which.
+    /// Check only a sixteenth of the models. This number decides which.
     #[arg(long, value_name = "NUMBER")]
     sample: Option<usize>,
     /// With --sample: also check all models whose files have changed since this commit.

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::model::Model;
 
-const SHARES: usize = 4;
+const SHARES: usize = 16;
 
 /// The files that differ from this commit.
 pub(super) fn changed(root: &Path, commit: &str) -> Result<Vec<PathBuf>> {
@@ -42,8 +42,8 @@ mod tests {
     }
 
     #[test]
-    fn four_samples_in_a_row_cover_all_models() {
-        assert_eq!([4, 5, 6, 7].map(|number| chosen(number, &[])), ["ae", "b", "c", "d"]);
+    fn samples_in_a_row_cover_each_model_once() {
+        assert_eq!((SHARES..2 * SHARES).map(|number| chosen(number, &[])).collect::<String>(), "abcde");
     }
 
     #[test]
