@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 
-/// Why an operation on [`Groups`](crate::services::groups::client::Groups) isn't done.
+/// Why an operation on [`Groups`](crate::groups::Groups) isn't done.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum GroupError {
@@ -16,7 +16,7 @@ pub enum GroupError {
     /// The nodes have no such [kind](crate::NodeBuilder::group_kind).
     #[error("the nodes have no kind of group {0:?}; add it with `NodeBuilder::group_kind`")]
     UnknownKind(String),
-    /// Too few nodes can take a replica: see [`GroupSpec::replicas`](crate::base::message::catalog::GroupSpec::replicas).
+    /// Too few nodes can take a replica: see [`GroupSpec::replicas`](crate::groups::GroupSpec::replicas).
     #[error("the group needs {wanted} nodes, and {available} are available")]
     TooFewNodes {
         /// The number of replicas.
@@ -24,7 +24,7 @@ pub enum GroupError {
         /// The number of nodes.
         available: usize,
     },
-    /// Too many nodes have reached [`GroupOptions::max_replicas`](crate::base::options::groups::GroupOptions::max_replicas).
+    /// Too many nodes have reached [`GroupOptions::max_replicas`](crate::groups::GroupOptions::max_replicas).
     #[error("the nodes have reached their limit of replicas; add nodes, or raise `max_replicas`")]
     Full,
     /// No node with this id takes replicas.
