@@ -122,6 +122,10 @@ fn calls_are_send<A: App<Command: Sync>, Q: Query<A> + Sync>(
     is_send(calls::<A, Q>(any(), any(), arguments));
 }
 
+fn serving_is_sync<A: App>(node: &Node<Replica<A>>) -> impl Sync {
+    http::serve("", node)
+}
+
 fn builder<A: App, G: App, D: Display>(
     (storage, name): (impl Into<Storage>, &str),
     (change, metadata): (impl FnOnce(&mut NodeOptions), impl Into<Bytes>),
