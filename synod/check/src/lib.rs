@@ -10,6 +10,7 @@ mod ledger;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
     include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+    pub(crate) use services::groups::catalog::Key;
 }
 mod workload;
 mod world;

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::history::History;
-use crate::planted::MemoryStorage;
-use crate::planted::services::groups::catalog::Key;
+use crate::planted::{Key, MemoryStorage};
 
 #[derive(Clone)]
 pub(super) struct Stores {
