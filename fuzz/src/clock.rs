@@ -9,7 +9,7 @@ const STEP: usize = 3 + Packet::LENGTH;
 const START: UnixTime = UnixTime::from_secs(1_790_000_000);
 
 /// Sends datagrams from two servers to an NTP client, each after a wait of up to 65 s. The flags make a datagram more
-/// plausible, see [`adjusted`]. A packet has one encoding, a rejected answer changes nothing, and the monotonic reading
+/// plausible, see `adjusted`. A packet has one encoding, a rejected answer changes nothing, and the monotonic reading
 /// never goes back.
 pub fn ntp_datagrams(data: &[u8]) {
     let options = ClientOptions {

@@ -1,5 +1,6 @@
 //! libFuzzer with the target that the environment variable `FUZZ_TARGET` names.
 #![no_main]
+#![allow(clippy::expect_used, reason = "libFuzzer owns `main`, so there is nobody to return an error to")]
 
 use std::sync::LazyLock;
 
