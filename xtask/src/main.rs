@@ -100,7 +100,7 @@ const GALLERY: Tool = Tool::of("synod-verify", "a minute");
 const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");
 const BENCH: Tool = Tool::of("synod-benches", "half a minute");
-const COMPAT: Tool = Tool::of("synod-compat", "half a minute");
+const COMPAT: Tool = Tool::of("synod-compat", "a minute");
 const NODES: Tool = Tool::of("synod-node-check", "a minute");
 const TIDY: Tool = Tool::of("synod-tidy", "half a minute");
 
