@@ -41,7 +41,7 @@ struct Run {
 impl Run {
     async fn start(script: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let address = synod_ports::reserve().unwrap().to_string();
         let node =
             Locks::open(folder.path().join("data")).listen(&*address).start(Start::Found).await.unwrap();
         // The script writes to a pipe that the wrapper doesn't hold, so the output ends when its last process does.

@@ -1,6 +1,6 @@
 //! What several groups of tests share.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -77,7 +77,7 @@ pub(crate) async fn voters<A: App>(node: &Node<Replica<A>>, count: usize) {
 }
 
 pub(crate) fn free_address() -> SocketAddr {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
+    synod_ports::reserve().unwrap()
 }
 
 /// Runs the test with this full name in a process of its own, in which [`role`] returns `role`.

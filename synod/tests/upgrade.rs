@@ -2,7 +2,6 @@
 //! SIGKILL, and are upgraded one by one to a program with other types. Nothing is lost, and no node reports a difference.
 
 use std::collections::HashMap;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -129,8 +128,7 @@ async fn load(addresses: Vec<String>, count: watch::Sender<u64>) -> Documents {
 
 async fn run() {
     let data = tempfile::tempdir().unwrap();
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string()).to_vec();
+    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
     let mut nodes = [0, 1, 2].map(|at| start("old", data.path(), &addresses, at));
     let admin = Admin::connect(addresses.clone());
     for id in 1..=3 {

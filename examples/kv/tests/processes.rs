@@ -7,7 +7,6 @@
 
 mod serve;
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -33,8 +32,7 @@ impl Processes {
         let (folder, more) = (tempfile::tempdir().unwrap(), more.to_vec());
         let mut it = Self { folder, addresses: Vec::new(), more, children: Vec::new() };
         for id in 1..=3 {
-            let free = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-            it.addresses.push([free().to_string(), free().to_string()]);
+            it.addresses.push(synod_ports::reserve_many().unwrap().map(|it| it.to_string()));
             it.children.push(None);
             it.run(id - 1, if id == 1 { "found" } else { "join" });
             it.admin().add(id as u64).await.unwrap();

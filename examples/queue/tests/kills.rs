@@ -3,7 +3,6 @@
 
 mod tutorial;
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -25,7 +24,7 @@ impl Drop for Process {
 }
 
 fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port").to_string()
+    synod_ports::reserve().expect("a port").to_string()
 }
 
 fn start(data: &Path, addresses: &[String], at: usize) -> Process {

@@ -1,7 +1,6 @@
 //! The program, as the README runs it.
 #![allow(clippy::unwrap_used, reason = "a test's failure is a panic")]
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_synod-shards");
@@ -18,8 +17,7 @@ impl Drop for Server {
 #[test]
 fn keys_survive_the_loss_of_one_node_and_a_restart_of_all() {
     let data = tempfile::tempdir().unwrap();
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = listeners.map(|it| it.local_addr().unwrap().to_string());
+    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
     let peers = addresses.join(",");
     let serve = |(at, address): (usize, &String)| {
         let mut command = Command::new(PROGRAM);

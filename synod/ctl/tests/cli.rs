@@ -251,8 +251,7 @@ async fn a_backup_is_verified_restored_and_joined() {
     assert!(shell.run("inspect 1", 1).await.0.contains("incarnation"));
 
     // Every node has the same list of peers, as in production.
-    let reserved = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let peers = reserved.map(|it| format!("localhost:{}", it.local_addr().unwrap().port()));
+    let peers = synod_ports::reserve_many::<3>().unwrap().map(|it| format!("localhost:{}", it.port()));
     let start = async |name, at: usize| {
         let node = shell.node(name).listen(&peers[at]).bootstrap(peers.clone());
         tokio::time::timeout(Duration::from_secs(60), node).await.unwrap().unwrap()

@@ -1,7 +1,6 @@
 //! What every user would otherwise write: leader tasks, holders, ids, updates and the member list.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -166,9 +165,7 @@ async fn plain_operations_see_the_value_of_an_updated_register() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leaderless_registers_count_exactly_for_local_and_remote_updaters() {
     let data = tempfile::tempdir().unwrap();
-    let addresses = [(); 3]
-        .map(|()| TcpListener::bind("127.0.0.1:0").unwrap())
-        .map(|it| it.local_addr().unwrap().to_string());
+    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
     let nodes = soon(try_join_all(
         (1..=3).map(|id| Registers::open(data.path().join(id.to_string()), id, &addresses)),
     ))

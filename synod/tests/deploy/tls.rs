@@ -47,10 +47,8 @@ impl Pki {
     }
 }
 
-/// Addresses that were free a moment ago.
 fn free_addresses<const N: usize>() -> [String; N] {
-    let listeners = [(); N].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| format!("localhost:{}", listener.local_addr().unwrap().port()))
+    synod_ports::reserve_many().unwrap().map(|it| format!("localhost:{}", it.port()))
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Starts programs, waits for them, and leaves none behind.
 
 use std::fs::File;
-use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -131,17 +130,6 @@ pub(crate) fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T>
     let output = work().with_context(|| what.to_owned())?;
     println!("{:6.1} s  {what}", begun.elapsed().as_secs_f64());
     Ok(output)
-}
-
-/// Distinct loopback addresses that were free just now.
-pub(crate) fn free_addresses<const N: usize>() -> Result<[SocketAddr; N]> {
-    let (mut addresses, mut held) = ([SocketAddr::from(([127, 0, 0, 1], 0)); N], Vec::new());
-    for address in &mut addresses {
-        let listener = TcpListener::bind(*address)?;
-        *address = listener.local_addr()?;
-        held.push(listener);
-    }
-    Ok(addresses)
 }
 
 /// Turns SIGINT and SIGTERM into an error of [`eventually`], so that processes and namespaces are removed.

@@ -1,7 +1,7 @@
 //! Runs each node on its own thread with its own runtime, as if it were a process.
 #![allow(dead_code, reason = "each test file uses a part")]
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -156,8 +156,7 @@ impl Nodes {
 }
 
 fn free_addresses() -> (SocketAddr, SocketAddr) {
-    let free = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-    (free(), free())
+    synod_ports::reserve_many().unwrap().into()
 }
 
 impl Drop for Nodes {

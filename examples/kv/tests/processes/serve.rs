@@ -97,7 +97,7 @@ impl Drop for Site {
 }
 
 fn free_ports<const N: usize>() -> [u16; N] {
-    [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap().port())
+    synod_ports::reserve_many().unwrap().map(|it| it.port())
 }
 
 #[test]

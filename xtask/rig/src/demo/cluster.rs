@@ -1,7 +1,7 @@
 //! The server processes, and how they are started, killed and paused. They stop with the [`Cluster`] or with this program.
 
 use std::fs::{self, OpenOptions};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -100,7 +100,7 @@ impl Cluster {
     /// Starts a new node, which founds the cluster or joins it.
     pub(super) fn add(&mut self) -> anyhow::Result<usize> {
         let node = self.nodes.len();
-        self.addresses.push(free_address()?);
+        self.addresses.push(synod_ports::reserve()?);
         self.nodes.push(None);
         self.starts.push(0);
         self.run(node)?;
@@ -236,9 +236,4 @@ impl Drop for Cluster {
             let _ = child.wait();
         }
     }
-}
-
-/// Finds a free port.
-pub(super) fn free_address() -> anyhow::Result<SocketAddr> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?)
 }

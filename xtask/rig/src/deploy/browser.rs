@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Process, eventually, fetch, free_addresses};
+use crate::process::{Process, eventually, fetch};
 use anyhow::{Context as _, Result};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::de::DeserializeOwned;
@@ -18,7 +18,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) fn start(out: &Path) -> Result<Self> {
-        let [address] = free_addresses()?;
+        let address = synod_ports::reserve()?;
         let mut driver = Command::new(tools::installed("chromedriver", "chromium-driver")?);
         let driver =
             Process::start(driver.arg(format!("--port={}", address.port())), &out.join("chromedriver.log"))?;

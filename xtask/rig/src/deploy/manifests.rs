@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{Process, eventually, free_addresses, output, step};
+use crate::process::{Process, eventually, output, step};
 use anyhow::{Result, ensure};
 use synod::{Authority, Config};
 use xtask::tools;
@@ -89,7 +89,7 @@ struct ApiServer {
 
 impl ApiServer {
     fn start(out: &Path) -> Result<Self> {
-        let [clients, peers, api] = free_addresses()?;
+        let [clients, peers, api] = synod_ports::reserve_many()?;
         let mut etcd = Command::new(tools::kubernetes("etcd")?);
         etcd.current_dir(out).args(["--data-dir=etcd", &format!("--initial-cluster=default=http://{peers}")]);
         etcd.args(
