@@ -6,3 +6,4 @@ pub mod detector;
 pub mod gossip;
 pub mod placement;
 pub mod quorum;
+pub mod redundancy;

@@ -9,9 +9,10 @@
 //! 1. Replace replicas on lost nodes.
 //! 2. Add missing replicas.
 //! 3. Empty draining nodes.
-//! 4. Spread each group evenly over as many zones as possible.
-//! 5. Even out the replicas per node, but never at the expense of a group's spread.
-//! 6. Even out the preferred leaders per node.
+//! 4. Give each group a majority on nodes that aren't [optional](Node::is_optional).
+//! 5. Spread each group evenly over as many zones as possible.
+//! 6. Even out the replicas per node, but never at the expense of a group's spread.
+//! 7. Even out the preferred leaders per node.
 //!
 //! Every step improves one of these goals and harms no earlier one, so the steps eventually stop. Both functions are
 //! deterministic. The caller carries out a move with the safe changes of [`configuration`](crate::configuration).
@@ -45,7 +46,7 @@ use std::borrow::Cow;
 
 use synod_transport::ids::NodeId;
 
-use cluster::Cluster;
+use cluster::{Cluster, largest_minority};
 pub use types::{Group, Node, PlacementError, State, Step};
 
 /// The nodes of a cluster and their loads.
@@ -62,7 +63,8 @@ impl Placement {
 
     /// Chooses `wanted` nodes for a new group, and adds it to their loads. The first is the preferred leader.
     ///
-    /// If fewer than `wanted` nodes are up, but a majority of `wanted` is, nodes that are down make up the rest.
+    /// If fewer than `wanted` nodes are up, but a majority of `wanted` is, nodes that are full or down make up the rest. Optional
+    /// nodes get at most a minority of the replicas.
     ///
     /// # Errors
     ///
@@ -71,13 +73,19 @@ impl Placement {
         if wanted == 0 {
             return Err(PlacementError::NoReplicas);
         }
-        let (up, down) = (self.cluster.with(State::Up).count(), self.cluster.with(State::Down).count());
-        if up <= wanted / 2 || up + down < wanted {
+        let usable = |states: &[State]| {
+            let nodes = || states.iter().flat_map(|&state| self.cluster.with(state));
+            let optional = nodes().filter(|node| node.is_optional).count();
+            nodes().count() - optional.saturating_sub(largest_minority(wanted))
+        };
+        let up = usable(&[State::Up]);
+        if up <= wanted / 2 || usable(&[State::Up, State::Full, State::Down]) < wanted {
             return Err(PlacementError::TooFewNodes { wanted, up });
         }
         let mut chosen = Vec::new();
         self.choose(State::Up, wanted, &mut chosen);
         if up < wanted && chosen.len() > wanted / 2 {
+            self.choose(State::Full, wanted, &mut chosen);
             self.choose(State::Down, wanted, &mut chosen);
         }
         if chosen.len() < wanted {
@@ -96,13 +104,14 @@ impl Placement {
     /// Suggests the next steps, to be applied in order, and updates the loads as if they were done.
     ///
     /// A group gets at most one [`Step::Move`] or [`Step::Add`], and only if it has a live majority. One that is moving gets
-    /// none, unless one of its replicas is lost. Balancing waits for a call that has no more urgent moves.
+    /// none, unless one of its replicas is lost. While a lost or missing replica waits for its turn, no other kind of move
+    /// starts. Balancing waits for a call that has no more urgent moves.
     ///
     /// While a group has a replica on a node that is down, only its lost and missing replicas are made up for. Any other
     /// move would stall, because a configuration doesn't shrink by a live voter while a dead one stays.
     ///
     /// A move counts against `moves_per_node` on every live node of its group, since any of them may have to send the
-    /// snapshot. So do groups that are already moving, unless they are stuck without a live majority. Each node gains at
+    /// snapshot. So do groups that are already moving, unless they are stalled or have no live majority. Each node gains at
     /// most `leads_per_node` leaders through [`Step::Lead`], and a node that is up gives up at most as many.
     ///
     /// Takes about O(groups × zones + steps × nodes).
@@ -119,10 +128,12 @@ impl Placement {
     fn choose(&self, state: State, wanted: usize, chosen: &mut Vec<NodeId>) {
         while chosen.len() < wanted {
             let zones: Vec<_> = chosen.iter().filter_map(|&id| Some(self.cluster.get(id)?.zone)).collect();
+            let takes_optional = self.cluster.count_optional(chosen) < largest_minority(wanted);
             let best = self
                 .cluster
                 .with(state)
                 .filter(|node| node.replicas < node.capacity && !chosen.contains(&node.id))
+                .filter(|node| takes_optional || !node.is_optional)
                 .min_by_key(|node| (zones.iter().filter(|&&zone| zone == node.zone).count(), node.rank()));
             let Some(node) = best else { return };
             chosen.push(node.id);

@@ -6,6 +6,7 @@ mod detector;
 mod gossip;
 mod placement;
 mod quorum;
+mod redundancy;
 mod rules;
 
 #[test]

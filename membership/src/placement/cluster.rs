@@ -21,6 +21,7 @@ pub(super) struct Load {
     pub(super) capacity: usize,
     pub(super) replicas: usize,
     pub(super) leaders: usize,
+    pub(super) is_optional: bool,
 }
 
 /// Orders nodes by their replicas, fewest first.
@@ -34,11 +35,12 @@ pub(super) struct Rank {
 impl Cluster {
     pub(super) fn new(nodes: impl IntoIterator<Item = Node>) -> Self {
         let mut zones = BTreeMap::new();
-        let nodes = nodes.into_iter().map(|Node { id, zone, state, capacity, replicas, leaders }| {
-            let next = zones.len();
-            let zone = *zones.entry(zone).or_insert(next);
-            (id, Load { id, zone, state, capacity, replicas, leaders })
-        });
+        let nodes =
+            nodes.into_iter().map(|Node { id, zone, state, capacity, replicas, leaders, is_optional }| {
+                let next = zones.len();
+                let zone = *zones.entry(zone).or_insert(next);
+                (id, Load { id, zone, state, capacity, replicas, leaders, is_optional })
+            });
         Self { nodes: nodes.collect::<BTreeMap<_, _>>().into_values().collect() }
     }
 
@@ -59,18 +61,29 @@ impl Cluster {
     }
 
     pub(super) fn is_live(&self, id: NodeId) -> bool {
-        matches!(self.state(id), State::Up | State::Draining)
+        matches!(self.state(id), State::Up | State::Draining | State::Full)
+    }
+
+    pub(super) fn is_optional(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(|node| node.is_optional)
+    }
+
+    /// How many of these nodes are optional.
+    pub(super) fn count_optional(&self, ids: &[NodeId]) -> usize {
+        ids.iter().filter(|&&id| self.is_optional(id)).count()
     }
 
     /// Whether `group` may be able to commit. During a move its voters aren't known: a replica that is leaving may
     /// still vote in place of a target that died.
     pub(super) fn may_have_majority(&self, group: &Group) -> bool {
-        self.live_holders(group) > group.replicas.len() / 2
+        group.has_majority || self.live_holders(group) > group.replicas.len() / 2
     }
 
     /// Whether `group` is moving and not stuck.
     pub(super) fn is_progressing(&self, group: &Group) -> bool {
-        group.is_moving && self.live_holders(group) > group.holders().count() / 2
+        group.is_moving
+            && !group.is_stalled
+            && (group.has_majority || self.live_holders(group) > group.holders().count() / 2)
     }
 
     pub(super) fn shift_replica(&mut self, from: Option<NodeId>, to: NodeId) {
@@ -116,4 +129,9 @@ impl Load {
         let scatter = mix(mix(mix(self.id.get()).wrapping_add(self.replicas as u64)));
         Rank { replicas: self.replicas, scatter, id: self.id }
     }
+}
+
+/// How many of so many replicas a group can do without.
+pub(super) fn largest_minority(replicas: usize) -> usize {
+    replicas.saturating_sub(1) / 2
 }

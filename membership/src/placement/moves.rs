@@ -5,19 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use synod_transport::ids::NodeId;
 
-use super::cluster::{Cluster, Load, Rank};
+use super::cluster::{Cluster, Load, Rank, largest_minority};
 use super::types::{Group, State, Step};
 
 /// Returns the moves, and applies them to `cluster` and `groups`. A group is owned once it has a step.
 pub(super) fn plan(cluster: &mut Cluster, groups: &mut [Cow<'_, Group>], limit: usize) -> Vec<Step> {
     let mut planner = Planner::new(cluster, groups, limit);
-    for goal in [Goal::ReplaceLost, Goal::AddMissing, Goal::Drain, Goal::Spread] {
-        for group in groups.iter_mut().filter(|group| matches!(group, Cow::Borrowed(_))) {
-            if let Some((from, to)) = planner.repair(group, goal) {
-                planner.apply(group.to_mut(), from, to);
-            }
-        }
+    // A move for a later goal could take the budget on one node while a repair waits for another, again and again.
+    if planner.pursue(groups, &[Goal::ReplaceLost, Goal::AddMissing]) {
+        return planner.steps;
     }
+    planner.pursue(groups, &[Goal::Drain, Goal::RelieveOptional, Goal::Spread]);
     // Repairs go to the emptiest nodes, so balancing meanwhile would only add moves.
     if planner.steps.is_empty() {
         planner.balance(groups, true);
@@ -34,6 +32,7 @@ enum Goal {
     ReplaceLost,
     AddMissing,
     Drain,
+    RelieveOptional,
     Spread,
 }
 
@@ -79,8 +78,24 @@ impl<'a> Planner<'a> {
         planner
     }
 
+    /// Starts the moves for these goals that the budget allows. Returns whether another one has to wait.
+    fn pursue(&mut self, groups: &mut [Cow<'_, Group>], goals: &[Goal]) -> bool {
+        let mut is_waiting = false;
+        for &goal in goals {
+            for group in groups.iter_mut().filter(|group| matches!(group, Cow::Borrowed(_))) {
+                match self.repair(group, goal) {
+                    // If the best zone is busy, wait: a worse one would cost a second move.
+                    Some((_, to)) if to.is_busy || !self.has_budget(group) => is_waiting = true,
+                    Some((from, to)) => self.apply(group.to_mut(), from, to.rank.id),
+                    None => {}
+                }
+            }
+        }
+        is_waiting
+    }
+
     /// The source, if any, and the target of a move that brings `group` closer to `goal`.
-    fn repair(&self, group: &Group, goal: Goal) -> Option<(Option<NodeId>, NodeId)> {
+    fn repair(&self, group: &Group, goal: Goal) -> Option<(Option<NodeId>, Target)> {
         if group.is_moving && goal != Goal::ReplaceLost {
             return None;
         }
@@ -90,15 +105,38 @@ impl<'a> Planner<'a> {
             Goal::AddMissing if group.replicas.len() < group.wanted => (None, None),
             Goal::AddMissing => return None,
             Goal::Drain => (Some(first(State::Draining).filter(|_| first(State::Down).is_none())?), None),
+            Goal::RelieveOptional => (Some(self.surplus_optional(group)?), None),
             Goal::Spread => self.most_crowded(group).map(|(crowding, id)| (Some(id), Some(crowding)))?,
         };
-        if !self.may_start(group) || (goal == Goal::Spread && !self.is_settled(group)) {
+        let needs_rest = matches!(goal, Goal::RelieveOptional | Goal::Spread);
+        if !self.cluster.may_have_majority(group) || (needs_rest && !self.is_settled(group)) {
             return None;
         }
-        let choices = self.best_per_zone(group).map(|(zone, to)| (self.crowding(group, from, zone), to));
-        let (crowding, to) = choices.min()?;
-        // If the best zone is busy, wait: a worse one would cost a second move.
-        (!to.is_busy && to_beat.is_none_or(|old| crowding < old)).then_some((from, to.rank.id))
+        let best = |takes_optional| {
+            let choices = self.best_per_zone(group, takes_optional);
+            choices.map(|(zone, to)| (self.crowding(group, from, zone), to)).min()
+        };
+        let (crowding, to) = match goal {
+            Goal::RelieveOptional => best(false)?,
+            // A replica on an optional node is better than a lost one.
+            Goal::ReplaceLost => best(self.takes_optional(group, from)).or_else(|| best(true))?,
+            _ => best(self.takes_optional(group, from))?,
+        };
+        to_beat.is_none_or(|old| crowding < old).then_some((from, to))
+    }
+
+    /// A replica on an optional node, if `group` has no majority without those.
+    fn surplus_optional(&self, group: &Group) -> Option<NodeId> {
+        let is_dependent =
+            self.cluster.count_optional(&group.replicas) > largest_minority(group.replicas.len());
+        group.replicas.iter().copied().find(|&id| is_dependent && self.cluster.is_optional(id))
+    }
+
+    /// Whether an optional node may replace `from`, or get an additional replica.
+    fn takes_optional(&self, group: &Group, from: Option<NodeId>) -> bool {
+        let replicas = group.replicas.len() + usize::from(from.is_none());
+        from.is_some_and(|id| self.cluster.is_optional(id))
+            || self.cluster.count_optional(&group.replicas) < largest_minority(replicas)
     }
 
     /// Moves replicas from the fullest nodes to the emptiest.
@@ -157,10 +195,10 @@ impl<'a> Planner<'a> {
     ) -> Option<NodeId> {
         let crowding = |zone| self.crowding(group, Some(from.id), zone);
         let (_, to) = self
-            .best_per_zone(group)
+            .best_per_zone(group, self.takes_optional(group, Some(from.id)))
             .filter(|(zone, to)| helps(*zone, to) && crowding(*zone) <= crowding(from.zone))
             .min_by_key(|&(_, to)| to)?;
-        (self.is_settled(group) && self.may_start(group)).then_some(to.rank.id)
+        (self.is_settled(group) && self.has_budget(group)).then_some(to.rank.id)
     }
 
     fn apply(&mut self, group: &mut Group, from: Option<NodeId>, to: NodeId) {
@@ -188,11 +226,10 @@ impl<'a> Planner<'a> {
         self.set_listed(&involved, true);
     }
 
-    /// Whether `group` has a live majority, and its nodes have the budget for its move.
-    fn may_start(&self, group: &Group) -> bool {
-        let has_budget = self.cluster.is_progressing(group)
-            || !group.holders().any(|id| self.is_busy(id) && self.cluster.is_live(id));
-        has_budget && self.cluster.may_have_majority(group)
+    /// Whether the nodes of `group` have the budget for its move.
+    fn has_budget(&self, group: &Group) -> bool {
+        self.cluster.is_progressing(group)
+            || !group.holders().any(|id| self.is_busy(id) && self.cluster.is_live(id))
     }
 
     /// Whether `group` is at rest, complete and on nodes that are up. Otherwise a move would delay a repair, or stall.
@@ -220,7 +257,7 @@ impl<'a> Planner<'a> {
         let mut crowding = Crowding::default();
         for node in others.filter_map(|&id| self.cluster.get(id)).filter(|node| node.zone == zone) {
             match node.state {
-                State::Up | State::Down => crowding.staying += 1,
+                State::Up | State::Down | State::Full => crowding.staying += 1,
                 State::Draining => crowding.draining += 1,
                 State::Lost => {}
             }
@@ -229,10 +266,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Each zone's best target that holds no replica of `group`.
-    fn best_per_zone(&self, group: &Group) -> impl Iterator<Item = (usize, Target)> {
-        self.targets.iter().filter_map(|(&zone, nodes)| {
-            Some((zone, *nodes.iter().find(|to| group.holders().all(|id| id != to.rank.id))?))
-        })
+    fn best_per_zone(&self, group: &Group, takes_optional: bool) -> impl Iterator<Item = (usize, Target)> {
+        let fits = move |to: &&Target| {
+            group.holders().all(|id| id != to.rank.id)
+                && (takes_optional || !self.cluster.is_optional(to.rank.id))
+        };
+        self.targets.iter().filter_map(move |(&zone, nodes)| Some((zone, *nodes.iter().find(fits)?)))
     }
 
     /// Takes nodes out of `targets` before their loads change, or puts them back afterwards.

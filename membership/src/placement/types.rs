@@ -14,6 +14,8 @@ pub enum State {
     Draining,
     /// Dead for good. Its replicas are replaced first. A node that isn't listed counts as lost.
     Lost,
+    /// Alive, but its disk is full. Its replicas stay and vote, but it is the target of no move, and leads nothing.
+    Full,
 }
 
 /// A node and its load.
@@ -32,12 +34,22 @@ pub struct Node {
     pub replicas: usize,
     /// How many groups have it as [`Group::leader`].
     pub leaders: usize,
+    /// Whether every group must keep a majority without the nodes that have this flag.
+    pub is_optional: bool,
 }
 
 impl Node {
     /// A node that is up, in the zone `""`, without a limit and without load.
     pub fn new(id: NodeId) -> Self {
-        Self { id, zone: String::new(), state: State::Up, capacity: usize::MAX, replicas: 0, leaders: 0 }
+        Self {
+            id,
+            zone: String::new(),
+            state: State::Up,
+            capacity: usize::MAX,
+            replicas: 0,
+            leaders: 0,
+            is_optional: false,
+        }
     }
 }
 
@@ -57,13 +69,26 @@ pub struct Group {
     pub leaving: Vec<NodeId>,
     /// Whether a membership change is in progress.
     pub is_moving: bool,
+    /// Whether that change makes no progress. It then keeps no other move from starting.
+    pub is_stalled: bool,
+    /// Whether it is known to have a live majority even if most of its replicas are lost, as after a forced reconfiguration.
+    pub has_majority: bool,
 }
 
 impl Group {
     /// A group at rest that wants as many replicas as it has. The first leads, or node 0 if there is none.
     pub fn new(id: u64, replicas: Vec<NodeId>) -> Self {
         let leader = replicas.first().copied().unwrap_or(NodeId::new(0));
-        Self { id, wanted: replicas.len(), replicas, leader, leaving: Vec::new(), is_moving: false }
+        Self {
+            id,
+            wanted: replicas.len(),
+            replicas,
+            leader,
+            leaving: Vec::new(),
+            is_moving: false,
+            is_stalled: false,
+            has_majority: false,
+        }
     }
 
     /// The nodes that hold a replica, leaving or not.

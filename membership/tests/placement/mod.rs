@@ -188,3 +188,60 @@ fn extreme_input_causes_no_panic() {
     assert_eq!(placement.place(usize::MAX), Err(PlacementError::TooFewNodes { wanted: usize::MAX, up: 3 }));
     assert_eq!(Placement::new([]).plan(&groups, 1, 1), []);
 }
+
+fn ids<const N: usize>(ids: [u64; N]) -> Vec<NodeId> {
+    ids.map(NodeId::new).into()
+}
+
+fn nodes_with(count: u64, change: impl Fn(u64, &mut Node)) -> Placement {
+    Placement::new((0..count).map(|id| {
+        let mut node = Node::new(NodeId::new(id));
+        change(id, &mut node);
+        node
+    }))
+}
+
+#[test]
+fn a_full_node_counts_for_a_majority_and_takes_nothing() {
+    let mut placement =
+        nodes_with(4, |id, node| node.state = if matches!(id, 1 | 2) { State::Full } else { State::Up });
+    assert_eq!(placement.plan(&[Group::new(7, ids([0, 1, 9]))], 1, 0), [moved(7, 9, 3)]);
+}
+
+#[test]
+fn a_stalled_move_takes_no_budget() {
+    let mut groups = [Group::new(1, ids([0, 1, 3])), Group::new(2, ids([0, 1, 9]))];
+    start_moving(&mut groups[0], 2);
+    assert_eq!(nodes_with(4, |_, _| ()).plan(&groups, 1, 0), []);
+    groups[0].is_stalled = true;
+    assert!(matches!(nodes_with(4, |_, _| ()).plan(&groups, 1, 0)[..], [Step::Move { group: 2, .. }]));
+}
+
+#[test]
+fn no_other_move_starts_while_a_repair_waits() {
+    let mut groups = vec![Group::new(1, ids([0])), Group::new(2, ids([4])), Group::new(3, ids([0, 2, 9]))];
+    start_moving(&mut groups[0], 1);
+    let draining =
+        || nodes_with(5, |id, node| node.state = if id == 4 { State::Draining } else { State::Up });
+    assert_eq!(draining().plan(&groups, 1, 0), []);
+    groups.pop();
+    assert!(matches!(draining().plan(&groups, 1, 0)[..], [Step::Move { group: 2, .. }]));
+}
+
+#[test]
+fn optional_nodes_get_only_a_minority_unless_a_replica_is_lost() {
+    let placement = |required| nodes_with(5, move |id, node| node.is_optional = id >= required);
+    let mut two_required = placement(2);
+    for wanted in [1, 2, 3, 3, 3] {
+        let placed = two_required.place(wanted).unwrap();
+        assert_eq!(placed.iter().filter(|id| id.get() >= 2).count(), wanted / 3);
+    }
+    assert_eq!(placement(1).place(3), Err(PlacementError::TooFewNodes { wanted: 3, up: 2 }));
+
+    let steps = placement(2).plan(&[Group::new(7, ids([0, 2, 3]))], 1, 0);
+    assert_eq!(steps, [moved(7, 2, 1)]);
+    let mut incomplete = Group::new(7, ids([0]));
+    incomplete.wanted = 3;
+    assert_eq!(placement(1).plan(&[incomplete], 1, 0), []);
+    assert_eq!(placement(1).plan(&[Group::new(7, ids([0, 2, 9]))], 1, 0).len(), 1);
+}
