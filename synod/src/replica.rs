@@ -1,7 +1,7 @@
 //! One instance of a protocol with its stores and its members. It doesn't know what a command means.
 
 mod autopilot;
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod connected;
 pub(crate) mod erased;
 pub(crate) mod group;

@@ -7,5 +7,6 @@ pub(crate) mod dispatch;
 pub(crate) mod groups;
 pub(crate) mod locks;
 pub(crate) mod permissions;
+pub(crate) mod redundancy;
 pub(crate) mod registers;
 pub(crate) mod shared_log;

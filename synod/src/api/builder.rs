@@ -113,12 +113,7 @@ impl<A: App> NodeBuilder<A> {
     /// Lets this node host [groups](crate::groups) of a kind. `new` returns the state of a new group, which must be the same every time, and must be
     /// in memory. Use the same kinds on all nodes.
     pub fn group_kind<G: App>(mut self, kind: &str, new: impl Fn() -> G + Send + Sync + 'static) -> Self {
-        self.spec
-            .extras
-            .groups
-            .get_or_insert_default()
-            .kinds
-            .insert(kind.to_owned(), Arc::new(Kind::of(new)));
+        self.spec.extras.kinds.insert(kind.to_owned(), Arc::new(Kind::of(new)));
         self
     }
 

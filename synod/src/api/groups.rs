@@ -5,7 +5,7 @@
 //!
 //! - **A new kind** needs a rolling restart. Creating such a group waits until all nodes that are up have it. From then on, a node that starts without it stops.
 //! - **Removing a node** that runs first drains it, and fails at the timeout if no other node can take its replicas. [`Groups::undrain`] undoes that. Removing
-//!   one that is down is refused if a group needs it for a majority. [`Groups::nodes`] has the ids.
+//!   one that is down is refused if a group needs it for a quorum or for its last good copy. [`Groups::nodes`] has the ids.
 //! - **Backups** from [`Admin::backup`](crate::Admin::backup) include all groups, and [`NodeBuilder::restore`](crate::NodeBuilder::restore) restores them.
 //! - **The shared log** preallocates 64 MiB, besides that of the default group.
 
@@ -14,3 +14,4 @@ pub use crate::base::message::catalog::GroupSpec;
 pub use crate::base::options::groups::GroupOptions;
 pub use crate::services::groups::client::Groups;
 pub use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo, ReplicaState};
+pub use crate::services::redundancy::survey::{GroupAtRisk, Redundancy};

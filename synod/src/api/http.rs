@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `/metrics` | all metrics of the process, in the text format of Prometheus |
 //! | `/livez` | 200 until the node has stopped or failed. It needs no quorum |
-//! | `/readyz` | 200 if the node has joined, isn't stopping, and completes a linearizable read within a second |
-//! | `/` | a page with the members, the leader, the lag and the first 100 locks |
+//! | `/readyz` | 200 if the node is [ready](Node::check_ready) |
+//! | `/` | a page with the members, the leader, the lag, the groups at risk and the first 100 locks |
 //!
 //! A check that fails is a 503 whose body says why. Nothing here changes the node. There is no authentication, and the page shows addresses and the
 //! names of locks, so listen only where operators and probes can connect.
@@ -100,8 +100,8 @@ struct Routes {
 
 impl Routes {
     async fn readiness(&self) -> Result<(), String> {
-        self.health.is_serving()?;
-        self.read.get(self.health.read()).await
+        self.health.readiness.is_serving()?;
+        self.read.get(self.health.readiness.read()).await
     }
 
     async fn render(&self) -> Result<Bytes, String> {
@@ -118,7 +118,7 @@ async fn status(State(routes): State<Arc<Routes>>) -> Response {
 }
 
 async fn live(State(routes): State<Arc<Routes>>) -> Response {
-    check(routes.health.is_running())
+    check(routes.health.readiness.running().map(drop))
 }
 
 async fn ready(State(routes): State<Arc<Routes>>) -> Response {

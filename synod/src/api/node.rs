@@ -14,9 +14,11 @@ use synod_transport::ids::{Incarnation, LogIndex, NodeId};
 use super::folder::Folder;
 use crate::base::error::{OperationError, StartError};
 use crate::base::options::NodeOptions;
+use crate::cluster::readiness::Readiness;
 use crate::cluster::running::RunningNode;
 use crate::cluster::startup;
 use crate::net::rpc::NodeStatus;
+use crate::replica::changes::Removal;
 use crate::replica::erased::AnyService;
 use crate::services::admin::Admin;
 use crate::storage::record::Place;
@@ -29,7 +31,7 @@ use crate::storage::record::Place;
 /// - Change the members and the leader, from any node: [`admin`](Self::admin)
 /// - The same in single steps, on the leader: [`invite`](Self::invite), [`promote`](Self::promote), [`replace`](Self::replace),
 ///   [`remove`](Self::remove), [`transfer`](Self::transfer)
-/// - Observe: [`status`](Self::status), [`members`](Self::members), [`progress`](Self::progress)
+/// - Observe: [`status`](Self::status), [`check_ready`](Self::check_ready), [`members`](Self::members), [`progress`](Self::progress)
 /// - End: [`stop`](Self::stop), or drop the node, its clones, clients and handles
 pub struct Node<V> {
     pub(crate) running: RunningNode,
@@ -86,6 +88,16 @@ impl<V: Service + Send + 'static> Node<V> {
         *self.running.group.is_joined.borrow()
     }
 
+    /// Checks that this node should get requests, as `/readyz` does. It must have [joined](Self::is_joined), not be stopping, and complete a
+    /// linearizable read within a second. It must also have started its replicas of the [groups](crate::groups). A node with a new disk waits
+    /// until all groups that can be repaired have their replicas again.
+    ///
+    /// # Errors
+    /// The reason why it isn't ready, for an operator.
+    pub async fn check_ready(&self) -> Result<(), String> {
+        Readiness::new(&self.running).check().await
+    }
+
     /// Waits until this node knows members that fulfil a condition, or has stopped.
     pub async fn wait_for_members(&self, is_met: impl Fn(&Configuration) -> bool) {
         // An error means that the node has stopped.
@@ -129,7 +141,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// [`OperationError`]. A leader that is asked to remove itself hands over, and the next one has to be asked again.
     pub async fn remove(&self, id: u64) -> Result<(), OperationError> {
-        self.running.group.changes.remove(NodeId::new(id)).await
+        self.running.group.changes.remove(NodeId::new(id), Removal::Requested).await
     }
 
     /// Gives the vote of a node, which may have failed, to a learner that has caught up, and removes the old node.
@@ -137,7 +149,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// Like [`promote`](Self::promote) and [`remove`](Self::remove).
     pub async fn replace(&self, old: u64, new: u64) -> Result<(), OperationError> {
-        self.running.group.changes.replace(NodeId::new(old), NodeId::new(new)).await
+        self.running.group.changes.replace(NodeId::new(old), NodeId::new(new), Removal::Requested).await
     }
 
     /// Makes this node the leader, or whichever has the longest log. Does nothing if that node leads already.

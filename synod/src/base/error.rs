@@ -145,6 +145,9 @@ pub enum OperationError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// [Groups](crate::groups) would lose their quorum or their last good copy. The text names them.
+    #[error("{0}; start the nodes that are down, delete these groups, or force the removal")]
+    Needed(String),
 }
 
 impl OperationError {
@@ -168,7 +171,7 @@ impl OperationError {
                     | Stale { .. }
                     | StillJoint
             ),
-            Self::Removed(_) | Self::Itself(_) | Self::Stopped => false,
+            Self::Removed(_) | Self::Itself(_) | Self::Stopped | Self::Needed(_) => false,
         }
     }
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::message::backup::BackupRequest;
 use super::message::catalog::CatalogRequest;
+use super::message::catalog_change::Key;
 
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -86,6 +87,16 @@ pub(crate) enum Request {
     Backup(BackupRequest),
     /// For the catalog of groups.
     Catalog(Box<CatalogRequest>),
+    /// Say what this node runs, if it is `node`, and unless its inventory still has the `known` version.
+    Inventory { node: u64, known: Option<u64> },
+    /// Say which groups lack replicas.
+    Redundancy,
+    /// Confirm that no group needs these nodes.
+    CanStop { nodes: Vec<u64> },
+    /// Like `Remove` or `Replace`, even if groups need the node.
+    ForceRemove { id: u64, successor: Option<u64> },
+    /// Return the term and index at which the log of a replica ends. If that is `recover_at`, make the replica the only voter of its group.
+    Examine { key: Key, recover_at: Option<(u64, u64)> },
     /// For another group than the default one. The id travels in the frame, so this stays the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -179,6 +190,14 @@ pub(crate) struct Charter {
 }
 
 impl Response {
+    /// A reply in CBOR, so that later versions can add fields.
+    pub(crate) fn cbor(reply: &impl Serialize) -> Self {
+        match minicbor_serde::to_vec(reply) {
+            Ok(reply) => Self::Done(reply.into()),
+            Err(error) => Self::InDoubt(format!("the reply can't be encoded: {error}")),
+        }
+    }
+
     /// Whether it travels in CBOR.
     pub(crate) fn is_report(&self) -> bool {
         matches!(self, Self::Overview(_) | Self::Status(_) | Self::Description(_))

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use synod_node::{Consistency, ReadError};
+use synod_node::Consistency;
 use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::timeout;
 
+use super::readiness::Readiness;
 use super::running::RunningNode;
-use crate::base::retry::Retry;
 use crate::net::rpc::{NodeStatus, Request, Response, Rpc};
 use crate::replica::erased::AppType;
-use crate::replica::group::Group;
-use crate::replica::lifecycle::Gate;
 use crate::replica::metrics::lag;
 use crate::services::locks::LockPage;
+use crate::services::redundancy::survey::Redundancy;
 use crate::services::shared_log::SharedLog;
 
 /// How long a read or a request to the leader may take.
@@ -25,10 +24,10 @@ const MAX_LOCKS: usize = 100;
 
 /// Looks at a node without keeping it running. All errors are sentences for an operator.
 pub(crate) struct Health {
-    group: Weak<Group>,
+    pub(crate) readiness: Readiness,
     app: AppType,
+    hosts_groups: bool,
     cluster: Weak<dyn Rpc>,
-    gate: Arc<Gate>,
 }
 
 /// What the status page shows.
@@ -37,6 +36,8 @@ pub(crate) struct Report {
     pub(crate) members: Vec<MemberReport>,
     /// From this node's own state, so they are there without a quorum.
     pub(crate) locks: Result<LockPage, String>,
+    /// `None` if the node hosts no groups.
+    pub(crate) groups: Option<Result<Redundancy, String>>,
 }
 
 pub(crate) struct MemberReport {
@@ -50,44 +51,19 @@ pub(crate) struct MemberReport {
 
 impl Health {
     pub(crate) fn new(node: &RunningNode, app: AppType) -> Self {
-        let (group, cluster) = (Arc::downgrade(&node.group), Arc::downgrade(&node.link.rpc));
-        Self { group, app, cluster, gate: Arc::clone(&node.lifecycle.gate) }
-    }
-
-    pub(crate) fn is_running(&self) -> Result<(), String> {
-        self.running().map(drop)
-    }
-
-    /// Everything that readiness needs, except for a read.
-    pub(crate) fn is_serving(&self) -> Result<(), String> {
-        let group = self.running()?;
-        self.gate.enter().map_err(|_| "the node is stopping")?;
-        if !*group.is_joined.borrow() {
-            return Err("the node is still joining the cluster".to_owned());
+        Self {
+            readiness: Readiness::new(node),
+            app,
+            hosts_groups: node.hosts_groups,
+            cluster: Arc::downgrade(&node.link.rpc),
         }
-        Ok(())
-    }
-
-    /// Makes a linearizable read. It needs a leader, a quorum, and a state that isn't far behind.
-    pub(crate) async fn read(&self) -> Result<(), String> {
-        let (group, mut retry) = (self.running()?, Retry::within(TIMEOUT));
-        let failure = loop {
-            match retry.attempt(group.handle.read(Consistency::Linearizable, |_| ())).await {
-                Some(Ok(())) => return Ok(()),
-                Some(Err(ReadError::NotLeader { .. } | ReadError::Unavailable)) if retry.pause().await => {}
-                Some(Err(error)) => break format!("a linearizable read has failed: {error}"),
-                None => break format!("a linearizable read takes longer than {TIMEOUT:?}"),
-            }
-        };
-        let has_leader = group.status.borrow().leader.is_some();
-        Err(if has_leader { failure } else { "there is no leader; a quorum may be unreachable".to_owned() })
     }
 
     pub(crate) async fn report(&self) -> Result<Report, String> {
-        let group = self.running()?;
+        let group = self.readiness.running()?;
         let log = SharedLog::new(Arc::clone(&group), self.app);
         let locks = timeout(TIMEOUT, log.read_locks(Consistency::Stale, |locks| locks.first_page(MAX_LOCKS)));
-        let (locks, lag) = tokio::join!(locks, self.lag());
+        let (locks, lag, groups) = tokio::join!(locks, self.lag(), self.groups());
         let locks = match locks {
             Ok(locks) => locks.map_err(|response| response.to_string()),
             Err(_) => Err("the application is busy".to_owned()),
@@ -100,7 +76,19 @@ impl Health {
             is_connected: group.changes.peers.reached(id).is_some(),
             lag: lag.as_ref().and_then(|lag| lag.get(&id).copied()),
         });
-        Ok(Report { status: group.node_status(), members: members.collect(), locks })
+        Ok(Report { status: group.node_status(), members: members.collect(), locks, groups })
+    }
+
+    async fn groups(&self) -> Option<Result<Redundancy, String>> {
+        let cluster = self.cluster.upgrade().filter(|_| self.hosts_groups)?;
+        // A silent node delays the answer by an election timeout.
+        Some(match timeout(TIMEOUT * 3, cluster.request(Request::Redundancy)).await {
+            Ok(Response::Done(reply)) => {
+                minicbor_serde::from_slice(&reply).map_err(|error| error.to_string())
+            }
+            Ok(response) => Err(response.to_string()),
+            Err(_) => Err("the default group doesn't answer".to_owned()),
+        })
     }
 
     /// Asks the leader. `None` if none answers.
@@ -115,15 +103,5 @@ impl Health {
             .iter()
             .map(|it| (NodeId::new(it.id), LogIndex::new(it.matched)))
             .collect()))
-    }
-
-    fn running(&self) -> Result<Arc<Group>, String> {
-        let group = self.group.upgrade().ok_or("the node has stopped")?;
-        let is_stopped = group.status.borrow().stopped;
-        match group.failure() {
-            Some(why) => Err(format!("the node has failed: {why}")),
-            None if is_stopped => Err("the node has stopped".to_owned()),
-            None => Ok(group),
-        }
     }
 }

@@ -140,6 +140,7 @@ impl Contact {
         // What this node knows from its log may be outdated.
         let mut is_confirmed = false;
         loop {
+            let mut pause = group.election_timeout / 2;
             let (version, members) = (group.changes.version(), group.members());
             let me = members.get(group.place.id);
             // If an operator demotes this node later, it doesn't ask again.
@@ -160,9 +161,16 @@ impl Contact {
                     tracing::error!("{why}");
                     return group.end(why).await;
                 }
+                // Its former self may still have the only copy of a group. That must not keep this node from serving.
+                Response::Refused(why) if matches!(request, Request::Remove { .. }) => {
+                    if !group.is_joined.send_replace(true) {
+                        tracing::warn!("this node's former self stays a member for now: {why}");
+                    }
+                    pause = group.election_timeout * LONELY_TIMEOUTS;
+                }
                 response => tracing::debug!("asked the cluster for {request:?}: {response}"),
             }
-            if timeout(group.election_timeout / 2, group.changes.changed(version)).await == Ok(None) {
+            if timeout(pause, group.changes.changed(version)).await == Ok(None) {
                 return;
             }
         }

@@ -16,6 +16,8 @@ pub(crate) struct RunningNode {
     pub(crate) link: Link,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) network: Arc<dyn Network>,
+    #[cfg(feature = "http")]
+    pub(crate) hosts_groups: bool,
     #[cfg(feature = "membership")]
     pub(crate) gossip: Option<Arc<crate::standalone::members::Members>>,
 }

@@ -12,7 +12,7 @@ use super::entry::{Entry, Plan, enter};
 use super::joining::{Contact, follow_advice};
 use super::repair::Repair;
 use super::running::RunningNode;
-use super::serve;
+use super::{serve, without_kinds};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::message::catalog::check_name;
@@ -26,8 +26,11 @@ use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;
 use crate::services::dispatch::{Services, compare_states, count_sessions, guard_watches};
+use crate::services::groups::hosting::kind::Kinds;
 use crate::services::groups::hosting::{GroupServer, Hosting};
+use crate::services::groups::mirror::Mirror;
 use crate::services::locks::server::LockServer;
+use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
 use crate::storage::directory::Directory;
 use crate::storage::record::Joining;
@@ -41,7 +44,9 @@ pub(crate) struct Extras {
     /// The node's metadata.
     #[cfg(feature = "membership")]
     pub(crate) gossip: Option<bytes::Bytes>,
-    pub(crate) groups: Option<Hosting>,
+    /// A node without any hosts no groups.
+    pub(crate) kinds: Kinds,
+    catalog: Arc<Mirror>,
 }
 
 impl Extras {
@@ -50,14 +55,14 @@ impl Extras {
         if self.gossip.as_ref().is_some_and(|it| it.len() > synod_membership::gossip::MAX_METADATA) {
             return Err(StartError::Option("the metadata for `gossip` is longer than 512 bytes"));
         }
-        if self.groups.iter().flat_map(|it| it.kinds.keys()).any(|kind| check_name(kind).is_err()) {
+        if self.kinds.keys().any(|kind| check_name(kind).is_err()) {
             return Err(StartError::Option("a kind of group has 1 to 255 bytes, and no control characters"));
         }
         Ok(())
     }
 
     pub(crate) fn builtins(&self) -> Box<dyn Extension> {
-        Builtins::empty(self.groups.as_ref().map(|it| Arc::clone(&it.catalog)))
+        Builtins::empty(Some(Arc::clone(&self.catalog)))
     }
 }
 
@@ -146,10 +151,16 @@ async fn complete(
         until(node, migrate).await.map_err(StartError::Failed)?;
     }
     let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
-    let groups = match extras.groups {
-        Some(hosting) => Some(host_groups(node, hosting, &log, &plan).await?),
-        None => require_no_groups(node, app_type).await.map(|()| None)?,
+    let (kinds, catalog) = (extras.kinds, extras.catalog);
+    let surveyor = Surveyor::install(node, Arc::clone(&catalog), &plan.former);
+    let groups = match kinds.is_empty() {
+        true => without_kinds::check_recovered(node, &catalog).map(|()| None)?,
+        false => {
+            let hosting = Hosting { kinds, catalog: Arc::clone(&catalog), surveyor: Arc::clone(&surveyor) };
+            Some(host_groups(node, hosting, &log, &plan).await?)
+        }
     };
+    let hosts_groups = groups.is_some();
     let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
     let registered = registered.map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
@@ -162,16 +173,24 @@ async fn complete(
         locks,
         backups,
         groups,
+        surveyor,
         feed: feed.clone(),
         environment: environment.clone(),
     };
     group.is_joined.send_replace(plan.joining.is_none());
-    let started = expose(node, Arc::new(services), plan.seeds.clone());
+    let started = RunningNode {
+        #[cfg(feature = "http")]
+        hosts_groups,
+        ..expose(node, Arc::new(services), plan.seeds.clone())
+    };
     lifecycle.spawn(grantor);
     lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
     lifecycle.spawn(count_sessions(log));
     settle(node, &*started.link.rpc, plan).await?;
+    if !hosts_groups {
+        without_kinds::check(node, catalog).await?;
+    }
     if let Some(registered) = registered {
         // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
         drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
@@ -194,29 +213,10 @@ async fn host_groups(
 ) -> Result<GroupServer, StartError> {
     // Only the catalog can tell whether a node on its own has lost groups, or was recovered.
     if is_alone(node) {
-        let is_current = async || {
-            let read = node.group.handle.read(Consistency::Linearizable, |_| ()).await;
-            read.is_ok() && node.group.require_leader().is_ok()
-        };
+        let is_current = async || node.group.catch_up().await.is_ok() && node.group.require_leader().is_ok();
         until(node, is_current).await.map_err(StartError::Failed)?;
     }
     hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
-}
-
-/// Only the first start of a recovered or restored node can take over its groups.
-async fn require_no_groups(node: &Launched, app_type: AppType) -> Result<(), StartError> {
-    let cluster = node.group.place.cluster.0;
-    let awaits_recovery = move |service: &AnyService| {
-        let catalog = (app_type.replica)(service).and_then(Builtins::of).map(Builtins::catalog);
-        catalog.is_some_and(|it| !it.groups.is_empty() && it.cluster != cluster)
-    };
-    match node.group.handle.read(Consistency::Stale, awaits_recovery).await {
-        Ok(true) => {
-            Err(StartError::Option("the recovered cluster has groups; add their kinds with `group_kind`"))
-        }
-        Ok(false) => Ok(()),
-        Err(_) => Err(StartError::Failed(stop(node).await)),
-    }
 }
 
 fn is_alone(node: &Launched) -> bool {
@@ -236,7 +236,7 @@ async fn settle(node: &Launched, cluster: &dyn Rpc, plan: Plan) -> Result<(), St
         former: plan.former.clone(),
         has_autopilot: options.autopilot.is_some(),
     };
-    let is_current = || async { group.handle.read(Consistency::Linearizable, |_| ()).await.is_ok() };
+    let is_current = || async { group.catch_up().await.is_ok() };
     let joining = plan.joining.clone().filter(|joining| !joining.has_data);
     if joining.is_some() || plan.is_founding {
         let caught_up = tokio::select! {
@@ -286,6 +286,8 @@ fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> Running
         group: Arc::clone(group),
         lifecycle: Arc::clone(lifecycle),
         network: Arc::clone(&ports.network),
+        #[cfg(feature = "http")]
+        hosts_groups: false,
         #[cfg(feature = "membership")]
         gossip: None,
     }

@@ -19,11 +19,13 @@ impl Autopilot {
         Self { goal, seen: BTreeMap::new() }
     }
 
-    /// The next step towards the goal. `None` unless this node leads.
-    pub(super) fn advise(&mut self, now: Instant, leader: &impl ReplicatedLog<History>) -> Option<Action> {
+    /// The steps towards the goal that are possible now. There are none unless this node leads.
+    ///
+    /// Groups may need a dead learner for as long as it is down. That must keep neither a dead voter nor another dead learner in place.
+    pub(super) fn advise(&mut self, now: Instant, leader: &impl ReplicatedLog<History>) -> Vec<Action> {
         let Some(situation) = leader.situation() else {
             self.seen.clear();
-            return None;
+            return Vec::new();
         };
         let (_, members) = leader.history().latest();
         let nodes = members.iter().enumerate().map(|(slot, (id, member))| {
@@ -36,7 +38,15 @@ impl Autopilot {
         });
         let nodes: Vec<Seen> = nodes.collect();
         self.seen.retain(|id, _| members.get(*id).is_some());
-        advise(&self.goal, &View { now, history: leader.history(), situation, nodes: &nodes, health: 0 })
-            .action
+        let is_dead_learner = |node: &Seen| node.liveness == Liveness::Dead && !members.votes(node.id);
+        let advice = |removable: Option<NodeId>| {
+            let mut nodes = nodes.clone();
+            let kept = nodes.iter_mut().filter(|node| is_dead_learner(node) && Some(node.id) != removable);
+            kept.for_each(|node| node.liveness = Liveness::Suspect);
+            advise(&self.goal, &View { now, history: leader.history(), situation, nodes: &nodes, health: 0 })
+                .action
+        };
+        let dead = nodes.iter().filter(|node| is_dead_learner(node)).map(|node| Some(node.id));
+        dead.chain([None]).filter_map(advice).collect()
     }
 }

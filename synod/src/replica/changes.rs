@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use synod_membership::autopilot::Action;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Member, Request, StoreId, plan};
@@ -13,7 +14,7 @@ use synod_tcp::Peers;
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::Refusal;
 use synod_transport::replication::{Command, News};
-use tokio::sync::watch;
+use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::connected::{Operate, View, point_to};
 use super::names::Names;
@@ -26,6 +27,24 @@ const STATUS_DELAY: Duration = Duration::from_millis(100);
 /// The members that are wanted instead of the current ones.
 type Goal<'a> = dyn Fn(&Configuration) -> Result<Configuration, OperationError> + Sync + 'a;
 
+/// Who wants a member removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Removal {
+    /// The autopilot, or the member's successor.
+    Automatic,
+    /// An operator.
+    Requested,
+    /// An operator who accepts the loss of groups.
+    Forced,
+}
+
+/// Knows whether other groups need a member.
+#[async_trait]
+pub(crate) trait Guard: Send + Sync {
+    /// The answer holds until the result is dropped, or the members change.
+    async fn permit(&self, node: NodeId, removal: Removal) -> Result<OwnedMutexGuard<()>, OperationError>;
+}
+
 /// Works with any protocol and any service.
 pub(crate) struct Changes {
     pub(crate) id: NodeId,
@@ -34,6 +53,8 @@ pub(crate) struct Changes {
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) peers: Peers,
     pub(crate) names: Names,
+    /// A bare service has none, and no other groups.
+    pub(crate) guard: OnceLock<Weak<dyn Guard>>,
 }
 
 impl Changes {
@@ -115,20 +136,25 @@ impl Changes {
     }
 
     pub(crate) async fn promote(&self, id: NodeId) -> Result<(), OperationError> {
-        self.reach(&|members| {
-            find(members, id)?;
-            goal(members, &[id], &[])
-        })
-        .await
+        let goal = |members: &_| find(members, id).and_then(|()| goal(members, &[id], &[], None));
+        self.reach(&goal, Removal::Requested).await
     }
 
-    /// Like [`promote`](Self::promote), but also removes the member's [predecessors](Self::predecessors).
+    /// Like [`promote`](Self::promote), but takes the votes of the member's [predecessors](Self::predecessors), and removes those that no group needs.
     pub(super) async fn promote_successor(&self, id: NodeId) -> Result<(), OperationError> {
-        self.reach(&|members| {
-            find(members, id)?;
-            goal(members, &[id], &self.predecessors(members, id))
-        })
-        .await
+        let goal = |members: &_| {
+            find(members, id).and_then(|()| goal(members, &[id], &self.predecessors(members, id), None))
+        };
+        self.reach(&goal, Removal::Automatic).await?;
+        for old in self.predecessors(&self.members(), id) {
+            match self.remove(old, Removal::Automatic).await {
+                Err(OperationError::Needed(why)) => {
+                    tracing::warn!("node {old} stays a learner, because {why}")
+                }
+                removed => removed?,
+            }
+        }
+        Ok(())
     }
 
     /// The members that this one replaces. Whatever the names say, one that still runs is none.
@@ -138,22 +164,27 @@ impl Changes {
         found
     }
 
-    pub(crate) async fn remove(&self, id: NodeId) -> Result<(), OperationError> {
-        self.reach(&|members| goal(members, &[], &[id])).await
+    pub(crate) async fn remove(&self, id: NodeId, removal: Removal) -> Result<(), OperationError> {
+        self.reach(&|members| goal(members, &[], &[], Some(id)), removal).await
     }
 
-    pub(crate) async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), OperationError> {
+    pub(crate) async fn replace(
+        &self,
+        old: NodeId,
+        new: NodeId,
+        removal: Removal,
+    ) -> Result<(), OperationError> {
         if old == new {
             return Err(OperationError::Itself(old));
         }
-        self.reach(&|members| {
+        let goal = |members: &Configuration| {
             find(members, new)?;
             if !members.is_retired(old) {
                 find(members, old)?;
             }
-            goal(members, &[new], &[old])
-        })
-        .await
+            goal(members, &[new], &[], Some(old))
+        };
+        self.reach(&goal, removal).await
     }
 
     pub(crate) async fn transfer(&self, to: Option<NodeId>) -> Result<(), OperationError> {
@@ -167,13 +198,38 @@ impl Changes {
         Ok(())
     }
 
-    /// Waits for a suggestion of the autopilot, and follows it. `None` if the node has stopped.
+    /// Waits for suggestions of the autopilot, and follows the first one that loses no group. `None` if the node has stopped.
     pub(crate) async fn follow_advice(&self) -> Option<Result<(), OperationError>> {
-        let advice = self.view.clone().wait_for(|view| view.advice.is_some()).await.ok()?.advice.clone()?;
-        Some(match advice {
-            Action::Change(request) => self.command(Command::Change(request)).await,
+        let advice = self.view.clone().wait_for(|view| !view.advice.is_empty()).await.ok()?.advice.clone();
+        let mut followed = Ok(());
+        for action in advice {
+            followed = self.follow(action).await;
+            if !matches!(followed, Err(OperationError::Needed(_))) {
+                break;
+            }
+        }
+        Some(followed)
+    }
+
+    async fn follow(&self, action: Action) -> Result<(), OperationError> {
+        match action {
+            Action::Change(request) => {
+                let leaving = if let Change::RemoveLearner(id) = request.change { Some(id) } else { None };
+                let _permit = self.permit(leaving, Removal::Automatic).await?;
+                self.command(Command::Change(request)).await
+            }
             Action::TransferLeadership(to) => self.command(Command::Transfer(Some(to))).await,
-        })
+        }
+    }
+
+    /// The change must be based on a configuration from before this call. Then two removals can't both count on the other's node.
+    async fn permit(
+        &self,
+        leaving: Option<NodeId>,
+        removal: Removal,
+    ) -> Result<Option<OwnedMutexGuard<()>>, OperationError> {
+        let Some((node, guard)) = leaving.zip(self.guard.get()) else { return Ok(None) };
+        guard.upgrade().ok_or(OperationError::Stopped)?.permit(node, removal).await.map(Some)
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -181,7 +237,11 @@ impl Changes {
     }
 
     /// Makes one change after another until this goal is reached.
-    fn reach<'a>(&'a self, goal: &'a Goal<'a>) -> BoxFuture<'a, Result<(), OperationError>> {
+    fn reach<'a>(
+        &'a self,
+        goal: &'a Goal<'a>,
+        removal: Removal,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             loop {
                 // Others may not know the current members.
@@ -189,23 +249,32 @@ impl Changes {
                 if leader != Some(self.id) {
                     return Err(OperationError::NotLeader { leader });
                 }
-                let members = self.members();
+                let (based_on, members) = self.view.borrow().members.clone();
                 if members.is_joint() {
                     return Err(ChangeError::StillJoint.into());
                 }
-                match plan(&members, &goal(&members)?)?.into_iter().next() {
+                let goal = goal(&members)?;
+                let change = match plan(&members, &goal)?.into_iter().next() {
                     None => return self.confirm().await,
                     Some(Change::SetVoters { voters, .. }) => {
-                        self.change(Change::SetVoters { voters, leaves_itself: true }).await?;
+                        Change::SetVoters { voters, leaves_itself: true }
                     }
-                    Some(step) => self.change(step).await?,
-                }
+                    Some(step) => step,
+                };
+                // Before each step, so that a node whose removal is refused keeps its vote.
+                let leaving = members.iter().map(|(id, _)| id).find(|id| goal.get(*id).is_none());
+                let _permit = self.permit(leaving, removal).await?;
+                self.request(Request { based_on, change }).await?;
             }
         })
     }
 
     async fn change(&self, change: Change) -> Result<(), OperationError> {
-        match self.command(Command::Change(Request { based_on: self.version(), change })).await {
+        self.request(Request { based_on: self.version(), change }).await
+    }
+
+    async fn request(&self, request: Request) -> Result<(), OperationError> {
+        match self.command(Command::Change(request)).await {
             Err(OperationError::Refused(ChangeError::LeaderLosesVote)) => {
                 self.transfer(None).await?;
                 Err(OperationError::NotLeader { leader: self.leader().filter(|id| *id != self.id) })
@@ -246,16 +315,18 @@ fn find(members: &Configuration, id: NodeId) -> Result<(), OperationError> {
     }
 }
 
-/// The members after some have got a vote and others have gone.
+/// The members after some have got a vote, some have lost theirs, and one may have gone.
 fn goal(
     members: &Configuration,
     voters: &[NodeId],
-    gone: &[NodeId],
+    learners: &[NodeId],
+    gone: Option<NodeId>,
 ) -> Result<Configuration, OperationError> {
-    let stay = members.iter().filter(|(id, _)| !gone.contains(id));
-    let next = stay.map(|(id, member)| match voters.contains(&id) {
-        true => (id, Member::voter(member.store, member.address)),
-        false => (id, *member),
+    let stay = members.iter().filter(|(id, _)| gone != Some(*id));
+    let next = stay.map(|(id, member)| match (voters.contains(&id), learners.contains(&id)) {
+        (true, _) => (id, Member::voter(member.store, member.address)),
+        (_, true) => (id, Member::learner(member.store, member.address)),
+        _ => (id, *member),
     });
     Configuration::new(next).map_err(|error| ChangeError::from(error).into())
 }

@@ -29,8 +29,8 @@ pub(crate) struct View {
     pub(crate) members: (Position, Configuration),
     /// On a leader: up to which index the log of each member is known to match.
     pub(crate) matched: BTreeMap<NodeId, LogIndex>,
-    /// On a leader with an autopilot: what to do next.
-    pub(super) advice: Option<Action>,
+    /// On a leader with an autopilot: what to do next, in the order of preference.
+    pub(super) advice: Vec<Action>,
 }
 
 /// Tells the network where a member is.
@@ -82,7 +82,7 @@ impl<L: ReplicatedLog<History>> Connected<L> {
     ) -> (Self, watch::Receiver<View>) {
         let (at, configuration) = protocol.history().latest();
         let members = (at, configuration.clone());
-        let (view, reader) = watch::channel(View { members, matched: BTreeMap::new(), advice: None });
+        let (view, reader) = watch::channel(View { members, matched: BTreeMap::new(), advice: Vec::new() });
         let mut connected =
             Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter, keep_entries };
         connected.reach_members();
@@ -115,7 +115,11 @@ impl<L: ReplicatedLog<History>> Connected<L> {
     }
 
     fn show_progress(&mut self, now: Instant) {
-        let advice = self.autopilot.as_mut().and_then(|autopilot| autopilot.advise(now, &self.protocol));
+        let advice = self
+            .autopilot
+            .as_mut()
+            .map(|autopilot| autopilot.advise(now, &self.protocol))
+            .unwrap_or_default();
         let matched = self.protocol.matched().unwrap_or_default().iter().copied();
         let ids = self.view.borrow().members.1.ids().ids().to_vec();
         let matched = ids.into_iter().zip(matched).collect();

@@ -1,6 +1,7 @@
 //! One running instance of a protocol with its service, and its responses to requests.
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use synod_node::{Consistency, Handle, ProposeError, ReadError, Status};
 use synod_transport::ids::{Incarnation, NodeId};
 use tokio::sync::watch;
 
-use super::changes::Changes;
+use super::changes::{Changes, Removal};
 use super::erased::AnyService;
 use super::space::Space;
 use crate::base::environment::wall_time;
@@ -36,9 +37,13 @@ pub(crate) struct Group {
     pub(crate) asks_for_vote: bool,
     /// False until a join is finished.
     pub(crate) is_joined: watch::Sender<bool>,
+    /// Why a service keeps the node from being ready.
+    pub(crate) unready: watch::Sender<Option<String>>,
     /// If the cluster was created from a list of peers.
     pub(crate) charter: Option<Charter>,
     pub(crate) space: Space,
+    /// Set when another group has written to this node's disk, so that an image from before is known to be old.
+    pub(crate) other_writes: Arc<AtomicBool>,
     /// Why the node was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
 }
@@ -110,6 +115,11 @@ impl Group {
             Err(error @ ProposeError::TooLarge { .. }) => Response::Refused(error.to_string()),
             Err(error) => Response::InDoubt(error.to_string()),
         }
+    }
+
+    /// Returns once this node has applied everything that was committed before the call. The error is the response for the caller.
+    pub(crate) async fn catch_up(&self) -> Result<(), Response> {
+        self.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|error| self.unread(error))
     }
 
     /// The response after a read has failed.
@@ -187,9 +197,15 @@ impl Group {
             }
             Request::Promote { id } => changes.promote_successor(NodeId::new(id)).await.map(done),
             Request::Replace { old, new } => {
-                changes.replace(NodeId::new(old), NodeId::new(new)).await.map(done)
+                changes.replace(old.into(), new.into(), Removal::Requested).await.map(done)
             }
-            Request::Remove { id } => changes.remove(NodeId::new(id)).await.map(done),
+            Request::Remove { id } => changes.remove(id.into(), Removal::Requested).await.map(done),
+            Request::ForceRemove { id, successor: Some(new) } => {
+                changes.replace(id.into(), new.into(), Removal::Forced).await.map(done)
+            }
+            Request::ForceRemove { id, successor: None } => {
+                changes.remove(id.into(), Removal::Forced).await.map(done)
+            }
             Request::Transfer { to } => changes.transfer(to.map(NodeId::new)).await.map(done),
             _ => {
                 return Response::Refused(

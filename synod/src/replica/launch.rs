@@ -213,7 +213,15 @@ impl Launch {
         )?;
         let names = Names::new(store, self.name.clone(), names);
         let group = Group {
-            changes: Changes { id: place.id, control, view, status: handle.watch(), peers, names },
+            changes: Changes {
+                id: place.id,
+                control,
+                view,
+                status: handle.watch(),
+                peers,
+                names,
+                guard: OnceLock::new(),
+            },
             status: handle.watch(),
             handle,
             place,
@@ -223,8 +231,10 @@ impl Launch {
             election_timeout: options.consensus.election_timeout,
             asks_for_vote: options.asks_for_vote(),
             is_joined: watch::Sender::new(true),
+            unready: watch::Sender::new(None),
             charter,
             space: Space::default(),
+            other_writes: Arc::default(),
             reason: Arc::new(OnceLock::new()),
         };
         let record = SharedRecord::new(record, self.environment.clone());
@@ -239,7 +249,7 @@ impl Launch {
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
         let notes = notes::keep(
             record.clone(),
-            group.status.clone(),
+            (group.status.clone(), Arc::clone(&group.other_writes)),
             group.changes.peers.clone(),
             Arc::clone(&group.reason),
             failed.clone(),

@@ -1,5 +1,6 @@
 //! What a running node writes down about itself, outside its log.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// then, but nobody will ever find what is written to them.
 pub(crate) async fn keep(
     record: SharedRecord,
-    status: watch::Receiver<Status>,
+    (status, other_writes): (watch::Receiver<Status>, Arc<AtomicBool>),
     peers: Peers,
     reason: Arc<OnceLock<String>>,
     failed: CancellationToken,
@@ -40,6 +41,7 @@ pub(crate) async fn keep(
         let verdict = verdict(&peers).filter(|_| !failed.is_cancelled());
         let is_outdated = verdict.is_some();
         if let Some(tracker) = &mut tracker {
+            tracker.other_writes += u64::from(other_writes.swap(false, Ordering::Relaxed));
             let update = tracker.begin(&peers, &status.borrow(), !is_running);
             if let Some(update) = update {
                 let lineage = update.lineage.clone();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_tcp::Network;
 use tokio::time::timeout;
 
+use super::redundancy::survey::Redundancy;
 use crate::net::rpc::{MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, until_final};
 
 /// An operation gets this long in any case, so that a timeout of zero means a single attempt or a few.
@@ -19,6 +20,7 @@ pub struct Admin {
     pub(crate) cluster: Arc<dyn Rpc>,
     network: Arc<dyn Network>,
     pub(crate) timeout: Duration,
+    is_forced: bool,
 }
 
 impl Admin {
@@ -32,7 +34,7 @@ impl Admin {
     }
 
     pub(crate) fn new(cluster: Arc<dyn Rpc>, network: Arc<dyn Network>) -> Self {
-        Self { cluster, network, timeout: Duration::from_secs(60) }
+        Self { cluster, network, timeout: Duration::from_secs(60), is_forced: false }
     }
 
     /// Changes how long an operation may take, at least a second. A new node needs that time to catch up. Default: a minute.
@@ -46,6 +48,35 @@ impl Admin {
     #[must_use]
     pub fn with_patience(self, patience: Duration) -> Self {
         self.with_timeout(patience)
+    }
+
+    /// Lets [`remove`](Self::remove) and [`replace`](Self::replace) skip the drain and the safety check. **Groups that need the node lose their
+    /// quorum or their data.**
+    #[must_use]
+    pub fn forced(mut self) -> Self {
+        self.is_forced = true;
+        self
+    }
+
+    /// Checks that you may stop these nodes together, and even wipe them: the default group and all others keep their quorum and their last good
+    /// copy. Other nodes that are down count as lost. The answer reserves nothing, so let one operator work at a time.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] names the groups that need the nodes now. Ask again when these are repaired.
+    pub async fn can_stop(&self, nodes: &[u64]) -> Result<(), AdminError> {
+        self.until_done(&Request::CanStop { nodes: nodes.to_vec() }).await.map(drop)
+    }
+
+    /// The groups that lack replicas or a quorum.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn redundancy(&self) -> Result<Redundancy, AdminError> {
+        match self.until_done(&Request::Redundancy).await? {
+            Response::Done(reply) => minicbor_serde::from_slice(&reply)
+                .map_err(|error| AdminError::Refused(format!("the node's reply can't be read: {error}"))),
+            response => Err(AdminError::Unavailable(format!("unexpected response: {response}"))),
+        }
     }
 
     /// The members, and how much of the log each of them has.
@@ -82,17 +113,19 @@ impl Admin {
     /// returns, you can shut the old node down.
     ///
     /// # Errors
-    /// [`AdminError`].
+    /// Like [`remove`](Self::remove).
     pub async fn replace(&self, old: u64, new: u64) -> Result<(), AdminError> {
-        self.until_done(&Request::Replace { old, new }).await.map(drop)
+        let forced = Request::ForceRemove { id: old, successor: Some(new) };
+        self.until_done(&if self.is_forced { forced } else { Request::Replace { old, new } }).await.map(drop)
     }
 
     /// Removes a node. When this returns, you can shut it down. Its id is never used again.
     ///
     /// # Errors
-    /// [`AdminError`].
+    /// [`AdminError::Refused`] names the [groups](crate::groups) that would lose their quorum or their last good copy, and others.
     pub async fn remove(&self, id: u64) -> Result<(), AdminError> {
-        self.until_done(&Request::Remove { id }).await.map(drop)
+        let forced = Request::ForceRemove { id, successor: None };
+        self.until_done(&if self.is_forced { forced } else { Request::Remove { id } }).await.map(drop)
     }
 
     /// Makes this node the leader, or whichever has the longest log.
@@ -155,7 +188,7 @@ pub enum AdminError {
     /// It wasn't possible in time. Part of it may be done, and it may still happen. You can repeat it.
     #[error("not possible in time: {0}")]
     Unavailable(String),
-    /// It will never be possible.
+    /// It isn't possible, and waiting for the timeout wouldn't help.
     #[error("{0}")]
     Refused(String),
 }

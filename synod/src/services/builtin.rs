@@ -28,7 +28,7 @@ pub(crate) struct Builtins {
     pub(crate) registers: CowMap<Bytes, Bytes>,
     #[serde(skip)]
     catalog: Catalog,
-    /// If this node hosts groups.
+    /// If this is the default group of a running node.
     #[serde(skip)]
     mirror: Option<Arc<Mirror>>,
 }
@@ -41,10 +41,6 @@ impl Builtins {
 
     pub(crate) fn of(replica: &dyn AnyReplica) -> Option<&Self> {
         replica.builtins()?.downcast_ref()
-    }
-
-    pub(crate) fn catalog(&self) -> &Catalog {
-        &self.catalog
     }
 
     pub(crate) fn groups_with_replicas(&self) -> Vec<u64> {

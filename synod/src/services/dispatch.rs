@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::backup::server::BackupServer;
 use super::groups::hosting::GroupServer;
 use super::locks::server::LockServer;
+use super::redundancy::Surveyor;
 use super::shared_log::SharedLog;
 use crate::base::environment::Environment;
 use crate::net::rpc::{Request, Response, Rpc};
@@ -35,6 +36,7 @@ pub(crate) struct Services {
     pub(crate) locks: LockServer,
     pub(crate) backups: BackupServer,
     pub(crate) groups: Option<GroupServer>,
+    pub(crate) surveyor: Arc<Surveyor>,
     pub(crate) feed: Feed,
     pub(crate) environment: Environment,
 }
@@ -65,9 +67,18 @@ impl Rpc for Services {
                 Some(groups) => Box::pin(groups.catalog(*request)).await,
                 None => Err(Response::Refused(NO_GROUPS.to_owned())),
             },
+            Request::Examine { key, recover_at } => match &self.groups {
+                Some(groups) => Box::pin(groups.examine(key, recover_at)).await,
+                None => Err(Response::NotDone(NO_GROUPS.to_owned())),
+            },
             Request::Remove { id } | Request::Replace { old: id, .. } => {
                 Box::pin(self.remove(id, request)).await
             }
+            Request::Inventory { node, known } => Ok(self.surveyor.inventory(node, known)),
+            Request::Redundancy => {
+                Box::pin(self.surveyor.survey()).await.map(|it| Response::cbor(&it.report()))
+            }
+            Request::CanStop { nodes } => Box::pin(self.surveyor.can_stop(nodes)).await,
             Request::CanMigrate => {
                 Box::pin(self.rehearse()).await.map_err(|error| Response::Refused(error.to_string()))
             }
@@ -104,10 +115,6 @@ impl Services {
         let is_valid = !matches!(request, Request::Replace { new, .. } if new == node || self.group.members().get(new.into()).is_none());
         if let Some(groups) = self.groups.as_ref().filter(|_| is_valid) {
             groups.before_removal(node).await?;
-            // A replacement may be the same node after a repair, with its groups intact.
-            if matches!(request, Request::Remove { .. }) {
-                groups.require_majorities_without(node)?;
-            }
         }
         Ok(self.group.request(request).await)
     }

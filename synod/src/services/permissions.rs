@@ -33,7 +33,9 @@ fn required_role(request: &Request) -> Role {
         | Request::Stale(_)
         | Request::Watch { .. }
         | Request::Status
-        | Request::Overview => Role::ReadOnly,
+        | Request::Overview
+        | Request::Redundancy
+        | Request::CanStop { .. } => Role::ReadOnly,
         Request::Locks(request) => for_data(matches!(
             postcard::from_bytes(request),
             Ok(LockRequest::Query(_) | LockRequest::AwaitHolders(..) | LockRequest::List { .. })
@@ -48,18 +50,24 @@ fn required_role(request: &Request) -> Role {
                 Role::ReadOnly
             }
             CatalogRequest::Create { .. } => Role::Client,
-            CatalogRequest::Delete { .. } | CatalogRequest::Drain { .. } => Role::Admin,
+            CatalogRequest::Delete { .. } | CatalogRequest::Drain { .. } | CatalogRequest::Recover { .. } => {
+                Role::Admin
+            }
             CatalogRequest::Report(_) => Role::Peer,
         },
         Request::Promote { .. }
         | Request::Replace { .. }
         | Request::Remove { .. }
+        | Request::ForceRemove { .. }
         | Request::Transfer { .. }
         | Request::CanMigrate
         | Request::Migrate
         | Request::Backup(_) => Role::Admin,
-        Request::Join { .. } | Request::Move { .. } | Request::Describe { .. } | Request::CallAs { .. } => {
-            Role::Peer
-        }
+        Request::Join { .. }
+        | Request::Move { .. }
+        | Request::Describe { .. }
+        | Request::CallAs { .. }
+        | Request::Inventory { .. }
+        | Request::Examine { .. } => Role::Peer,
     }
 }

@@ -98,6 +98,8 @@ pub(crate) struct Tracker {
     /// How many writes to the node's store the stored progress covers.
     writes: u64,
     due_at: Instant,
+    /// Grows when other groups write to the same disk. They may do so while the default group has no quorum.
+    pub(crate) other_writes: u64,
 }
 
 /// Store the lineage, and then pass this to [`Tracker::finish`].
@@ -108,7 +110,7 @@ pub(crate) struct Update {
 
 impl Tracker {
     pub(crate) fn new(stored: Lineage) -> Self {
-        Self { stored, writes: 0, due_at: Instant::now() }
+        Self { stored, writes: 0, due_at: Instant::now(), other_writes: 0 }
     }
 
     /// What to store now, if anything.
@@ -117,7 +119,11 @@ impl Tracker {
             return None;
         }
         // A backup that runs alone must not catch up with the number that it lacks.
-        let writes = if status.counters.frames_in > 0 { status.counters.receipts } else { self.writes };
+        let writes = if status.counters.frames_in > 0 {
+            status.counters.receipts + self.other_writes
+        } else {
+            self.writes
+        };
         let own = self.stored.own.saturating_add((writes != self.writes).into());
         let peers =
             peers.progress().peers.into_iter().map(|((id, store), at)| (id.get(), store, at)).collect();

@@ -45,6 +45,21 @@ impl Monitor {
         Ok(GroupStores::Files(log, snapshots))
     }
 
+    /// Creates no file.
+    pub(crate) fn has_hosted_groups(&self) -> bool {
+        match &self.location {
+            Location::Directory(directory) => directory.join(LOG).exists(),
+            Location::Memory(memory) => !memory.groups(self.owner.clone()).sizes().is_empty(),
+        }
+    }
+
+    /// The stores must not be open. Key zero names no replica.
+    pub(crate) fn has_replicas(&self) -> Result<bool, StartError> {
+        let mut threads = Threads::default();
+        let stores = self.open_groups(u64::MAX, &mut threads)?;
+        Ok(stores.keys().iter().any(|key| *key != 0))
+    }
+
     /// Gives the files of all groups a second name in the quarantine, and says where.
     pub(crate) fn keep_groups(&self) -> io::Result<PathBuf> {
         match &self.location {

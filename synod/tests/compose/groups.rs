@@ -3,6 +3,7 @@
 mod disks;
 mod life;
 mod moves;
+mod safety;
 
 use std::time::Duration;
 

@@ -98,3 +98,21 @@ async fn the_page_of_a_follower_shows_members_and_locks_with_and_without_a_quoru
     assert_eq!(page.matches("<b>unreachable</b><td class=number>unknown").count(), 2, "{page}");
     assert!(page.contains("&#60;script&#62;alert(1)") && !page.contains("<script"), "{page}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_probe_waits_for_repairs_and_the_page_names_the_groups_at_risk() {
+    let build = |storage| synod::Node::builder(storage, Sum::default()).group_kind("sum", Sum::default);
+    let mut cluster = Cluster::start_with(3, build).await.unwrap();
+    cluster.node(0).groups().create("<i>", "sum").await.unwrap();
+    cluster.wipe(2);
+    pass(Duration::from_secs(2)).await;
+    let (_, page) = get(&router(cluster.node(1)), "/").await;
+    assert!(page.contains("&#60;i&#62;</bdi><td>yes<td class=number>2 of 3"), "{page}");
+
+    cluster.restart(2).await.unwrap();
+    let router = router(cluster.node(2));
+    assert_eq!(get(&router, "/readyz").await.0, 503);
+    pass(Duration::from_secs(10)).await;
+    assert_eq!(get(&router, "/readyz").await, answer(200, "ok"));
+    assert!(get(&router, "/").await.1.contains("<dt>Under-replicated<dd>0"));
+}

@@ -6,6 +6,7 @@ use synod_lease::table::Mode;
 
 use crate::cluster::health::{MemberReport, Report};
 use crate::services::locks::LockPage;
+use crate::services::redundancy::survey::{GroupAtRisk, Redundancy};
 
 const STYLE: &str = include_str!("page.css");
 
@@ -20,7 +21,7 @@ pub(super) struct Page<'a> {
 
 impl Display for Page<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Report { status, members, locks } = self.report;
+        let Report { status, members, locks, groups } = self.report;
         writeln!(f, "<!doctype html>\n<html lang=en>\n<meta charset=utf-8>")?;
         writeln!(f, "<meta name=viewport content='width=device-width, initial-scale=1'>")?;
         writeln!(
@@ -39,7 +40,13 @@ impl Display for Page<'_> {
         writeln!(f, "<h2>Members</h2>\n<table id=members>")?;
         writeln!(f, "<tr><th>Node<th>Address<th>Role<th>Connection<th class=number>Lag (entries)")?;
         members.iter().try_for_each(|member| self.member(f, member))?;
-        writeln!(f, "</table>\n<h2>Locks</h2>")?;
+        writeln!(f, "</table>")?;
+        match groups {
+            Some(Ok(groups)) => Self::groups(f, groups)?,
+            Some(Err(why)) => writeln!(f, "<h2>Groups</h2>\n<p>Unknown: {}</p>", Text(why))?,
+            None => {}
+        }
+        writeln!(f, "<h2>Locks</h2>")?;
         match locks {
             Ok(locks) => self.locks(f, locks),
             Err(why) => writeln!(f, "<p>Unknown: {}</p>", Text(why)),
@@ -62,6 +69,25 @@ impl Page<'_> {
         };
         let lag = lag.map_or_else(|| "unknown".to_owned(), |entries| entries.to_string());
         writeln!(f, "<tr><td>{id}<td>{}<td>{role}<td>{connection}<td class=number>{lag}", Text(address))
+    }
+
+    fn groups(f: &mut Formatter<'_>, report: &Redundancy) -> fmt::Result {
+        let Redundancy { groups, under_replicated, without_quorum, at_risk } = report;
+        writeln!(f, "<h2>Groups</h2>\n<dl><dt>Groups<dd>{groups}<dt>Under-replicated<dd>{under_replicated}")?;
+        writeln!(f, "<dt>Without a quorum<dd id=without-quorum>{without_quorum}</dl>")?;
+        if at_risk.is_empty() {
+            return Ok(());
+        }
+        writeln!(f, "<table id=groups>\n<tr><th>Name<th>Quorum<th class=number>Running voters")?;
+        for GroupAtRisk { name, running, wanted, has_quorum, is_quorum_lost } in at_risk {
+            let quorum = match (has_quorum, is_quorum_lost) {
+                (true, _) => "yes",
+                (_, false) => "<b>no</b>",
+                (_, true) => "<b>lost</b>",
+            };
+            writeln!(f, "<tr><td>{}<td>{quorum}<td class=number>{running} of {wanted}", Text(name))?;
+        }
+        writeln!(f, "</table>")
     }
 
     fn locks(&self, f: &mut Formatter<'_>, page: &LockPage) -> fmt::Result {

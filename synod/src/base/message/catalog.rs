@@ -38,6 +38,10 @@ pub(crate) enum CatalogRequest {
     },
     /// A node reports about itself, or about the groups that it leads.
     Report(Vec<Change>),
+    /// It is done once the group has a quorum.
+    Recover {
+        id: u64,
+    },
 }
 
 /// What a new group is like. A `&str` converts to one with that kind and the defaults.

@@ -45,6 +45,11 @@ pub(super) async fn exchange(
             | Request::Register(_)
             | Request::Describe { .. }
             | Request::Catalog(_)
+            | Request::Inventory { .. }
+            | Request::Redundancy
+            | Request::CanStop { .. }
+            | Request::ForceRemove { .. }
+            | Request::Examine { .. }
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));

@@ -24,8 +24,12 @@ pub(crate) const GROUPS: &str = "synod_groups";
 pub(crate) const GROUP_REPLICAS: &str = "synod_group_replicas";
 pub(crate) const GROUPS_AWAKE: &str = "synod_group_replicas_awake";
 pub(crate) const GROUP_LOG_BYTES: &str = "synod_group_log_bytes";
+pub(crate) const UNDER_REPLICATED: &str = "synod_groups_under_replicated";
+pub(crate) const WITHOUT_QUORUM: &str = "synod_groups_without_quorum";
 
 const GAUGES: &[(&str, &str)] = &[
+    (UNDER_REPLICATED, "On the leader: groups with fewer running voters than they should have."),
+    (WITHOUT_QUORUM, "On the leader: groups with too few running voters to serve."),
     (GROUPS, "Groups in the cluster, besides the default one."),
     (GROUP_REPLICAS, "Replicas of groups on this node, by state."),
     (GROUPS_AWAKE, "Replicas on this node that aren't idle."),

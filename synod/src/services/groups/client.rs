@@ -100,6 +100,17 @@ impl Groups {
         }
     }
 
+    /// Continues a group that has lost its quorum for good, from the surviving replica with the most recent log. Placement then replaces the other
+    /// replicas. Clients keep working, and no other group is affected. Does nothing if the group has a quorum.
+    ///
+    /// **Acknowledged writes that only the lost replicas had are gone**, and writes whose outcome was unknown may take effect.
+    ///
+    /// # Errors
+    /// [`GroupError::Refused`] if no copy is left, or while a node with a replica is down: start that node, or [force](crate::Admin::forced) its removal.
+    pub async fn recover(&self, name: &str) -> Result<(), GroupError> {
+        self.ask(CatalogRequest::Recover { id: self.get(name).await?.id }).await
+    }
+
     /// The id of the node that leads a group, once a majority has confirmed it.
     ///
     /// # Errors

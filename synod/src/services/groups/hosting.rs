@@ -17,6 +17,7 @@ mod keeper;
 pub(crate) mod kind;
 mod label;
 mod machine;
+mod readiness;
 mod recovery;
 mod registration;
 mod replica;
@@ -24,6 +25,7 @@ mod requests;
 mod scrub;
 mod serve;
 mod steering;
+mod survivor;
 mod upkeep;
 
 use std::sync::Arc;
@@ -35,6 +37,7 @@ use synod_tcp::{Progress, TcpTransport};
 use synod_transport::ids::NodeId;
 use synod_transport::replication::Config;
 use synod_wal::WalError;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -46,12 +49,14 @@ use crate::net::endpoint::Channel;
 use crate::net::rpc::Router;
 use crate::replica::launch::Launched;
 use crate::replica::probe::stay_introduced;
+use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
 use crate::storage::Threads;
+use crate::storage::record::SharedRecord;
 use default::DefaultGroup;
 use disk::{Opened, Opener};
 use host::Host;
-use keeper::Keeper;
+use keeper::{Examination, Keeper};
 use kind::Kinds;
 use label::StoredLabel;
 use replica::{Factory, failed};
@@ -69,11 +74,11 @@ const QUEUE_BYTES: usize = 4 << 20;
 /// A node that was dropped closes its shared log a moment after its data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a builder knows about groups.
-#[derive(Default)]
+/// A node that is about to host groups.
 pub(crate) struct Hosting {
     pub(crate) kinds: Kinds,
     pub(crate) catalog: Arc<Mirror>,
+    pub(crate) surveyor: Arc<Surveyor>,
 }
 
 impl Hosting {
@@ -98,11 +103,16 @@ impl Hosting {
             connect(node, default.clone(), opener.environment.random().map_err(|_| StartError::Random)?)
                 .await?;
         let Opened { label, stores, threads } = self.open(&default, &opener).await?;
+        self.surveyor.local.set_host(label.label.id);
+        default.set_unready(Some(readiness::STARTING.to_owned()));
+        let inventory = Arc::clone(&self.surveyor.local);
         let host = Arc::new(Host {
             id: label.label.id,
             place: opener.place,
             default,
             catalog: self.catalog,
+            surveyor: self.surveyor,
+            has_autopilot: options.autopilot.is_some(),
             mux: mux.clone(),
             router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
             options: options.groups.clone(),
@@ -128,19 +138,22 @@ impl Hosting {
             workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
             environment: opener.environment.clone(),
             any_step: Arc::default(),
+            inventory,
+            any_write: Arc::clone(&node.group.other_writes),
         };
-        let ((creations, requested), moving) =
-            (tokio::sync::mpsc::channel(CREATIONS), steering::Moving::default());
+        let ((creations, requested), moving) = (mpsc::channel(CREATIONS), steering::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
+        tasks.spawn(Arc::clone(&host.surveyor).watch());
         tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
         let scrub = Scrub::new(options.disk, opener.monitor.location.clone());
         let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving, scrub), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
+        let (record, (examinations, examined)) = (node.record.clone(), mpsc::channel(1));
         lifecycle.spawn_graceful(async move {
-            keep(&kept, keeper, label, tasks, &shutdown).await;
+            keep(&kept, (keeper, examined), label, &record, tasks, &shutdown).await;
             environment.blocking(move || drop(Threads(threads))).await;
         });
-        Ok(GroupServer { host, creations })
+        Ok(GroupServer { host, creations, examinations })
     }
 
     async fn open(&self, default: &DefaultGroup, opener: &Arc<Opener>) -> Result<Opened, StartError> {
@@ -199,19 +212,21 @@ async fn connect(
 /// Runs the replicas until the node stops. Without its shared log or one of the tasks, it must.
 async fn keep(
     host: &Host,
-    mut keeper: Keeper,
+    (mut keeper, mut examinations): (Keeper, mpsc::Receiver<Examination>),
     mut label: StoredLabel,
+    record: &SharedRecord,
     mut tasks: JoinSet<()>,
     shutdown: &CancellationToken,
 ) {
     let run = async {
-        if let Err(reason) = registration::register(host, &mut label).await {
+        if let Err(reason) = registration::register(host, &mut label, record).await {
             return reason;
         }
         tokio::select! {
             biased;
             reason = registration::keep(host, &mut label) => reason,
-            reason = keeper.run() => reason,
+            reason = keeper.run(&mut examinations) => reason,
+            Err(reason) = readiness::await_share(host, record) => reason,
             reason = panic_of(&mut tasks) => reason,
         }
     };
@@ -221,6 +236,7 @@ async fn keep(
     }
     keeper.close().await;
     tasks.shutdown().await;
+    host.surveyor.set_gauges(None);
 }
 
 /// A task may also end by itself while the node stops.

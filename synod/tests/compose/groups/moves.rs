@@ -170,7 +170,7 @@ async fn a_stopped_node_is_not_removed_while_a_group_needs_it() {
     let node = alone.replicas[0].node.unwrap();
     cluster.crash(usize::try_from(node).unwrap() - 1);
     let refused = admin.remove(node).await.unwrap_err();
-    assert!(refused.to_string().contains("the group \"alone\" and 0 more need node"), "{refused}");
+    assert!(refused.to_string().contains("the group \"alone\" needs node"), "{refused}");
     groups.delete("alone").await.unwrap();
     admin.remove(node).await.unwrap();
     all_grow_to(&clients, 2).await;

@@ -1,10 +1,12 @@
 //! Decides where replicas go, while this node leads the default group. It only changes the catalog: the groups' leaders move the replicas.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use synod_membership::configuration::Configuration;
 use synod_membership::placement::{self, Placement, PlacementError, State, Step};
+use synod_membership::redundancy::Condition;
 use synod_transport::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
@@ -14,6 +16,7 @@ use crate::base::error::groups::GroupError;
 use crate::net::rpc::Response;
 use crate::services::groups::catalog::{self, Assignment, Catalog, Change, Definition, Key, Record};
 use crate::services::groups::info::ReplicaState;
+use crate::services::redundancy::survey::Trouble;
 
 /// How many groups are created in one log entry, and how many other changes are made.
 const MAX_CHANGES: usize = 256;
@@ -21,6 +24,8 @@ const MAX_CHANGES: usize = 256;
 const LEADS_PER_NODE: usize = 64;
 /// Leaders stay assigned to a node that is silent for less than this many election timeouts, as during a restart.
 const DOWN_TIMEOUTS: u32 = 3;
+/// A move that has made no progress for this many election timeouts gives up its place.
+const STALL_TIMEOUTS: u32 = 30;
 
 /// A request for a new group.
 pub(super) struct Creation {
@@ -28,6 +33,14 @@ pub(super) struct Creation {
     /// How many replicas it may begin with.
     pub(super) founders: RangeInclusive<usize>,
     pub(super) done: oneshot::Sender<Result<Result<(), GroupError>, Response>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outlook {
+    HasQuorum,
+    /// It has a quorum, but its move doesn't get further.
+    Stalled,
+    NoQuorum,
 }
 
 /// One task makes all decisions, so that each sees the loads after the one before.
@@ -38,7 +51,7 @@ pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>
         tokio::select! {
             biased;
             _ = ticks.tick() => {
-                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), host.default.members(), states(&host)));
+                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), host.default.members(), states(&host), outlooks(&host)));
                 // Planning takes time for each group, so an idle cluster must not repeat it.
                 if inputs.is_some() && inputs != settled && !rebalance(&host).await {
                     settled = inputs;
@@ -52,7 +65,23 @@ pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>
     }
 }
 
+pub(super) fn is_overdue(host: &Host, trouble: &Trouble) -> bool {
+    trouble.progressed_at.elapsed() > host.election_timeout * STALL_TIMEOUTS
+}
+
+/// What the last survey says about the groups that are under-replicated or moving.
+fn outlooks(host: &Host) -> BTreeMap<u64, Outlook> {
+    let Some(survey) = host.surveyor.latest() else { return BTreeMap::new() };
+    let outlook = |it: &Trouble| match it.condition {
+        Condition::Available if it.is_blocked || is_overdue(host, it) => Outlook::Stalled,
+        Condition::Available => Outlook::HasQuorum,
+        _ => Outlook::NoQuorum,
+    };
+    survey.troubled.iter().map(|(id, it)| (*id, outlook(it))).collect()
+}
+
 async fn create(host: &Host, batch: Vec<Creation>) {
+    let _placing = host.surveyor.placing.lock().await;
     let catalog = host.catalog.read(Catalog::clone);
     let (mut placement, mut changes, mut waiting) =
         (Placement::new(nodes(host, &catalog)), Vec::new(), Vec::new());
@@ -89,12 +118,12 @@ async fn create(host: &Host, batch: Vec<Creation>) {
 
 /// Returns whether there was anything to do.
 async fn rebalance(host: &Host) -> bool {
-    let catalog = host.catalog.read(Catalog::clone);
+    let _placing = host.surveyor.placing.lock().await;
+    let (catalog, outlooks) = (host.catalog.read(Catalog::clone), outlooks(host));
     let (nodes, records, max_moves) = (nodes(host, &catalog), catalog.groups.clone(), host.options.max_moves);
     let plan = move || {
-        let alive: BTreeSet<_> = nodes.iter().filter(|it| it.state != State::Lost).map(|it| it.id).collect();
-        let known = records.iter().filter(|(_, record)| !record.replicas.is_empty());
-        let groups: Vec<_> = known.map(|(id, record)| describe(*id, record, &alive)).collect();
+        let groups = records.iter().map(|(id, record)| (*id, record, outlooks.get(id).copied()));
+        let groups = describe_all(groups, &nodes);
         Placement::new(nodes).plan(&groups, max_moves, LEADS_PER_NODE)
     };
     let steps = host.environment.blocking(plan).await;
@@ -113,31 +142,36 @@ async fn rebalance(host: &Host) -> bool {
 }
 
 fn states(host: &Host) -> Vec<State> {
-    host.catalog.read(|catalog| catalog.hosts.values().map(|it| state(host, it)).collect())
+    let members = host.default.members();
+    host.catalog.read(|catalog| catalog.hosts.iter().map(|(id, it)| state(host, &members, *id, it)).collect())
 }
 
-fn state(host: &Host, known: &catalog::Host) -> State {
-    let is_draining = known.is_draining;
-    match host.silence(known.offer.node) {
+fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -> State {
+    let (node, is_draining) = (known.offer.node, known.is_draining);
+    let is_abandoned = || host.surveyor.latest().is_some_and(|it| it.census.is_abandoned(id));
+    match host.silence(node).filter(|_| !members.is_retired(NodeId::new(node))) {
         Some(silence) if silence < host.election_timeout * DOWN_TIMEOUTS => match is_draining {
             true => State::Draining,
-            // It takes nothing new, and its groups get other leaders.
-            false if known.offer.is_full => State::Down,
+            false if known.offer.is_full => State::Full,
             false => State::Up,
         },
-        Some(silence) if silence < host.options.replace_after && !is_draining => State::Down,
+        Some(silence) if silence < host.options.replace_after && !is_draining && !is_abandoned() => {
+            State::Down
+        }
         _ => State::Lost,
     }
 }
 
 /// Placement knows a node by the id of its shared log.
-fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
+pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
+    let members = host.default.members();
     let size = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
     let node = |(id, known): (&u64, &catalog::Host)| {
         let mut node = placement::Node::new(NodeId::new(*id));
         (node.zone, node.capacity) = (known.offer.zone.clone(), size(known.offer.capacity));
         (node.replicas, node.leaders) = (size(known.staying), size(known.leaders));
-        node.state = state(host, known);
+        node.state = state(host, &members, *id, known);
+        node.is_optional = host.is_optional(&members, NodeId::new(known.offer.node));
         node
     };
     catalog.hosts.iter().map(node).collect()
@@ -146,6 +180,20 @@ fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
 /// A damaged replica is on no known node, so it counts as lost, and its own node may replace it.
 fn place_of(replica: &Assignment) -> NodeId {
     NodeId::new(if replica.state == ReplicaState::Damaged { replica.member.into() } else { replica.host })
+}
+
+/// Leaves out the groups without a quorum. They can't change their members, and would only take the place of others.
+pub(super) fn describe_all<'a>(
+    groups: impl IntoIterator<Item = (u64, &'a Record, Option<Outlook>)>,
+    nodes: &[placement::Node],
+) -> Vec<placement::Group> {
+    let alive: BTreeSet<_> = nodes.iter().filter(|it| it.state != State::Lost).map(|it| it.id).collect();
+    let each = |(id, record, outlook): (u64, &Record, Option<Outlook>)| {
+        let mut group = describe(id, record, &alive);
+        (group.has_majority, group.is_stalled) = (outlook.is_some(), outlook == Some(Outlook::Stalled));
+        (!record.replicas.is_empty() && outlook != Some(Outlook::NoQuorum)).then_some(group)
+    };
+    groups.into_iter().filter_map(each).collect()
 }
 
 fn describe(id: u64, record: &Record, alive: &BTreeSet<NodeId>) -> placement::Group {

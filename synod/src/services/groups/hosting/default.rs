@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use synod_membership::configuration::Configuration;
-use synod_node::Consistency;
 use synod_tcp::Peers;
 use synod_transport::ids::NodeId;
 
@@ -39,12 +38,12 @@ impl DefaultGroup {
 
     /// Returns once this node's catalog has every change that was committed before the call.
     pub(super) async fn catch_up(&self) -> Result<(), Response> {
-        self.0
-            .group
-            .handle
-            .read(Consistency::Linearizable, |_| ())
-            .await
-            .map_err(|error| self.0.group.unread(error))
+        self.0.group.catch_up().await
+    }
+
+    /// Says why the node isn't ready, if it isn't.
+    pub(super) fn set_unready(&self, why: Option<String>) {
+        self.0.group.unready.send_replace(why);
     }
 
     /// Returns once this node's catalog has the changes.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use synod_membership::configuration::Configuration;
 use synod_mux::Multiplexer;
 use synod_transport::ids::NodeId;
 
@@ -17,6 +18,7 @@ use crate::base::options::groups::GroupOptions;
 use crate::net::rpc::{Request, Response, Router};
 use crate::services::groups::catalog::{Change, Key};
 use crate::services::groups::mirror::Mirror;
+use crate::services::redundancy::Surveyor;
 use crate::storage::record::Place;
 
 pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
@@ -28,6 +30,8 @@ pub(super) struct Host {
     pub(super) place: Place,
     pub(super) default: DefaultGroup,
     pub(super) catalog: Arc<Mirror>,
+    pub(super) surveyor: Arc<Surveyor>,
+    pub(super) has_autopilot: bool,
     pub(super) mux: Multiplexer,
     pub(super) router: Router,
     pub(super) options: GroupOptions,
@@ -63,6 +67,18 @@ impl Host {
 
     pub(super) fn is_up(&self, node: u64) -> bool {
         self.silence(node).is_some_and(|silence| silence < self.election_timeout)
+    }
+
+    /// Whether no group may depend on this node. The default group doesn't depend on its learners, but an autopilot's spares are as good as its voters.
+    pub(super) fn is_optional(&self, members: &Configuration, node: NodeId) -> bool {
+        !self.has_autopilot && !members.votes(node)
+    }
+
+    /// The most replicas that a group can have, with a majority on nodes that aren't optional.
+    pub(super) fn usable_nodes(&self) -> usize {
+        let members = self.default.members();
+        let required = members.iter().filter(|(id, _)| !self.is_optional(&members, *id)).count();
+        members.ids().len().min((2 * required).saturating_sub(1))
     }
 
     /// Makes one attempt to change the catalog, from any node. A report that gets lost is due again later.
@@ -111,8 +127,5 @@ impl Host {
 
 /// The response to a request of the catalog.
 pub(super) fn reply<T: serde::Serialize>(reply: Result<T, GroupError>) -> Response {
-    match minicbor_serde::to_vec(reply) {
-        Ok(reply) => Response::Done(reply.into()),
-        Err(error) => Response::InDoubt(format!("the reply can't be encoded: {error}")),
-    }
+    Response::cbor(&reply)
 }

@@ -6,23 +6,34 @@ use std::sync::{Arc, PoisonError};
 
 use futures_util::FutureExt as _;
 use synod_node::NodeError;
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{NodeId, Position};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::Instrument as _;
 
 use super::host::Host;
-use super::label;
 use super::replica::{Factory, Failure, Replica};
 use super::scrub::Scrub;
 use super::steering::Moving;
 use super::upkeep::Upkeep;
+use super::{label, recovery};
+use crate::base::error::StartError;
+use crate::net::rpc::Response;
 use crate::services::groups::catalog::{Assignment, Catalog, Change, Key, Record};
 use crate::services::groups::info::ReplicaState;
 use crate::services::groups::steps;
+use crate::services::redundancy::inventory::{Item, Membership};
 
 /// How many replicas are opened at a time.
 const BATCH: usize = 128;
+
+/// Asks the keeper where the log of a replica ends. If that is at `recover_at`, the replica becomes the only voter.
+pub(super) struct Examination {
+    pub(super) key: Key,
+    pub(super) recover_at: Option<Position>,
+    pub(super) done: oneshot::Sender<Result<Position, Response>>,
+}
 
 pub(super) struct Keeper {
     host: Arc<Host>,
@@ -36,17 +47,30 @@ pub(super) struct Keeper {
     failed: BTreeMap<Key, Failure>,
     /// Stores that belong to no replica any more.
     unused: BTreeSet<Key>,
+    /// Each waits until its replica has stopped.
+    examined: BTreeMap<Key, Examination>,
 }
 
 impl Keeper {
     pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving, scrub: Scrub) -> Self {
-        let (assigned, failed, unused) = Default::default();
+        let (assigned, failed, unused, examined) = Default::default();
         let (upkeep, factory) = (Upkeep::new(Arc::clone(&host), &factory), Arc::new(factory));
-        Self { host, factory, moving, upkeep, scrub, tasks: JoinSet::new(), assigned, failed, unused }
+        Self {
+            host,
+            factory,
+            moving,
+            upkeep,
+            scrub,
+            tasks: JoinSet::new(),
+            assigned,
+            failed,
+            unused,
+            examined,
+        }
     }
 
     /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
-    pub(super) async fn run(&mut self) -> String {
+    pub(super) async fn run(&mut self, examinations: &mut mpsc::Receiver<Examination>) -> String {
         self.assigned =
             self.factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let mut ticks = interval(self.host.election_timeout);
@@ -65,11 +89,13 @@ impl Keeper {
                     self.report_damage().await;
                 }
                 Some(ended) = self.tasks.join_next() => match ended {
+                    Ok((key, _)) if self.examined.contains_key(&key) => self.examine(key).await,
                     Ok((key, Err(error))) => self.fail(key, error.into()),
                     Ok((_, Ok(()))) => {}
                     Err(error) => return format!("the driver of a group has ended: {error}"),
                 },
                 () = self.host.catalog.changed() => {}
+                Some(examination) = examinations.recv() => self.stop_for(examination).await,
             }
         }
     }
@@ -105,6 +131,7 @@ impl Keeper {
         for key in gone {
             self.host.replicas_mut().remove(&key).inspect(|replica| stop(replica));
             self.moving.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            self.factory.inventory.set(key, None);
             self.assigned.remove(&key);
             self.failed.remove(&key);
             self.unused.insert(key);
@@ -115,7 +142,7 @@ impl Keeper {
                 self.update(replica, catalog, record);
                 false
             }
-            None => !self.failed.contains_key(key),
+            None => !self.failed.contains_key(key) && !self.examined.contains_key(key),
         });
         own
     }
@@ -144,6 +171,7 @@ impl Keeper {
                 Ok((replica, driver)) => {
                     self.update(&replica, catalog, record);
                     self.host.replicas_mut().insert(key, Arc::new(replica));
+                    self.factory.inventory.set(key, Some(Item::Running(Membership::default())));
                     // The driver's own messages name only the member.
                     let driver = driver.instrument(tracing::error_span!("group", id = key.group()));
                     self.tasks.spawn(driver.map(move |ended| (key, ended)));
@@ -153,11 +181,54 @@ impl Keeper {
         }
     }
 
+    /// Drops the examination if another one is in progress, so that its caller tries again.
+    async fn stop_for(&mut self, examination: Examination) {
+        let key = examination.key;
+        if self.assigned.contains(&key) && !self.examined.contains_key(&key) {
+            self.examined.insert(key, examination);
+            self.factory.inventory.set(key, None);
+            let running = self.host.replicas_mut().remove(&key);
+            match running {
+                Some(replica) => stop(&replica),
+                None => self.examine(key).await,
+            }
+        }
+    }
+
+    /// The replica must have stopped. It runs again afterwards.
+    async fn examine(&mut self, key: Key) {
+        let (catalog, factory) = (self.host.catalog.read(Catalog::clone), Arc::clone(&self.factory));
+        let record =
+            catalog.groups.get(&key.group()).filter(|it| it.replica(key.member()).is_some()).cloned();
+        let Some((Examination { recover_at, done, .. }, record)) = self.examined.remove(&key).zip(record)
+        else {
+            return;
+        };
+        let examine = move || {
+            let last = recovery::last(&factory.stores, key)?;
+            if recover_at == Some(last) {
+                tracing::warn!("recovering the group {:?} from this node's replica", record.definition.name);
+                recovery::recover_replica(&factory.stores, key, &record, &factory.kinds)?;
+            }
+            Ok::<_, StartError>(last)
+        };
+        let outcome = self.factory.environment.blocking(examine).await;
+        self.failed.remove(&key);
+        self.start(&catalog, vec![key]).await;
+        // The caller may have gone.
+        drop(done.send(
+            outcome.map_err(|error| Response::Refused(format!("node {}: {error}", self.host.place.id))),
+        ));
+    }
+
     fn fail(&mut self, key: Key, failure: Failure) {
         self.host.replicas_mut().remove(&key);
         let name = self.host.catalog.read(|it| Some(it.groups.get(&key.group())?.definition.name.clone()));
         if let Some(name) = name.filter(|_| self.assigned.contains(&key)) {
             tracing::error!(node = %self.host.place.id, "the replica of the group {name:?} has failed: {}", failure.why);
+            self.factory
+                .inventory
+                .set(key, Some(if failure.is_damage { Item::Damaged } else { Item::Failed }));
             self.failed.insert(key, failure);
         }
     }

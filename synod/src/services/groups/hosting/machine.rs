@@ -7,12 +7,14 @@ use bytes::Bytes;
 use synod_membership::configuration::{ChangeError, Configuration, History, Request};
 use synod_mux::Quiescent;
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag};
-use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
-use synod_transport::quorum::NodeSet;
+use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message as _, Refusal};
+use synod_transport::quorum::{ConfigurationHistory as _, NodeSet};
 use synod_transport::replication::{Command, News, ReplicatedLog};
 use synod_transport::time::Instant;
 
-use crate::services::groups::steps::{Goal, Step};
+use crate::services::groups::catalog::Key;
+use crate::services::groups::steps::{self, Goal, Step};
+use crate::services::redundancy::inventory::{LocalInventory, Membership};
 
 /// The answer to a goal. [`News::Members`] says that no step is left, and has a committed configuration.
 pub(super) type Answer = News<Configuration, ChangeError>;
@@ -34,8 +36,45 @@ pub(super) struct Steered<L: Machine> {
     pub(super) shown: Arc<Shown>,
     /// Set by every step of any replica, and cleared by the node.
     pub(super) any_step: Arc<AtomicBool>,
+    /// The same for every durable write.
+    pub(super) any_write: Arc<AtomicBool>,
     /// How many entries usually stay behind a snapshot.
     pub(super) keep_entries: u64,
+    pub(super) reporter: Reporter,
+}
+
+/// Keeps a replica's entry in the node's inventory up to date.
+pub(super) struct Reporter {
+    key: Key,
+    inventory: Arc<LocalInventory>,
+    /// The latest configuration, whether it is committed, and the progress.
+    reported: Option<(Position, bool, u64)>,
+    /// The furthest offset in any snapshot that has arrived.
+    received: u64,
+}
+
+impl Reporter {
+    pub(super) fn new(key: Key, inventory: Arc<LocalInventory>) -> Self {
+        Self { key, inventory, reported: None, received: 0 }
+    }
+
+    fn report(&mut self, history: &History, commit: LogIndex) {
+        let (at, latest) = history.latest();
+        let is_learner = !latest.votes(steps::id(self.key.member()));
+        let progress = if is_learner { self.received.saturating_add(commit.get()) } else { 0 };
+        let (is_committed, index) = (at.index <= commit, at.index.get());
+        if self.reported.replace((at, is_committed, progress)) == self.reported {
+            return;
+        }
+        let previous = history.at(LogIndex::new(index.saturating_sub(1))).filter(|_| !is_committed);
+        let sets = |of: &Configuration| {
+            let member = |slot| u16::try_from(of.ids().id(slot)?.get()).ok();
+            [of.incoming(), of.outgoing()].map(|set| Vec::from_iter(set.slots().filter_map(member)))
+        };
+        let all = previous.map(|(_, it)| it).into_iter().chain([latest]).flat_map(sets);
+        let voters = all.filter(|set| !set.is_empty()).collect();
+        self.inventory.update(self.key, Membership { index, voters, progress });
+    }
 }
 
 impl<L: ReplicatedLog<History>> Steered<L> {
@@ -63,14 +102,19 @@ impl<L: ReplicatedLog<History>> Steered<L> {
         }
     }
 
-    fn show(&self) {
+    fn show(&mut self) {
+        self.reporter.report(self.inner.protocol().history(), self.inner.protocol().commit());
         self.shown.leader.store(self.inner.protocol().leader().map_or(0, NodeId::get), Relaxed);
         self.shown.is_asleep.store(self.inner.is_asleep(), Relaxed);
         self.shown.has_worked.store(true, Relaxed);
-        // A load leaves the cache line to all cores.
-        if !self.any_step.load(Relaxed) {
-            self.any_step.store(true, Relaxed);
-        }
+        raise(&self.any_step);
+    }
+}
+
+/// A load leaves the cache line to all cores.
+fn raise(flag: &AtomicBool) {
+    if !flag.load(Relaxed) {
+        flag.store(true, Relaxed);
     }
 }
 
@@ -99,8 +143,15 @@ impl<L: ReplicatedLog<History>> Machine for Steered<L> {
     ) -> Result<(), Fatal> {
         let input = match input {
             Input::Wake => Input::Wake,
-            Input::Message { from, message, bytes, cell } => Input::Message { from, message, bytes, cell },
-            Input::Persisted(receipt) => Input::Persisted(receipt),
+            Input::Message { from, message, bytes, cell } => {
+                self.reporter.received =
+                    self.reporter.received.max(message.chunk().map_or(0, |it| it.offset));
+                Input::Message { from, message, bytes, cell }
+            }
+            Input::Persisted(receipt) => {
+                raise(&self.any_write);
+                Input::Persisted(receipt)
+            }
             Input::Propose { tag, count, bytes } => Input::Propose { tag, count, bytes },
             Input::Read { tag } => Input::Read { tag },
             Input::Snapshot { snapshot, stored } => {

@@ -63,7 +63,7 @@ pub(super) fn run(
     parallel::try_map(environment, &Vec::from_iter(best.into_values()), recover)
 }
 
-fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
+pub(super) fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
     let (log, snapshots) = stores.open(key.0)?;
     let (log, end) = (log.summary(), snapshots.newest()?.map_or(Position::ZERO, |it| it.at));
     if log.base.index > end.index {
@@ -72,7 +72,12 @@ fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
     Ok(log.last().max(end))
 }
 
-fn recover_replica(stores: &GroupStores, key: Key, record: &Record, kinds: &Kinds) -> Result<(), StartError> {
+pub(super) fn recover_replica(
+    stores: &GroupStores,
+    key: Key,
+    record: &Record,
+    kinds: &Kinds,
+) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
     let (mut application, _) = find(kinds, &record.definition.kind)?.create()?;
     let (last, next) = (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()));

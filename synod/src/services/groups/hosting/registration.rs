@@ -6,8 +6,10 @@ use tokio::time::{sleep, timeout};
 
 use super::host::Host;
 use super::label::{Label, StoredLabel};
+use super::readiness::begin_rebuilding;
 use crate::base::retry::Retry;
 use crate::services::groups::catalog::{Catalog, Change, Offer};
+use crate::storage::record::SharedRecord;
 
 /// After how many election timeouts the generation grows. A copy that is younger may go unnoticed.
 const GENERATION_TIMEOUTS: u32 = 5;
@@ -16,7 +18,11 @@ const QUICK_ATTEMPTS: u32 = 100;
 
 /// After a restart, the catalog goes through its past again. A replica from there may have been erased since, and would vote without
 /// knowing what it has promised. So nothing starts before a linearizable read.
-pub(super) async fn register(host: &Host, stored: &mut StoredLabel) -> Result<(), String> {
+pub(super) async fn register(
+    host: &Host,
+    stored: &mut StoredLabel,
+    record: &SharedRecord,
+) -> Result<(), String> {
     let (mut retry, mut attempts) = (Retry::forever(), 0u32);
     loop {
         if host.default.catch_up().await.is_ok() {
@@ -31,6 +37,9 @@ pub(super) async fn register(host: &Host, stored: &mut StoredLabel) -> Result<()
                 ));
             }
             let Some(change) = registration(host) else { return Ok(()) };
+            if host.catalog.read(|it| !it.groups.is_empty() && !it.hosts.contains_key(&host.id)) {
+                begin_rebuilding(record).await?;
+            }
             host.report(vec![change]).await;
         }
         attempts = attempts.saturating_add(1);

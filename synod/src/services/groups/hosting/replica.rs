@@ -16,13 +16,14 @@ use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _, Stor
 use synod_wal::WalError;
 
 use super::kind::{Kind, Kinds};
-use super::machine::{Answer, Shown, Steered};
+use super::machine::{Answer, Reporter, Shown, Steered};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::protocol::Protocol;
 use crate::replica::erased::AnyService;
 use crate::services::groups::catalog::{Key, Record};
 use crate::services::groups::steps::{self, Goal};
+use crate::services::redundancy::inventory::LocalInventory;
 use crate::storage::directory::is_bad_sector;
 use crate::storage::{GroupStores, Log, Snapshots};
 
@@ -113,6 +114,8 @@ pub(super) struct Factory {
     pub(super) workers: (Workers, Workers),
     pub(super) environment: Environment,
     pub(super) any_step: Arc<AtomicBool>,
+    pub(super) any_write: Arc<AtomicBool>,
+    pub(super) inventory: Arc<LocalInventory>,
 }
 
 /// What a replica has besides its protocol.
@@ -179,6 +182,8 @@ impl Factory {
             shown: Arc::clone(&shown),
             any_step: Arc::clone(&self.any_step),
             keep_entries: config.keep_entries,
+            any_write: Arc::clone(&self.any_write),
+            reporter: Reporter::new(key, Arc::clone(&self.inventory)),
         };
         let ((application, feed), routes) = (kind.create()?, port.routes());
         let (handle, driver) =

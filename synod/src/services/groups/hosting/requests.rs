@@ -8,13 +8,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::controller::Creation;
 use super::host::{Host, reply};
+use super::keeper::Examination;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::message::catalog::GroupSpec;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response};
 use crate::services::groups::catalog::{Assignment, Catalog, Change, Record};
-use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo, ReplicaState};
+use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo};
 
 /// How many groups one reply lists.
 const PAGE: usize = 1000;
@@ -23,6 +24,7 @@ const PAGE: usize = 1000;
 pub(crate) struct GroupServer {
     pub(super) host: Arc<Host>,
     pub(super) creations: mpsc::Sender<Creation>,
+    pub(super) examinations: mpsc::Sender<Examination>,
 }
 
 impl GroupServer {
@@ -51,6 +53,7 @@ impl GroupServer {
             }
             CatalogRequest::Nodes => reply(Ok(self.nodes())),
             CatalogRequest::Drain { node, is_draining } => reply(self.drain(node, is_draining).await?),
+            CatalogRequest::Recover { id } => reply(Ok(self.recover(id).await?)),
             CatalogRequest::Report(changes) => reply(Ok(host.accept(changes).await?)),
         })
     }
@@ -70,29 +73,9 @@ impl GroupServer {
         if has_replicas && self.host.is_up(node) { self.drain(node, true).await.map(drop) } else { Ok(()) }
     }
 
-    /// A removed node never returns, so a group that needs it for a majority would be lost.
-    pub(crate) fn require_majorities_without(&self, node: u64) -> Result<(), Response> {
-        let (catalog, members) = (self.host.catalog.read(Catalog::clone), self.host.default.members());
-        let needs_it = |record: &&Record| {
-            let voters = || record.replicas.iter().filter(|it| it.state != ReplicaState::Joining);
-            let nodes = || {
-                voters().filter_map(|it| catalog.node_of(it)).filter(|it| !members.is_retired((*it).into()))
-            };
-            let majority = voters().count() / 2 + 1;
-            nodes().count() >= majority && nodes().filter(|it| *it != node).count() < majority
-        };
-        let mut stranded = catalog.groups.values().filter(needs_it);
-        let Some(first) = stranded.next() else { return Ok(()) };
-        Err(Response::Refused(format!(
-            "the group {:?} and {} more need node {node} for a majority; start it so that it can be drained, or delete them",
-            first.definition.name,
-            stranded.count()
-        )))
-    }
-
     async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {
         let host = &self.host;
-        let (definition, founders) = match spec.define(name, host.default.members().ids().len()) {
+        let (definition, founders) = match spec.define(name, host.usable_nodes()) {
             Ok((it, _)) if !host.kinds.contains(&it.kind) => {
                 return Ok(Err(GroupError::UnknownKind(it.kind)));
             }

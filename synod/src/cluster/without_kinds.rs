@@ -1,0 +1,63 @@
+//! Keeps a node that has no kinds of groups out of a cluster that has groups. It would look healthy, while its replicas don't run.
+
+use std::sync::Arc;
+
+use tokio::time::timeout;
+
+use crate::base::error::StartError;
+use crate::base::retry::Retry;
+use crate::replica::group::Group;
+use crate::replica::launch::Launched;
+use crate::services::groups::mirror::Mirror;
+
+/// For how many election timeouts a node that has hosted groups before waits for the current catalog.
+const CATALOG_TIMEOUTS: u32 = 4;
+
+const HAS_GROUPS: &str = "the cluster has groups; add their kinds with `group_kind`";
+
+/// Only the first start of a recovered or restored node can take over its groups.
+pub(super) fn check_recovered(node: &Launched, catalog: &Mirror) -> Result<(), StartError> {
+    match catalog.read(|it| !it.groups.is_empty() && it.cluster != node.group.place.cluster.0) {
+        true => {
+            Err(StartError::Option("the recovered cluster has groups; add their kinds with `group_kind`"))
+        }
+        false => Ok(()),
+    }
+}
+
+/// Fails if the node can know now that there are groups. Otherwise the node stops once it finds out.
+pub(super) async fn check(node: &Launched, catalog: Arc<Mirror>) -> Result<(), StartError> {
+    let (group, monitor) = (Arc::clone(&node.group), node.monitor.clone());
+    let has_hosted = node.environment.blocking(move || monitor.has_hosted_groups()).await;
+    if has_hosted || catalog.read(|it| !it.groups.is_empty()) {
+        let has_groups =
+            match timeout(group.election_timeout * CATALOG_TIMEOUTS, has_groups(&group, &catalog)).await {
+                Ok(has_groups) => has_groups,
+                // Without a quorum, only the disk can tell.
+                Err(_) => {
+                    let monitor = node.monitor.clone();
+                    has_hosted && node.environment.blocking(move || monitor.has_replicas()).await?
+                }
+            };
+        if has_groups {
+            return Err(StartError::Option(HAS_GROUPS));
+        }
+    }
+    node.lifecycle.spawn(async move {
+        while catalog.read(|it| it.groups.is_empty()) || !has_groups(&group, &catalog).await {
+            catalog.changed().await;
+        }
+        tracing::error!("{HAS_GROUPS}");
+        group.end(HAS_GROUPS.to_owned()).await;
+    });
+    Ok(())
+}
+
+/// After a restart, the catalog goes through its past again, so this waits for a linearizable read.
+async fn has_groups(group: &Group, catalog: &Mirror) -> bool {
+    let mut retry = Retry::forever();
+    while group.catch_up().await.is_err() {
+        retry.pause().await;
+    }
+    catalog.read(|it| !it.groups.is_empty())
+}

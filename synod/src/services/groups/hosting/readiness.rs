@@ -1,0 +1,91 @@
+//! Decides when a node that has started holds its share of the groups. From then on it stays ready, whatever happens to other nodes.
+
+use synod_membership::placement::{Placement, State, Step};
+use synod_membership::redundancy::{Condition, Replica};
+use synod_transport::ids::NodeId;
+use tokio::time::sleep;
+
+use super::controller::{self, Outlook};
+use super::host::Host;
+use crate::services::groups::catalog::{Catalog, Record};
+use crate::services::redundancy::census::{Fate, worst_condition};
+use crate::services::redundancy::survey::{Survey, Trouble};
+use crate::storage::record::SharedRecord;
+
+/// The name of a record that exists from before a new shared log is registered until the groups are repaired.
+const REBUILDING: &str = "rebuilding";
+
+pub(super) const STARTING: &str = "the node hasn't started its replicas of the groups yet";
+
+/// Makes sure that a restart doesn't end the wait for the repairs.
+pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), String> {
+    record.with(|record| record.set(REBUILDING, Some(&true))).await.map_err(|error| error.to_string())
+}
+
+/// The node must be registered.
+pub(super) async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
+    let stored = record.with(|record| record.get::<bool>(REBUILDING)).await;
+    let is_rebuilding = stored.map_err(|error| error.to_string())?.is_some();
+    loop {
+        if let Ok(survey) = host.surveyor.survey().await {
+            let Some(why) = obstacle(host, &survey, is_rebuilding) else { break };
+            host.default.set_unready(Some(why));
+        }
+        sleep(host.election_timeout / 4).await;
+    }
+    host.default.set_unready(None);
+    if let Err(error) = record.with(|record| record.set(REBUILDING, None::<&bool>)).await {
+        tracing::warn!(%error, "cannot record that the groups are repaired; the next start will check it again");
+    }
+    Ok(())
+}
+
+/// Why the node isn't ready. One that has kept its disk waits only for its own replicas.
+fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String> {
+    let (census, catalog) = (&survey.census, &survey.census.catalog);
+    let mut nodes = controller::nodes(host, catalog);
+    let is_expected = |node: NodeId| {
+        let found = catalog.host_of(node.get()).and_then(|(id, _)| nodes.iter().find(|it| it.id.get() == id));
+        found.is_some_and(|it| it.state != State::Lost)
+    };
+    let judge = |node, fate| match fate {
+        Fate::Serving | Fate::Starting => Replica::Serving,
+        Fate::Silent if is_expected(node) => Replica::Serving,
+        _ => Replica::Lost,
+    };
+    let (mut moving, mut unplanned) = (0, Vec::new());
+    for (id, trouble, record) in troubled(survey, catalog) {
+        let own = || record.replicas.iter().filter(|it| it.host == host.id).map(|it| census.fate(id, it).1);
+        if own().any(|fate| fate == Fate::Starting) {
+            return Some(STARTING.to_owned());
+        }
+        let voters = census.voters(id, record);
+        let is_missing =
+            |&(node, fate): &(NodeId, Fate)| fate != Fate::Failed && judge(node, fate) == Replica::Lost;
+        let needs_repair = voters
+            .iter()
+            .any(|set| set.len() < record.definition.replicas.into() || set.iter().any(is_missing));
+        let is_concerned = is_rebuilding || own().any(|fate| fate == Fate::Lost);
+        if is_concerned && needs_repair && worst_condition(&voters, judge) == Condition::Available {
+            // A move that lacks a quorum only waits for a node that is expected back.
+            let is_active =
+                trouble.condition != Condition::Available || !controller::is_overdue(host, trouble);
+            moving += usize::from(record.is_moving() && is_active);
+            unplanned.extend((!record.is_moving()).then_some((id, record, Some(Outlook::HasQuorum))));
+        }
+    }
+    // Only placement knows whether there is a node for a new replica.
+    nodes.iter_mut().filter(|it| it.state == State::Down).for_each(|it| it.state = State::Up);
+    let groups = controller::describe_all(unplanned, &nodes);
+    let max_moves = if host.options.max_moves == 0 { 0 } else { usize::MAX };
+    let steps = Placement::new(nodes).plan(&groups, max_moves, 0);
+    let count = moving + steps.iter().filter(|step| !matches!(step, Step::Lead { .. })).count();
+    (count > 0).then(|| format!("groups that still wait for a new replica: {count}"))
+}
+
+fn troubled<'a>(
+    survey: &'a Survey,
+    catalog: &'a Catalog,
+) -> impl Iterator<Item = (u64, &'a Trouble, &'a Record)> {
+    survey.troubled.iter().filter_map(|(id, trouble)| Some((*id, trouble, catalog.groups.get(id)?)))
+}

@@ -1,0 +1,116 @@
+//! Gives a group that has lost its quorum a new one, from its best surviving replica. The other groups don't notice.
+//!
+//! | Step, on the leader of the default group | If it is interrupted after this step |
+//! |---|---|
+//! | check that the quorum is lost for good, and ask each survivor where its log ends | Nothing has changed |
+//! | mark all replicas but the best as damaged | No other replica can be chosen any more, so the next attempt continues with this one |
+//! | let its node make it the only voter, if its log still ends there | The group serves, and placement replaces the other replicas |
+
+use synod_membership::redundancy::Condition;
+use synod_transport::ids::{NodeId, Position};
+use tokio::sync::oneshot;
+
+use super::host::Host;
+use super::keeper::Examination;
+use super::requests::GroupServer;
+use crate::net::rpc::{Request, Response, Target};
+use crate::services::groups::catalog::{Change, Key};
+use crate::services::redundancy::census::{Fate, worst_condition};
+
+impl GroupServer {
+    /// Does nothing to a group that has a quorum.
+    pub(super) async fn recover(&self, group: u64) -> Result<(), Response> {
+        let host = &self.host;
+        let placing = host.surveyor.placing.lock().await;
+        let survey = host.surveyor.survey().await?;
+        let record =
+            survey.census.catalog.groups.get(&group).ok_or_else(|| refused("the group was deleted"))?;
+        let fates = survey.census.fates(group, record, |_| true);
+        let condition = worst_condition(&survey.census.voters(group, record), |_, fate| fate.replica());
+        let with = |wanted| fates.iter().find(|(_, fate)| *fate == wanted).map(|(node, _)| node);
+        match (condition, with(Fate::Silent), with(Fate::Starting)) {
+            (Condition::Available, ..) => return Ok(()),
+            // It may have more writes than the others, or form a quorum that this node doesn't see.
+            (_, Some(node), _) => {
+                return Err(refused(format!(
+                    "node {node} has a replica, and is down; start it, or force its removal"
+                )));
+            }
+            (_, _, Some(node)) => {
+                return Err(Response::NotDone(format!("node {node} is starting its replica")));
+            }
+            (Condition::Unavailable, ..) => {
+                return Err(refused(
+                    "the group has its data, but replicas have failed; their nodes' logs say why",
+                ));
+            }
+            _ => {}
+        }
+        let mut survivors = Vec::new();
+        for (replica, (node, _)) in
+            record.replicas.iter().zip(&fates).filter(|(_, (_, fate))| *fate != Fate::Lost)
+        {
+            let key = Key::new(group, replica.member);
+            let last = self.examine_on(*node, key, None).await?;
+            survivors.extend(
+                (last > Position::ZERO || replica.member <= record.founders).then_some((last, key, *node)),
+            );
+        }
+        let (last, best, node) =
+            survivors.into_iter().max().ok_or_else(|| refused("no copy of the group is left"))?;
+        let others = record.replicas.iter().map(|it| Key::new(group, it.member)).filter(|key| *key != best);
+        host.default.change(others.map(Change::Damaged).collect()).await?;
+        drop(placing);
+        self.examine_on(node, best, Some(last)).await?;
+        Err(Response::NotDone(format!("the replica on node {node} is starting")))
+    }
+
+    /// Answers [`Request::Examine`].
+    pub(crate) async fn examine(
+        &self,
+        key: Key,
+        recover_at: Option<(u64, u64)>,
+    ) -> Result<Response, Response> {
+        Ok(Response::cbor(&to_wire(self.examine_here(key, recover_at.map(from_wire)).await?)))
+    }
+
+    async fn examine_here(&self, key: Key, recover_at: Option<Position>) -> Result<Position, Response> {
+        // The recovery retires all member ids that the catalog has given out.
+        self.host.default.catch_up().await.map_err(|why| Response::NotDone(why.to_string()))?;
+        let ((done, outcome), stopped) =
+            (oneshot::channel(), || Response::NotDone("the replica has stopped".to_owned()));
+        self.examinations.send(Examination { key, recover_at, done }).await.map_err(|_| stopped())?;
+        outcome.await.map_err(|_| stopped())?
+    }
+
+    async fn examine_on(
+        &self,
+        node: NodeId,
+        key: Key,
+        recover_at: Option<Position>,
+    ) -> Result<Position, Response> {
+        let Host { place, default, router, .. } = &*self.host;
+        if node == place.id {
+            return self.examine_here(key, recover_at).await;
+        }
+        let (address, name) =
+            default.locate(node.get()).ok_or_else(|| Response::NotDone(format!("node {node} has left")))?;
+        let request = Request::Examine { key, recover_at: recover_at.map(to_wire) };
+        match router.request_to(&Target::new(address, name.as_deref()), request).await {
+            Response::Done(reply) => minicbor_serde::from_slice(&reply).map(from_wire).map_err(refused),
+            failure => Err(failure),
+        }
+    }
+}
+
+fn to_wire(at: Position) -> (u64, u64) {
+    (at.term.get(), at.index.get())
+}
+
+fn from_wire((term, index): (u64, u64)) -> Position {
+    Position::new(term, index)
+}
+
+fn refused(why: impl ToString) -> Response {
+    Response::Refused(why.to_string())
+}

@@ -1,0 +1,229 @@
+//! The safety check of a cluster: which groups can't do without a node? `membership/spec/Redundancy.tla` specifies it.
+//!
+//! Any node can answer that. It asks all members for their [inventories](inventory), combines them with its catalog into a [census], and passes
+//! each group to [`synod_membership::redundancy`]. Removals, the operator's "may I stop this node?", readiness, placement and the metrics all
+//! use this one source, so they can't disagree.
+
+pub(crate) mod census;
+pub(crate) mod inventory;
+pub(crate) mod survey;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use synod_transport::ids::{NodeId, Position};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::groups::catalog::Catalog;
+use super::groups::mirror::Mirror;
+use crate::base::environment::Environment;
+use crate::base::error::OperationError;
+use crate::net::rpc::{Request, Response, Router, Target};
+use crate::replica::changes::{Guard, Removal};
+use crate::replica::group::Group;
+use crate::replica::launch::Launched;
+use crate::replica::metrics::names::{UNDER_REPLICATED, WITHOUT_QUORUM};
+use census::{Census, Doubt};
+use inventory::{Inventory, LocalInventory};
+use survey::Survey;
+
+/// How many groups a refusal names.
+const MAX_NAMED: usize = 5;
+/// How many election timeouts pass between two surveys while all groups are well.
+const SURVEY_TIMEOUTS: u32 = 3;
+
+pub(crate) struct Surveyor {
+    pub(crate) local: Arc<LocalInventory>,
+    /// Held while replicas are placed or a node is removed, so that no replica goes to a node that has just passed the check.
+    pub(crate) placing: Arc<Mutex<()>>,
+    group: Arc<Group>,
+    catalog: Arc<Mirror>,
+    router: Router,
+    environment: Environment,
+    /// What the latest survey was made from. It is locked during the next one.
+    sources: Mutex<Sources>,
+    latest: watch::Sender<Option<Arc<Survey>>>,
+}
+
+#[derive(Default)]
+struct Sources {
+    /// Of the catalog and of the members.
+    versions: Option<(u64, Position)>,
+    answers: BTreeMap<u64, Option<Inventory>>,
+    superseded: Vec<u64>,
+}
+
+impl Surveyor {
+    /// From now on, it guards every removal. `former` are the node's ids before a repair.
+    pub(crate) fn install(node: &Launched, catalog: Arc<Mirror>, former: &[NodeId]) -> Arc<Self> {
+        let group = Arc::clone(&node.group);
+        let former = former.iter().map(|id| id.get()).collect();
+        let surveyor = Arc::new(Self {
+            local: Arc::new(LocalInventory::new(group.incarnation.get(), former)),
+            placing: Arc::default(),
+            router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(group.place.cluster)),
+            group,
+            catalog,
+            environment: node.environment.clone(),
+            sources: Mutex::default(),
+            latest: watch::Sender::new(None),
+        });
+        node.group.changes.guard.get_or_init(|| Arc::<Self>::downgrade(&surveyor));
+        surveyor.set_gauges(None);
+        surveyor
+    }
+
+    /// Surveys the groups while this node leads, for the next plan and for the metrics.
+    pub(crate) async fn watch(self: Arc<Self>) {
+        loop {
+            let survey = match self.group.require_leader() {
+                Ok(_) => self.survey().await.ok(),
+                Err(_) => None,
+            };
+            self.set_gauges(survey.as_deref());
+            let is_well = survey.is_some_and(|it| it.troubled.is_empty());
+            sleep(self.group.election_timeout * if is_well { SURVEY_TIMEOUTS } else { 1 }).await;
+        }
+    }
+
+    pub(crate) fn set_gauges(&self, survey: Option<&Survey>) {
+        let counts = survey.map(Survey::report).map(|it| [it.under_replicated, it.without_quorum]);
+        let values = counts.map_or([f64::NAN; 2], |counts| counts.map(|count| count as f64));
+        for (name, value) in [UNDER_REPLICATED, WITHOUT_QUORUM].into_iter().zip(values) {
+            metrics::gauge!(name, "node" => self.group.place.id.get().to_string()).set(value);
+        }
+    }
+
+    /// The last survey that anybody has asked for.
+    pub(crate) fn latest(&self) -> Option<Arc<Survey>> {
+        self.latest.borrow().clone()
+    }
+
+    /// Sees every change of the catalog that was committed before the call. The error is the response for the caller.
+    pub(crate) async fn survey(&self) -> Result<Arc<Survey>, Response> {
+        self.group.catch_up().await?;
+        let mut known = self.sources.lock().await;
+        let (changes, versions) =
+            (&self.group.changes, Some((self.catalog.version(), self.group.changes.version())));
+        let (catalog, members) = (self.catalog.read(Catalog::clone), changes.members());
+        let asked = members.iter().map(async |(id, _)| Some((id.get(), self.ask(id, &known.answers).await?)));
+        let answers: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
+        let superseded =
+            members.iter().flat_map(|(id, _)| changes.predecessors(&members, id)).map(NodeId::get);
+        let sources = Sources { versions, answers, superseded: superseded.collect() };
+        let before = self.latest();
+        // An idle cluster must not look at each group again.
+        if let Some(before) = before.clone().filter(|_| sources.is_same_as(&known)) {
+            return Ok(before);
+        }
+        let census = Census::new(
+            catalog,
+            members,
+            sources.answers.clone(),
+            sources.superseded.iter().copied().collect(),
+        );
+        let now = Instant::now();
+        let survey =
+            Arc::new(self.environment.blocking(move || Survey::new(census, before.as_deref(), now)).await);
+        *known = sources;
+        self.latest.send_replace(Some(Arc::clone(&survey)));
+        Ok(survey)
+    }
+
+    /// Answers [`Request::Inventory`].
+    pub(super) fn inventory(&self, node: u64, known: Option<u64>) -> Response {
+        if node != self.group.place.id.get() {
+            return Response::NotDone(format!("this is node {}", self.group.place.id));
+        }
+        Response::cbor(&Some(self.local.get()).filter(|it| Some(it.version) != known))
+    }
+
+    /// Answers [`Request::CanStop`]. The nodes may be wiped next, so this assumes that they never return.
+    pub(super) async fn can_stop(&self, nodes: Vec<u64>) -> Result<Response, Response> {
+        // Only the leader knows of a removal that has passed the check.
+        self.group.require_leader()?;
+        let _placing = self.placing.lock().await;
+        let (survey, members) = (self.survey().await?, self.group.members());
+        let nodes: Vec<_> = nodes.into_iter().map(NodeId::new).collect();
+        if let Some(unknown) = nodes.iter().find(|id| members.get(**id).is_none()) {
+            return Err(Response::Refused(format!("node {unknown} is not a member")));
+        }
+        if survey.census.default_group_needs(&nodes) {
+            return Err(Response::Refused(format!(
+                "the default group needs {} for its quorum",
+                name_nodes(&nodes)
+            )));
+        }
+        require_unneeded(&survey.census, &nodes, Doubt::Distrust).map_err(Response::Refused)?;
+        Ok(Response::Done(Bytes::new()))
+    }
+
+    /// `None` if the node doesn't answer.
+    async fn ask(&self, id: NodeId, known: &BTreeMap<u64, Option<Inventory>>) -> Option<Option<Inventory>> {
+        if id == self.group.place.id {
+            return Some(Some(self.local.get()));
+        }
+        self.group.changes.peers.reached(id)?;
+        let (address, name) = self.group.changes.locate(id)?;
+        let (known, target) =
+            (known.get(&id.get()).cloned().flatten(), Target::new(address, name.as_deref()));
+        let request = Request::Inventory { node: id.get(), known: known.as_ref().map(|it| it.version) };
+        match timeout(self.group.election_timeout, self.router.request_to(&target, request)).await.ok()? {
+            Response::Done(reply) => minicbor_serde::from_slice::<Option<Inventory>>(&reply)
+                .inspect_err(|error| tracing::warn!(%error, "cannot read the inventory of node {id}"))
+                .ok()?
+                .or(known)
+                .map(Some),
+            Response::Unsupported(_) => Some(None),
+            _ => None,
+        }
+    }
+}
+
+#[async_trait]
+impl Guard for Surveyor {
+    async fn permit(&self, node: NodeId, removal: Removal) -> Result<OwnedMutexGuard<()>, OperationError> {
+        let permit = Arc::clone(&self.placing).lock_owned().await;
+        // The survey waits for the application, which a cluster without groups needn't.
+        let has_groups = self.local.get().host.is_some() || self.catalog.read(|it| !it.groups.is_empty());
+        if removal == Removal::Forced || !has_groups {
+            return Ok(permit);
+        }
+        let survey = self.survey().await.map_err(|_| OperationError::Busy)?;
+        // A successor asks for the removal of its former self with an operator's request.
+        let is_automatic = removal == Removal::Automatic || survey.census.is_superseded(node);
+        let doubt = if is_automatic { Doubt::Distrust } else { Doubt::Trust };
+        require_unneeded(&survey.census, &[node], doubt).map_err(OperationError::Needed)?;
+        Ok(permit)
+    }
+}
+
+impl Sources {
+    fn is_same_as(&self, other: &Self) -> bool {
+        let versions = |it: &Self| {
+            Vec::from_iter(it.answers.iter().map(|(node, it)| (*node, it.as_ref().map(|it| it.version))))
+        };
+        (self.versions, &self.superseded, versions(self))
+            == (other.versions, &other.superseded, versions(other))
+    }
+}
+
+fn require_unneeded(census: &Census, nodes: &[NodeId], doubt: Doubt) -> Result<(), String> {
+    let groups = census.groups_that_need(nodes, doubt);
+    let names = Vec::from_iter(groups.iter().take(MAX_NAMED).map(|name| format!("{name:?}"))).join(", ");
+    let subject = match groups.len() {
+        0 => return Ok(()),
+        1 => format!("the group {names} needs"),
+        ..=MAX_NAMED => format!("the groups {names} need"),
+        count => format!("the groups {names} and {} more need", count - MAX_NAMED),
+    };
+    Err(format!("{subject} {} for a quorum or for the last good copy", name_nodes(nodes)))
+}
+
+fn name_nodes(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(|id| format!("node {id}"))).join(" or ")
+}

@@ -1,0 +1,188 @@
+//! Combines the catalog with the nodes' inventories: who votes in each group, and what has become of these replicas. All functions are pure.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use synod_membership::configuration::Configuration;
+use synod_membership::redundancy::{Condition, Replica, check, condition};
+use synod_transport::ids::NodeId;
+use synod_transport::quorum::NodeSet;
+
+use super::inventory::{Inventory, Item, Membership};
+use crate::services::groups::catalog::{Assignment, Catalog, Key, MemberId, Record};
+use crate::services::groups::info::ReplicaState;
+
+pub(crate) struct Census {
+    pub(crate) catalog: Catalog,
+    members: Configuration,
+    /// The nodes that have answered. One of release d5204a4 has no inventory, and is taken to run its replicas.
+    answers: BTreeMap<u64, Option<Inventory>>,
+    /// The node of each shared log that can still run.
+    homes: BTreeMap<u64, u64>,
+    /// Silent members whose name a later member has taken. Their disks are probably gone, but nobody knows.
+    superseded: BTreeSet<u64>,
+}
+
+/// What has become of a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Fate {
+    Serving,
+    /// Its node answers, and hasn't started it yet.
+    Starting,
+    /// Its node doesn't answer.
+    Silent,
+    /// It runs again when its node restarts with a corrected program.
+    Failed,
+    Lost,
+}
+
+/// The voters that need a majority together, each with its node.
+pub(crate) type Voters = Vec<(NodeId, Fate)>;
+
+/// Whether a replica that hasn't shown its data still counts as a copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// An operator decides, and can know that a silent node will return.
+    Trust,
+    /// Nobody knows whether a silent node still has its disk.
+    Distrust,
+}
+
+impl Census {
+    pub(super) fn new(
+        catalog: Catalog,
+        members: Configuration,
+        answers: BTreeMap<u64, Option<Inventory>>,
+        superseded: BTreeSet<u64>,
+    ) -> Self {
+        let inventories = || answers.iter().filter_map(|(node, it)| Some((*node, it.as_ref()?)));
+        let home = |host: u64, node: u64| {
+            let claims = |(_, it): &(u64, &Inventory)| it.host == Some(host);
+            let claimed = inventories().filter(claims).map(|(other, _)| other).max_by_key(|it| *it == node);
+            let is_gone = members.is_retired(NodeId::new(node))
+                || inventories()
+                    .any(|(other, it)| it.former.contains(&node) || (other == node && it.host.is_some()));
+            claimed.or((!is_gone).then_some(node))
+        };
+        let homes =
+            catalog.hosts.iter().filter_map(|(id, it)| Some((*id, home(*id, it.offer.node)?))).collect();
+        Self { catalog, members, answers, homes, superseded }
+    }
+
+    /// Whether the replicas in this shared log should be replaced without waiting for its node.
+    pub(crate) fn is_abandoned(&self, host: u64) -> bool {
+        match self.homes.get(&host) {
+            Some(node) => self.superseded.contains(node),
+            None => self.catalog.hosts.contains_key(&host),
+        }
+    }
+
+    pub(crate) fn is_superseded(&self, node: NodeId) -> bool {
+        self.superseded.contains(&node.get())
+    }
+
+    /// The sets of voters that a group really has. The catalog differs from them only during a move, and after a recovery.
+    pub(crate) fn voters(&self, group: u64, record: &Record) -> Vec<Voters> {
+        let may_differ =
+            record.is_moving() || record.replicas.iter().any(|it| it.state == ReplicaState::Damaged);
+        let reported = may_differ.then(|| self.newest_membership(group, record)).flatten();
+        let voter = |member: &MemberId| {
+            record.replica(*member).map_or((NodeId::ZERO, Fate::Lost), |replica| self.fate(group, replica))
+        };
+        match reported {
+            Some(membership) => membership.voters.iter().map(|set| set.iter().map(voter).collect()).collect(),
+            None => vec![self.fates(group, record, |it| it.state != ReplicaState::Joining)],
+        }
+    }
+
+    pub(crate) fn fates(&self, group: u64, record: &Record, is_wanted: fn(&Assignment) -> bool) -> Voters {
+        record.replicas.iter().filter(|it| is_wanted(it)).map(|it| self.fate(group, it)).collect()
+    }
+
+    /// Changes whenever a move gets further.
+    pub(super) fn progress(&self, group: u64, record: &Record) -> u64 {
+        let own = u64::from(record.last_member);
+        self.memberships(group, record)
+            .fold(own, |sum, it| sum.wrapping_add(it.index).wrapping_add(it.progress))
+    }
+
+    /// The names of the groups that can't do without these nodes.
+    pub(super) fn groups_that_need(&self, nodes: &[NodeId], doubt: Doubt) -> Vec<&str> {
+        let needs_them = |(id, record): &(&u64, &Record)| {
+            // A move that has begun may finish at any moment.
+            let next = self.fates(**id, record, Assignment::stays);
+            self.voters(**id, record).iter().chain([&next]).any(|voters| needs(voters, nodes, doubt))
+        };
+        self.catalog.groups.iter().filter(needs_them).map(|(_, it)| it.definition.name.as_str()).collect()
+    }
+
+    pub(super) fn default_group_needs(&self, nodes: &[NodeId]) -> bool {
+        let fate = |id: NodeId| {
+            (id, if self.answers.contains_key(&id.get()) { Fate::Serving } else { Fate::Silent })
+        };
+        let voters =
+            |set: NodeSet| set.slots().filter_map(|slot| self.members.ids().id(slot)).map(fate).collect();
+        [self.members.incoming(), self.members.outgoing()]
+            .into_iter()
+            .any(|set| needs(&voters(set), nodes, Doubt::Distrust))
+    }
+
+    pub(crate) fn fate(&self, group: u64, replica: &Assignment) -> (NodeId, Fate) {
+        let home = self.homes.get(&replica.host).filter(|_| replica.state != ReplicaState::Damaged);
+        let Some(node) = home else { return (NodeId::ZERO, Fate::Lost) };
+        let fate = match (self.answers.get(node), self.item(group, replica)) {
+            (None, _) => Fate::Silent,
+            (Some(None), _) | (_, Some(Item::Running(_))) => Fate::Serving,
+            (_, None) => Fate::Starting,
+            (_, Some(Item::Failed)) => Fate::Failed,
+            (_, Some(Item::Damaged)) => Fate::Lost,
+        };
+        (NodeId::new(*node), fate)
+    }
+
+    fn item(&self, group: u64, replica: &Assignment) -> Option<&Item> {
+        let inventory = self.answers.get(self.homes.get(&replica.host)?)?.as_ref()?;
+        inventory.replicas.get(&Key::new(group, replica.member))
+    }
+
+    fn memberships(&self, group: u64, record: &Record) -> impl Iterator<Item = &Membership> {
+        record.replicas.iter().filter_map(move |replica| match self.item(group, replica)? {
+            Item::Running(membership) => Some(membership),
+            _ => None,
+        })
+    }
+
+    /// A replica that knows its configuration to be committed has fewer sets of voters.
+    fn newest_membership(&self, group: u64, record: &Record) -> Option<&Membership> {
+        let known = self.memberships(group, record).filter(|it| !it.voters.is_empty());
+        known.max_by_key(|it| (it.index, Reverse(it.voters.len())))
+    }
+}
+
+impl Fate {
+    pub(crate) fn replica(self) -> Replica {
+        match self {
+            Self::Serving => Replica::Serving,
+            Self::Starting | Self::Silent | Self::Failed => Replica::Offline,
+            Self::Lost => Replica::Lost,
+        }
+    }
+}
+
+/// The worst condition of these sets of voters, if `judge` is right about each replica.
+pub(crate) fn worst_condition(sets: &[Voters], judge: impl Fn(NodeId, Fate) -> Replica) -> Condition {
+    let each = |voters: &Voters| {
+        condition(&Vec::from_iter(voters.iter().map(|&(node, fate)| (node, judge(node, fate)))))
+    };
+    sets.iter().map(each).min().unwrap_or(Condition::Lost)
+}
+
+fn needs(voters: &Voters, nodes: &[NodeId], doubt: Doubt) -> bool {
+    let judge = |&(node, fate): &(NodeId, Fate)| match fate {
+        Fate::Starting | Fate::Silent if doubt == Doubt::Distrust && !nodes.contains(&node) => {
+            (node, Replica::Lost)
+        }
+        fate => (node, fate.replica()),
+    };
+    check(&Vec::from_iter(voters.iter().map(judge)), nodes).is_err()
+}
