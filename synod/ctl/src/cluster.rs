@@ -27,6 +27,8 @@ pub(crate) enum Members {
     Remove {
         /// Its id.
         id: u64,
+        #[command(flatten)]
+        force: Force,
     },
     /// Remove a member, which may have failed, and promote another one instead.
     ///
@@ -36,7 +38,22 @@ pub(crate) enum Members {
         old: u64,
         /// The id of its successor, which must have joined.
         new: u64,
+        #[command(flatten)]
+        force: Force,
     },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Force {
+    /// Don't drain the node, and remove it even if groups lose their quorum or their data.
+    #[arg(long)]
+    force: bool,
+}
+
+impl Force {
+    fn apply(&self, admin: Admin) -> Admin {
+        if self.force { admin.forced() } else { admin }
+    }
 }
 
 pub(crate) async fn members(options: &Options, command: Option<Members>) -> Result<()> {
@@ -54,17 +71,36 @@ pub(crate) async fn members(options: &Options, command: Option<Members>) -> Resu
             Progress::during("promoting", admin.add(id)).await?;
             output::line(&format!("node {id} is a voter"))
         }
-        Members::Remove { id } => {
+        Members::Remove { id, force } => {
             require(id)?;
-            Progress::during("removing", admin.remove(id)).await?;
+            Progress::during("removing", force.apply(admin).remove(id)).await?;
             output::line(&format!("node {id} is removed"))
         }
-        Members::Replace { old, new } => {
+        Members::Replace { old, new, force } => {
             require(new)?;
-            Progress::during("replacing", admin.replace(old, new)).await?;
+            Progress::during("replacing", force.apply(admin).replace(old, new)).await?;
             output::line(&format!("node {new} has replaced node {old}"))
         }
     }
+}
+
+/// Each node is an id, or a `host:port` as `members list` shows it.
+pub(crate) async fn can_stop(options: &Options, nodes: &[String]) -> Result<()> {
+    let check = async |admin: Admin| {
+        let members = Member::all(&admin.overview().await?);
+        let mut ids = Vec::new();
+        for node in nodes {
+            // A former self has the same name, and the node itself has the highest id.
+            let found = members.iter().rfind(|it| it.is_called(node));
+            ids.push(found.with_context(|| format!("{node} is not a member; see `members list`"))?.id);
+        }
+        anyhow::Ok(admin.can_stop(&ids).await?)
+    };
+    let nodes = nodes.join(" and ");
+    Progress::during("asking the nodes", check(options.admin()?))
+        .await
+        .with_context(|| format!("don't stop {nodes}"))?;
+    output::line(&format!("you can stop {nodes}"))
 }
 
 pub(crate) async fn transfer(options: &Options, to: Option<u64>) -> Result<()> {

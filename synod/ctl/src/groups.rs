@@ -1,15 +1,21 @@
 //! The groups besides the default one, and the nodes that host them.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 use serde_json::{Value, json};
-use synod::Protocol;
-use synod::groups::{GroupError, GroupInfo, GroupSpec, Groups, NodeInfo, ReplicaInfo, ReplicaState};
+use synod::groups::{
+    GroupAtRisk, GroupError, GroupInfo, GroupSpec, Groups, NodeInfo, Redundancy, ReplicaInfo, ReplicaState,
+};
+use synod::{AdminError, Protocol, Remote};
 
 use crate::connect::Options;
 use crate::output::{self, Format, Progress, printable};
+
+/// How many groups at risk `status` prints. Its JSON has more.
+const MAX_ROWS: usize = 10;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -43,6 +49,14 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Continue a group that has lost its quorum from its best surviving replica. Writes that only the lost replicas had are gone.
+    Recover {
+        /// Its name.
+        name: String,
+        /// Don't ask for confirmation. Required without a terminal.
+        #[arg(long)]
+        yes: bool,
+    },
     /// List the nodes that take replicas, with their zones and loads.
     Nodes(Format),
 }
@@ -53,6 +67,8 @@ pub(crate) struct Summary {
     count: Option<usize>,
     /// Those with fewer voters on running nodes than they should have.
     under_replicated: Option<usize>,
+    without_quorum: Option<usize>,
+    at_risk: Vec<GroupAtRisk>,
     error: Option<String>,
 }
 
@@ -71,7 +87,17 @@ pub(crate) async fn run(options: &Options, command: Option<Command>) -> Result<(
                 nodes_of(&group)
             ))
         }
-        Command::Delete { name, yes } => delete(&groups, &name, yes).await,
+        Command::Delete { name, yes } => {
+            confirm(&groups, &name, yes, ("Delete", "deletes the group's data for good")).await?;
+            let existed = Progress::during("deleting", groups.delete(&name)).await?;
+            ensure!(existed, GroupError::NotFound(name));
+            output::line(&format!("group \"{name}\" is deleted"))
+        }
+        Command::Recover { name, yes } => {
+            confirm(&groups, &name, yes, ("Recover", "may lose acknowledged writes")).await?;
+            Progress::during("recovering", groups.recover(&name)).await?;
+            output::line(&format!("group \"{name}\" has a quorum"))
+        }
         Command::Nodes(format) => nodes(&groups, format).await,
     }
 }
@@ -95,7 +121,23 @@ pub(crate) async fn undrain(options: &Options, node: u64) -> Result<()> {
 
 impl Summary {
     /// `None` if there are no groups.
-    pub(crate) async fn of(groups: &Groups) -> Option<Self> {
+    pub(crate) async fn of(cluster: &Remote, timeout: Duration) -> Option<Self> {
+        match cluster.admin().with_timeout(timeout).redundancy().await {
+            Ok(Redundancy { groups, under_replicated, without_quorum, at_risk, .. }) => (groups > 0)
+                .then_some(Self {
+                    count: Some(groups),
+                    under_replicated: Some(under_replicated),
+                    without_quorum: Some(without_quorum),
+                    at_risk,
+                    error: None,
+                }),
+            Err(AdminError::Refused(_)) => Self::from_catalog(&cluster.groups().with_timeout(timeout)).await,
+            Err(error) => Some(Self { error: Some(error.to_string()), ..Self::default() }),
+        }
+    }
+
+    /// Nodes of release d5204a4 can't say what they run.
+    async fn from_catalog(groups: &Groups) -> Option<Self> {
         let (all, nodes) = match tokio::try_join!(groups.list(), groups.nodes()) {
             Ok(found) => found,
             // The nodes host none, or run a release without groups.
@@ -108,10 +150,23 @@ impl Summary {
         };
         let is_short = |it: &&GroupInfo| it.replicas.iter().filter(votes).count() < it.wanted_replicas.into();
         let under_replicated = Some(all.iter().filter(is_short).count());
-        (!all.is_empty()).then_some(Self { count: Some(all.len()), under_replicated, error: None })
+        (!all.is_empty()).then_some(Self { count: Some(all.len()), under_replicated, ..Self::default() })
     }
 
     pub(crate) fn print(&self) -> Result<()> {
+        let row = |it: &GroupAtRisk| {
+            let quorum = if it.is_quorum_lost { "lost".to_owned() } else { yes_or_no(it.has_quorum) };
+            [it.name.clone(), format!("{}/{}", it.running, it.wanted), quorum]
+        };
+        if !self.at_risk.is_empty() {
+            let rows = self.at_risk.iter().take(MAX_ROWS).map(row);
+            output::table(
+                [["GROUP AT RISK", "RUNNING", "QUORUM"].map(String::from)].into_iter().chain(rows),
+            )?;
+        }
+        if let Some(count @ 1..) = self.without_quorum {
+            output::line(&format!("groups without a quorum: {count}"))?;
+        }
         output::line(&match self.count.zip(self.under_replicated) {
             Some((count, short)) => format!("groups: {count}, under-replicated: {short}"),
             None => format!("groups: unknown, {}", self.error.as_deref().unwrap_or_default()),
@@ -156,22 +211,21 @@ async fn show(groups: &Groups, name: &str, format: Format) -> Result<()> {
     found.map(drop).context("cannot find the group's leader")
 }
 
-async fn delete(groups: &Groups, name: &str, is_confirmed: bool) -> Result<()> {
-    if !is_confirmed {
-        Progress::during("asking the catalog", groups.get(name)).await?;
-        let name = name.to_owned();
-        tokio::task::spawn_blocking(move || confirm(&name)).await??;
+async fn confirm(
+    groups: &Groups,
+    name: &str,
+    is_confirmed: bool,
+    (verb, effect): (&str, &str),
+) -> Result<()> {
+    if is_confirmed {
+        return Ok(());
     }
-    ensure!(Progress::during("deleting", groups.delete(name)).await?, GroupError::NotFound(name.to_owned()));
-    output::line(&format!("group \"{name}\" is deleted"))
-}
-
-fn confirm(name: &str) -> Result<()> {
-    ensure!(io::stdin().is_terminal(), "this deletes the group's data for good; confirm it with --yes");
-    write!(io::stderr(), "Delete the group \"{}\" and its data for good? [y/N] ", printable(name))?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("reading the answer")?;
-    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was deleted");
+    Progress::during("asking the catalog", groups.get(name)).await?;
+    ensure!(io::stdin().is_terminal(), "this {effect}; confirm it with --yes");
+    write!(io::stderr(), "This {effect}. {verb} the group \"{}\"? [y/N] ", printable(name))?;
+    let read = || io::stdin().lines().next().transpose();
+    let answer = tokio::task::spawn_blocking(read).await?.context("reading the answer")?.unwrap_or_default();
+    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was changed");
     Ok(())
 }
 

@@ -41,12 +41,18 @@ enum Command {
         #[command(subcommand)]
         command: Option<cluster::Members>,
     },
+    /// Exit with 0 only if every group keeps its quorum and its data without these nodes. Ask before you stop or wipe one.
+    CanStop {
+        /// The id or the `host:port` of each.
+        #[arg(required = true)]
+        nodes: Vec<String>,
+    },
     /// Transfer the leadership.
     Transfer {
         /// The id of the next leader [default: the voter with the longest log].
         to: Option<u64>,
     },
-    /// List, show, create or delete groups.
+    /// List, show, create, recover or delete groups.
     #[command(alias = "groups")]
     Group {
         #[command(subcommand)]
@@ -114,6 +120,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
     match command {
         Command::Status(format) => online(status::show(&options, format)),
         Command::Members { command } => online(cluster::members(&options, command)),
+        Command::CanStop { nodes } => online(cluster::can_stop(&options, &nodes)),
         Command::Transfer { to } => online(cluster::transfer(&options, to)),
         Command::Group { command } => online(groups::run(&options, command)),
         Command::Drain { node } => online(groups::drain(&options, node)),

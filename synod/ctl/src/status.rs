@@ -68,6 +68,10 @@ impl Member {
         [self.id.to_string(), self.node().clone(), role.to_owned(), leader.to_owned(), self.lag.to_string()]
     }
 
+    pub(crate) fn is_called(&self, text: &str) -> bool {
+        text.parse() == Ok(self.id) || self.node() == text
+    }
+
     fn node(&self) -> &String {
         self.name.as_ref().unwrap_or(&self.address)
     }
@@ -82,8 +86,7 @@ pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
         Ok(overview) => {
             let members = Member::all(overview);
             let nodes = join_all(members.iter().map(|member| ask_member(&cluster, member, timeout)));
-            let groups = remote.groups().with_timeout(options.timeout);
-            let (nodes, groups) = tokio::join!(nodes, Summary::of(&groups));
+            let (nodes, groups) = tokio::join!(nodes, Summary::of(&remote, options.timeout));
             Status {
                 leader: Some(overview.leader),
                 committed: Some(overview.committed),

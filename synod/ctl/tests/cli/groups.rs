@@ -158,6 +158,29 @@ async fn groups_are_created_shown_drained_and_deleted() {
 }
 
 #[tokio::test]
+async fn a_node_that_a_group_needs_is_named_and_removed_only_by_force() {
+    let mut shell = Shell::new();
+    let nodes = hosts(&mut shell, 3).await;
+    let group = nodes[0].groups().create("alone", GroupSpec::new("text").replicas(1)).await.unwrap();
+    grow(&nodes[0].groups(), "alone", 1).await;
+    let id = group.replicas[0].node.unwrap();
+    let (needed, other) = (&nodes[usize::try_from(id).unwrap() - 1], id % 3 + 1);
+    shell.fails(&format!("can-stop {}", needed.address()), "the group \"alone\" needs node").await;
+    shell.fails("can-stop 9", "not a member").await;
+    shell.run("can-stop", 2).await;
+    shell.ok(&format!("can-stop {other}")).await;
+
+    needed.stop().await;
+    shell.fails(&format!("can-stop {other}"), "the default group needs").await;
+    shell.fails(&format!("members remove {id}"), "the group \"alone\" needs node").await;
+    assert_eq!(shell.json("status").await["groups"]["without_quorum"], 1);
+    shell.ok(&format!("members remove {id} --force")).await;
+    assert_eq!(cells(&shell.ok("status").await, 5), ["alone", "0/1", "lost"]);
+    shell.fails("group recover alone", "--yes").await;
+    shell.fails("group recover alone --yes", "no copy of the group is left").await;
+}
+
+#[tokio::test]
 async fn all_groups_are_restored_and_spread_to_new_nodes() {
     let mut shell = Shell::new();
     let old = hosts(&mut shell, 3).await;
