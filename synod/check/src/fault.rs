@@ -171,4 +171,28 @@ synod_plant::faults! {
     /// A node that has lost its shared log is the same host as before.
     KeepHostId = "keep-host-id" breaks "a replica never votes on what it has lost"
         edit("services::groups::hosting::disk::claim", "self.environment.random().map_err(|_| StartError::Random)?", "self.place.id.get()");
+
+    /// A replaced node is ready before the groups are repaired.
+    ReadyAtOnce = "ready-at-once" breaks "an operator who waits for readiness loses no group"
+        edit("services::groups::hosting::readiness::await_share", "obstacle(host, &survey, is_rebuilding)", "obstacle(host, &survey, false)");
+
+    /// A replaced node is ready before the autopilot has taken the vote of its former self.
+    ReadyBesideFormerVoter = "ready-beside-former-voter" breaks "an operator who waits for readiness loses no group"
+        edit("cluster::readiness::is_serving", "members.votes(old)", "false");
+
+    /// Lets an operator stop a node whichever groups need it.
+    UncheckedStop = "unchecked-stop" breaks "an operator who asks first loses no group"
+        edit("services::redundancy::can_stop", "require_unneeded(&survey.census, &nodes, Doubt::Distrust)", "Ok(())");
+
+    /// An operator's removal skips the safety check.
+    UncheckedRemoval = "unchecked-removal" breaks "a removal loses no group"
+        edit("replica::group::administer", "changes.remove(id.into(), Removal::Requested)", "changes.remove(id.into(), Removal::Forced)");
+
+    /// The autopilot skips the safety check.
+    UncheckedAutopilot = "unchecked-autopilot" breaks "a removal loses no group"
+        edit("replica::changes::follow", "Removal::Automatic", "Removal::Forced");
+
+    /// A node removes its former self without the safety check.
+    UncheckedSuccessor = "unchecked-successor" breaks "a removal loses no group"
+        edit("replica::changes::promote_successor", "self.remove(old, Removal::Automatic)", "self.remove(old, Removal::Forced)");
 }

@@ -8,12 +8,14 @@
 //! - each node stores and runs exactly the replicas in the catalog, so nothing is left of a deleted group
 //! - a replica that was erased or lost never runs again, and a new group begins empty under a new id
 //! - no replica fails unless it is damaged
+//! - an [operator] who knows only the manual loses no group, with an autopilot or with learners
 //!
 //! Each replica has a `MemoryStorage` of its own, so the shared log isn't simulated here: `transport/wal/check` covers it.
 
 mod cluster;
 mod episodes;
 mod gauges;
+mod operator;
 mod settings;
 mod settle;
 mod shard;
@@ -37,13 +39,18 @@ const EPISODES: usize = 2;
 pub(crate) async fn simulate(seed: u64, gauges: Gauges) -> Result<Report, String> {
     shard::forget();
     let history = History::new();
-    let mut cluster = Cluster::new(seed, history.clone(), gauges);
+    let mut cluster = Cluster::new(seed, has_autopilot(seed), history.clone(), gauges);
     let mut tenants = Tenants::new(&mut cluster);
     let ended = timeout(RECOVERY * 20, play(&mut cluster, &mut tenants, Episode::first_of(seed)))
         .await
         .unwrap_or_else(|_| Err("the run doesn't end".to_owned()));
     let verdict = history.lock().verdict();
     verdict.and(tenants.verdict()).and(ended).map(|()| history.lock().report())
+}
+
+/// Every other run that begins with the operator has one.
+pub(crate) fn has_autopilot(seed: u64) -> bool {
+    Episode::first_of(seed).is_manual() && seed % 2 == 1
 }
 
 async fn play(cluster: &mut Cluster, tenants: &mut Tenants, mut episode: Episode) -> Result<(), String> {
@@ -55,7 +62,7 @@ async fn play(cluster: &mut Cluster, tenants: &mut Tenants, mut episode: Episode
         settle(cluster, tenants).await?;
         cluster.history.lock().count(episode.name());
         episode.play(cluster, tenants).await?;
-        episode = Episode::first_of(cluster.rng.next_u64());
+        episode = Episode::draw(cluster);
     }
     settle(cluster, tenants).await?;
     await_preferred_leaders(cluster).await?;

@@ -72,7 +72,10 @@ pub fn needs_groups(fault: Fault) -> bool {
 /// The first of these seeds that reveals a fault, and the violation. To save time, it tries only runs that begin with a promising episode.
 pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> {
     if let Some(episode) = groups::Episode::revealing(fault) {
-        let mut seeds = seeds.filter(|seed| groups::Episode::first_of(*seed) == episode);
+        let needs_autopilot = matches!(fault, Fault::UncheckedAutopilot | Fault::ReadyBesideFormerVoter);
+        let mut seeds = seeds.filter(|seed| {
+            groups::Episode::first_of(*seed) == episode && groups::has_autopilot(*seed) == needs_autopilot
+        });
         return seeds.find_map(|seed| Some((seed, run_groups(seed, Some(fault)).err()?)));
     }
     let episode = match fault {

@@ -69,7 +69,7 @@ impl Entrances {
 }
 
 impl Cluster {
-    pub(super) fn new(seed: u64, history: History, gauges: Gauges) -> Self {
+    pub(super) fn new(seed: u64, has_autopilot: bool, history: History, gauges: Gauges) -> Self {
         let (mut rng, network) = (Rng::new(seed), MemoryNetwork::seeded(seed));
         network.set_latency(Duration::from_millis(rng.between(1, 15)));
         let hosts = [(); MAX_HOSTS].map(|()| {
@@ -79,7 +79,7 @@ impl Cluster {
             Host { network, storage, process: Process::default(), life, has_joined: false }
         });
         Self {
-            settings: Settings::choose(&mut rng, &history),
+            settings: Settings::choose(&mut rng, has_autopilot, &history),
             size: VOTERS + usize::from(rng.below(2) == 0),
             operator: Remote::connect_on(network.host(), seeds()),
             clients: network.host(),
@@ -112,6 +112,10 @@ impl Cluster {
         self.launch(0, Start::Found);
         self.running(0).await?;
         self.recover().await.map(drop)
+    }
+
+    pub(super) fn has_autopilot(&self) -> bool {
+        self.settings.has_autopilot
     }
 
     pub(super) fn groups(&self) -> Groups {
@@ -171,15 +175,21 @@ impl Cluster {
         Ok(self.running(at).await?.place().id.get())
     }
 
-    /// Ends all faults, and returns the ids of the nodes.
-    pub(super) async fn recover(&mut self) -> Result<Vec<u64>, String> {
+    /// Ends all faults.
+    pub(super) fn heal(&mut self) {
         self.network.heal();
         for at in 0..self.size {
             self.host(at).storage.set_sync_time(Duration::ZERO);
+            self.host(at).storage.set_full(false);
             if self.host(at).life.is_cancelled() {
                 self.restart(at);
             }
         }
+    }
+
+    /// Ends all faults, and returns the ids of the nodes.
+    pub(super) async fn recover(&mut self) -> Result<Vec<u64>, String> {
+        self.heal();
         let mut ids = Vec::new();
         for at in 0..self.size {
             ids.push(self.id(at).await?);
@@ -191,25 +201,31 @@ impl Cluster {
     pub(super) async fn disturb(&mut self, faults: usize) -> Result<(), String> {
         for _ in 0..faults {
             self.pause(500).await;
-            let (at, other, fault) = (self.pick(self.size), self.pick(self.size), self.pick(12));
-            let (network, peer) = (self.host(at).network.clone(), self.host(other).network.clone());
-            let sync_time = Duration::from_millis(self.rng.between(1, 800));
-            tracing::info!(fault, at, other);
-            match fault {
-                0 => self.crash(at),
-                1 | 2 => self.restart(at),
-                3 | 4 => network.isolate(),
-                5 => network.cut(&peer),
-                6 => network.cut(&self.clients),
-                7 if at != other => network.reject(&peer),
-                8 => self.host(at).storage.set_sync_time(sync_time),
-                9 => drop(timeout(ELECTION_TIMEOUT, self.operator.admin().transfer(None)).await),
-                10 => self.snapshot(at).await,
-                _ => network.heal(),
-            }
+            self.strike().await;
         }
         self.pause(600 * faults.min(3) as u64).await;
         self.recover().await.map(drop)
+    }
+
+    /// One fault that loses no data.
+    pub(super) async fn strike(&mut self) {
+        let (at, other, fault) = (self.pick(self.size), self.pick(self.size), self.pick(13));
+        let (network, peer) = (self.host(at).network.clone(), self.host(other).network.clone());
+        let sync_time = Duration::from_millis(self.rng.between(1, 800));
+        tracing::info!(fault, at, other);
+        match fault {
+            0 => self.crash(at),
+            1 | 2 => self.restart(at),
+            3 | 4 => network.isolate(),
+            5 => network.cut(&peer),
+            6 => network.cut(&self.clients),
+            7 if at != other => network.reject(&peer),
+            8 => self.host(at).storage.set_sync_time(sync_time),
+            9 => drop(timeout(ELECTION_TIMEOUT, self.operator.admin().transfer(None)).await),
+            10 => self.snapshot(at).await,
+            11 => self.host(at).storage.set_full(true),
+            _ => network.heal(),
+        }
     }
 
     /// Lets a node store the catalog as it is now, if it can.

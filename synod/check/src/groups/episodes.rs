@@ -1,4 +1,4 @@
-//! What happens to a cluster with groups. At most one disk or replica is lost before it has settled again.
+//! What happens to a cluster with groups. At most one disk or replica is lost by accident before it has settled again.
 
 use std::sync::PoisonError;
 
@@ -6,6 +6,7 @@ use futures_util::future::{join, join_all};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, MAX_HOSTS};
+use super::operator;
 use super::settings::REPLACE_AFTER;
 use super::settle::{eventually, settle};
 use super::stores::replicas;
@@ -26,10 +27,14 @@ pub(crate) enum Episode {
     LostDisk,
     LostLog,
     DamagedReplica,
+    ReplaceWhenReady,
+    Roll,
+    LongOutage,
+    MissingVolume,
 }
 
 impl Episode {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 15] = [
         Self::Chaos,
         Self::Sleep,
         Self::Churn,
@@ -41,12 +46,28 @@ impl Episode {
         Self::LostDisk,
         Self::LostLog,
         Self::DamagedReplica,
+        Self::ReplaceWhenReady,
+        Self::Roll,
+        Self::LongOutage,
+        Self::MissingVolume,
     ];
 
     /// The episode with which a run begins.
     pub(crate) fn first_of(seed: u64) -> Self {
         let at = usize::try_from(seed % Self::ALL.len() as u64).unwrap_or(0);
         Self::ALL.get(at).copied().unwrap_or(Self::Chaos)
+    }
+
+    /// Only an operator knows what to do about the nodes that an autopilot removes.
+    pub(super) fn draw(cluster: &mut Cluster) -> Self {
+        let has_autopilot = cluster.has_autopilot();
+        let fitting = Vec::from_iter(Self::ALL.into_iter().filter(|it| it.is_manual() || !has_autopilot));
+        fitting.get(cluster.pick(fitting.len())).copied().unwrap_or(Self::Roll)
+    }
+
+    /// Whether it belongs to the [operator].
+    pub(super) fn is_manual(self) -> bool {
+        matches!(self, Self::ReplaceWhenReady | Self::Roll | Self::LongOutage | Self::MissingVolume)
     }
 
     /// The episode that is likely to reveal a fault, if that is one of groups.
@@ -57,6 +78,10 @@ impl Episode {
             Fault::StartFromOldCatalog | Fault::KeepOrphans => Some(Self::MissedDeletion),
             Fault::DropLeavingEarly => Some(Self::Drain),
             Fault::KeepHostId => Some(Self::LostLog),
+            Fault::ReadyAtOnce | Fault::ReadyBesideFormerVoter => Some(Self::ReplaceWhenReady),
+            Fault::UncheckedStop => Some(Self::Roll),
+            Fault::UncheckedRemoval | Fault::UncheckedAutopilot => Some(Self::LongOutage),
+            Fault::UncheckedSuccessor => Some(Self::MissingVolume),
             _ => None,
         }
     }
@@ -74,6 +99,10 @@ impl Episode {
             Self::LostDisk => "episodes with a lost disk",
             Self::LostLog => "episodes with a lost shared log",
             Self::DamagedReplica => "episodes with a damaged replica",
+            Self::ReplaceWhenReady => "episodes in which each node is replaced once the last one is ready",
+            Self::Roll => "episodes in which nodes are replaced or restarted during faults",
+            Self::LongOutage => "episodes in which two nodes of a group are down for long",
+            Self::MissingVolume => "episodes in which a node starts without the only copy of a group",
         }
     }
 
@@ -89,6 +118,10 @@ impl Episode {
             Self::Drain => drain(cluster, tenants, at, faults).await,
             Self::Outage => outage(cluster, at, faults).await,
             Self::PowerFailure => power_failure(cluster, at).await,
+            Self::ReplaceWhenReady => operator::replace_when_ready(cluster, tenants).await,
+            Self::Roll => operator::roll(cluster, tenants, faults).await,
+            Self::LongOutage => operator::long_outage(cluster, tenants).await,
+            Self::MissingVolume => operator::missing_volume(cluster, tenants).await,
             Self::LostDisk | Self::LostLog | Self::DamagedReplica => {
                 self.lose_data(cluster, tenants, at).await?;
                 cluster.disturb(faults).await

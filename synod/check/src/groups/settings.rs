@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use synod_membership::autopilot::Goal;
 use synod_transport::rng::Rng;
 
 use crate::history::History;
 use crate::planted::{NodeOptions, Protocol};
-use crate::world::ELECTION_TIMEOUT;
+use crate::world::{ELECTION_TIMEOUT, VOTERS};
 
 pub(super) const REPLACE_AFTER: Duration = ELECTION_TIMEOUT.saturating_mul(5);
+/// Of the autopilot.
+pub(super) const SETTLING: Duration = ELECTION_TIMEOUT.saturating_mul(6);
 /// Almost the longest that is allowed, because heartbeats take much of a run's time.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(160);
 
@@ -20,16 +23,18 @@ pub(super) struct Settings {
     max_log_bytes: Option<u64>,
     has_frequent_snapshots: bool,
     has_single_moves: bool,
+    pub(super) has_autopilot: bool,
 }
 
 impl Settings {
-    pub(super) fn choose(rng: &mut Rng, history: &History) -> Self {
+    pub(super) fn choose(rng: &mut Rng, has_autopilot: bool, history: &History) -> Self {
         let settings = Self {
             protocol: if rng.below(2) == 0 { Protocol::Raft } else { Protocol::Paxos },
             has_leases: rng.below(2) == 0,
             max_log_bytes: (rng.below(3) == 0).then(|| rng.between(1, 300)),
             has_frequent_snapshots: rng.below(3) == 0,
             has_single_moves: rng.below(4) == 0,
+            has_autopilot,
         };
         tracing::info!(?settings);
         if settings.has_leases {
@@ -38,11 +43,15 @@ impl Settings {
         if settings.max_log_bytes.is_some() {
             history.lock().count("runs with short logs");
         }
+        if settings.has_autopilot {
+            history.lock().count("runs with an autopilot");
+        }
         settings
     }
 
     pub(super) fn apply(self, options: &mut NodeOptions, votes: bool) {
-        (options.protocol, options.votes) = (self.protocol, votes);
+        (options.protocol, options.votes) = (self.protocol, votes || self.has_autopilot);
+        options.autopilot = self.has_autopilot.then_some(Goal { voters: VOTERS, settling: SETTLING });
         options.consensus.election_timeout = ELECTION_TIMEOUT;
         options.consensus.heartbeat_interval = HEARTBEAT_INTERVAL;
         options.consensus.lease_drift_ppm = self.has_leases.then_some(1000);

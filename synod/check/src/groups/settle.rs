@@ -23,7 +23,7 @@ pub(super) async fn settle(cluster: &mut Cluster, tenants: &mut Tenants) -> Resu
         tenants.delete_strays(&groups).await?;
         check_catalog(&groups, tenants, &ids)?;
         (0..).zip(&ids).try_for_each(|(at, id)| check_host(cluster, at, *id, &groups))?;
-        check_nodes(cluster, &ids).await
+        check_nodes(cluster, &ids, &groups).await
     })
     .await?;
     cluster.history.lock().verdict().and(tenants.verdict())?;
@@ -91,14 +91,27 @@ fn check_host(cluster: &mut Cluster, at: usize, id: u64, groups: &[GroupInfo]) -
     Ok(())
 }
 
-/// All nodes are members, take replicas, and have about as many.
-async fn check_nodes(cluster: &Cluster, ids: &[u64]) -> Result<(), String> {
+/// All nodes are members, take replicas, and have about as many. Learners get only a minority of each group, and may have fewer for that reason.
+async fn check_nodes(cluster: &Cluster, ids: &[u64], groups: &[GroupInfo]) -> Result<(), String> {
     let nodes = cluster.groups().nodes().await.map_err(|error| format!("no list of nodes: {error}"))?;
     for node in nodes.iter().filter(|it| it.is_draining) {
         cluster.history.lock().count("drains that a late request has begun again");
         cluster.groups().undrain(node.id).await.map_err(|error| error.to_string())?;
     }
-    let is_even = nodes.iter().all(|one| nodes.iter().all(|other| one.replicas <= other.replicas + 1));
+    let is_learner = |node: u64| !cluster.has_autopilot() && ids.iter().skip(VOTERS).any(|id| *id == node);
+    let learners =
+        |group: &GroupInfo| group.replicas.iter().filter(|it| it.node.is_some_and(is_learner)).count();
+    if let Some(group) = groups.iter().find(|it| 2 * learners(it) >= it.replicas.len()) {
+        return Err(format!("the nodes are {ids:?}, and a group depends on learners: {group:?}"));
+    }
+    let could_move = |from: u64, to: u64| {
+        let has_room = |it: &&GroupInfo| 2 * (learners(it) + 1) < it.replicas.len();
+        let mut with_room = groups.iter().filter(has_room).flat_map(|it| &it.replicas);
+        !is_learner(to) || is_learner(from) || with_room.any(|it| it.node == Some(from))
+    };
+    let is_even = nodes.iter().all(|one| {
+        nodes.iter().all(|other| one.replicas <= other.replicas + 1 || !could_move(one.id, other.id))
+    });
     let are_ready = nodes.iter().all(|it| ids.contains(&it.id) && it.is_up && !it.is_draining);
     if nodes.len() != ids.len() || !are_ready || !is_even {
         return Err(format!("the nodes are {ids:?}, but the catalog has {nodes:?}"));
@@ -106,7 +119,9 @@ async fn check_nodes(cluster: &Cluster, ids: &[u64]) -> Result<(), String> {
     let admin = cluster.operator.admin().with_timeout(RECOVERY);
     let overview = admin.overview().await.map_err(|error| format!("no overview: {error}"))?;
     let members: BTreeSet<_> = overview.members.iter().map(|it| (it.id, it.votes)).collect();
-    if members != (0..).zip(ids).map(|(at, id)| (*id, at < VOTERS)).collect() {
+    let votes = |at, id| if cluster.has_autopilot() { members.contains(&(id, true)) } else { at < VOTERS };
+    let voters = members.iter().filter(|(_, votes)| *votes).count();
+    if voters != VOTERS || members != (0..).zip(ids).map(|(at, id)| (*id, votes(at, *id))).collect() {
         return Err(format!("the members are {members:?} instead of {ids:?}"));
     }
     // This changes nothing, and returns once the configuration is committed.

@@ -16,7 +16,7 @@ use crate::history::History;
 use crate::ledger::Content;
 use crate::planted::groups::{GroupError, GroupInfo, GroupSpec, Groups};
 use crate::planted::{Protocol, Remote};
-use crate::world::RECOVERY;
+use crate::world::{ELECTION_TIMEOUT, RECOVERY};
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 /// How many calls a user makes to a deleted group.
@@ -45,10 +45,14 @@ pub(super) struct Tenant {
 impl Tenant {
     pub(super) async fn serves(&self) -> Result<(), String> {
         let id = self.group.id;
-        self.group
-            .write(&self.client)
-            .await
-            .map_err(|error| format!("group {id} takes no write: {error}"))?;
+        // A node takes a moment to notice that its disk has room again.
+        let deadline = Instant::now() + ELECTION_TIMEOUT * 3;
+        while let Err(error) = self.group.write(&self.client).await {
+            if !matches!(error, CallError::DiskFull(_)) || Instant::now() > deadline {
+                return Err(format!("group {id} takes no write: {error}"));
+            }
+            sleep(ELECTION_TIMEOUT / 2).await;
+        }
         self.group
             .read(&self.client)
             .await
@@ -155,7 +159,7 @@ impl Tenants {
         Ok(())
     }
 
-    async fn create_with(&mut self, name: &'static str, replicas: u8) -> Result<(), String> {
+    pub(super) async fn create_with(&mut self, name: &'static str, replicas: u8) -> Result<(), String> {
         let protocol = if self.rng.below(2) == 0 { Protocol::Raft } else { Protocol::Paxos };
         let id = self.request(name, GroupSpec::new(KIND).protocol(protocol).replicas(replicas)).await?;
         tracing::info!(name, id, replicas, %protocol, "created a group");
