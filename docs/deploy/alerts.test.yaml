@@ -183,3 +183,29 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
               summary: A node keeps refusing connections or requests. The label reason says why.
+  - interval: 1m
+    input_series:
+      - series: synod_groups_without_quorum{node="1"}
+        values: 2x40
+      - series: synod_groups_without_quorum{node="2"}
+        values: 0x40
+    alert_rule_test:
+      - alertname: SynodGroupsWithoutQuorum
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, node: "1" }
+            exp_annotations:
+              summary: Groups can't serve. synodctl status names them. Bring back their nodes, or recover them.
+  - interval: 1m
+    input_series:
+      - series: synod_groups_under_replicated{node="1"}
+        values: 2x40
+      - series: synod_groups_under_replicated{node="2"}
+        values: 0x40
+    alert_rule_test:
+      - alertname: SynodGroupsUnderReplicated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: Groups lack replicas. synodctl status names them. Don't stop another node without synodctl can-stop.

@@ -14,6 +14,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No node can be scraped. All are down, or still wait for their peers.
+      - alert: SynodGroupsWithoutQuorum
+        expr: synod_groups_without_quorum > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Groups can't serve. synodctl status names them. Bring back their nodes, or recover them.
+      - alert: SynodGroupsUnderReplicated
+        expr: synod_groups_under_replicated > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Groups lack replicas. synodctl status names them. Don't stop another node without synodctl can-stop.
       - alert: SynodNodeDown
         expr: up{job=~"synod.*"} == 0
         for: 5m
