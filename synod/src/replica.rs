@@ -15,4 +15,4 @@ pub(crate) mod peers;
 pub(crate) mod probe;
 pub(crate) mod space;
 mod trace_file;
-mod upkeep;
+pub(crate) mod upkeep;

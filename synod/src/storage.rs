@@ -10,7 +10,7 @@ mod memory;
 mod monitor;
 mod quarantine;
 pub(crate) mod record;
-mod scrub;
+pub(crate) mod scrub;
 mod slow;
 mod snapshots;
 mod state;
@@ -142,9 +142,7 @@ impl Stores {
             location: self.openers.location.clone(),
             owner: if let Opened::Memory(disk) = &self.opened { disk.owner() } else { Weak::new() },
             identity: self.identity.clone(),
-            log: self.log()?.scrubber.clone(),
             wait: self.log()?.wait.clone(),
-            snapshot: self.snapshots()?.scrubber.clone(),
             snapshot_room: self.snapshots()?.room()?,
         })
     }
@@ -176,7 +174,7 @@ impl Stores {
             }
             (None, Opened::Memory(disk)) => {
                 let mut log = Log::new(Box::new(disk.clone()), disk.writes(), context.threads);
-                log.scrubber = Some(disk.verify(Part::Log)?);
+                log.integrity.scrubber = Some(disk.verify(Part::Log)?);
                 Ok(log.slowed(disk.sync_time()))
             }
             (None, Opened::Directory(directory)) => {
@@ -186,7 +184,7 @@ impl Stores {
                 tracing::info!(?recovery, last = ?wal.summary().last(), "opened the log");
                 let (scrubber, wait) = (Arc::new(wal.scrubber()), wal.wait_for_space());
                 let mut log = Log::new(Box::new(wal), 0, context.threads);
-                log.scrubber = Some(scrubber);
+                log.integrity.scrubber = Some(scrubber);
                 log.wait = wait;
                 Ok(log)
             }
@@ -204,7 +202,7 @@ impl Stores {
             }
             (None, Opened::Memory(disk)) => {
                 let mut snapshots = Snapshots::new(Box::new(disk.clone()), context.threads);
-                snapshots.scrubber = Some(disk.verify(Part::Snapshot)?);
+                snapshots.integrity.scrubber = Some(disk.verify(Part::Snapshot)?);
                 Ok(snapshots)
             }
             (None, Opened::Directory(directory)) => {

@@ -116,11 +116,11 @@ synod_plant::faults! {
 
     /// A damaged snapshot is never replaced on purpose.
     KeepDamagedSnapshot = "keep-damaged-snapshot" breaks "a running node replaces damaged files"
-        edit("replica::upkeep::damage::mend", "known.is_empty()", "true");
+        edit("replica::upkeep::damage::repair", "has_bad_snapshot || replica.can_purge()", "false");
 
     /// The purge keeps the newest entries, even if one of them is damaged.
     KeepDamagedEntries = "keep-damaged-entries" breaks "a running node replaces damaged files"
-        edit("replica::upkeep::compact", "self.retention.current.store(0, Ordering::Relaxed)", "()");
+        edit("replica::upkeep::compaction::compact", "self.stored.purge_through.fetch_max(through, Relaxed)", "()");
 
     /// Damage stays until somebody reads it.
     NoScrub = "no-scrub" breaks "a running node replaces damaged files"

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -21,6 +20,7 @@ use tokio::sync::watch;
 
 use super::autopilot::Autopilot;
 use super::metrics::meter::ProtocolMeter;
+use super::upkeep::compaction::Stored;
 
 /// What this node knows about the cluster.
 #[derive(Clone, Debug)]
@@ -53,8 +53,7 @@ pub(super) struct Connected<L> {
     leaving: Vec<NodeId>,
     autopilot: Option<Autopilot>,
     meter: ProtocolMeter,
-    /// How many entries stay behind the next snapshot.
-    keep_entries: Arc<AtomicU64>,
+    stored: Arc<Stored>,
 }
 
 type Told = News<Configuration, ChangeError>;
@@ -78,13 +77,12 @@ impl<L: ReplicatedLog<History>> Connected<L> {
         peers: Peers,
         autopilot: Option<Autopilot>,
         meter: ProtocolMeter,
-        keep_entries: Arc<AtomicU64>,
+        stored: Arc<Stored>,
     ) -> (Self, watch::Receiver<View>) {
         let (at, configuration) = protocol.history().latest();
         let members = (at, configuration.clone());
         let (view, reader) = watch::channel(View { members, matched: BTreeMap::new(), advice: Vec::new() });
-        let mut connected =
-            Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter, keep_entries };
+        let mut connected = Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter, stored };
         connected.reach_members();
         (connected, reader)
     }
@@ -172,8 +170,8 @@ impl<L: ReplicatedLog<History>> Machine for Connected<L> {
     ) -> Result<(), Fatal> {
         let is_heartbeat = matches!(input, Input::Wake);
         let before = effects.events.len();
-        if matches!(input, Input::Snapshot { .. }) {
-            self.protocol.set_keep_entries(self.keep_entries.load(Ordering::Relaxed));
+        if let Input::Snapshot { snapshot, .. } = &input {
+            self.protocol.set_keep_entries(self.stored.entries_behind(snapshot));
         }
         self.protocol.step(now, input, effects)?;
         for event in effects.events.iter().skip(before) {

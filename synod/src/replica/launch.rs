@@ -2,7 +2,7 @@
 
 use std::mem::take;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ use super::metrics::{self, meter::Meter};
 use super::names::Names;
 use super::space::Space;
 use super::trace_file::ToFile;
-use super::upkeep::{Retention, Upkeep};
+use super::upkeep::Upkeep;
+use super::upkeep::compaction::Stored;
 use super::{introduction, notes, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::base::environment::Environment;
@@ -88,7 +89,7 @@ pub(crate) struct Launched {
     pub(crate) is_unused: bool,
     pub(crate) ports: Ports,
     pub(crate) tcp: TcpOptions,
-    pub(crate) monitor: Monitor,
+    pub(crate) upkeep: Arc<Upkeep>,
     pub(crate) options: NodeOptions,
     pub(crate) environment: Environment,
 }
@@ -207,7 +208,7 @@ impl Launch {
         let (options, is_inline) = (&self.options, self.environment.is_simulated());
         let setup =
             Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
-        let Driven { handle, control, view, driver, threads, retention } = (self.engine.drive)(
+        let Driven { handle, control, view, driver, threads, stored } = (self.engine.drive)(
             setup,
             &Meter::new(place).in_directory(record.sentinel.as_deref().and_then(std::path::Path::parent)),
         )?;
@@ -235,16 +236,16 @@ impl Launch {
             charter,
             space: Space::default(),
             other_writes: Arc::default(),
-            reason: Arc::new(OnceLock::new()),
+            reason: Arc::clone(&stored.reason),
         };
         let record = SharedRecord::new(record, self.environment.clone());
-        Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, retention) })
+        Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) })
     }
 
     /// Starts the one task that outlives all others of the node.
     fn supervise(self, assembled: Assembled) -> Launched {
         let Self { endpoint, options, environment, .. } = self;
-        let Assembled { group, driver, threads, record, is_unused, tcp, disk } = assembled;
+        let Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
         let notes = notes::keep(
@@ -266,6 +267,7 @@ impl Launch {
         lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
+        let upkeep = Upkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
         let launched = Launched {
             group,
             lifecycle,
@@ -273,7 +275,7 @@ impl Launch {
             is_unused,
             ports: endpoint.ports().clone(),
             tcp,
-            monitor: disk.0.clone(),
+            upkeep,
             options,
             environment: environment.clone(),
         };
@@ -282,7 +284,7 @@ impl Launch {
             record.clone(),
             environment.clone(),
         ));
-        launched.look_after_disk(disk);
+        launched.look_after_disk(stored);
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
             for task in [driver, notes] {
@@ -304,12 +306,10 @@ impl Launch {
 }
 
 impl Launched {
-    fn look_after_disk(&self, (monitor, retention): (Monitor, Retention)) {
-        let (group, environment) = (Arc::clone(&self.group), self.environment.clone());
-        self.lifecycle.spawn(peers::store(Arc::clone(&group), self.record.clone()));
-        let router = Router::new(Arc::clone(&self.ports.network), Vec::new(), Some(group.place.cluster));
-        let (options, started) = (self.options.disk, tokio::time::Instant::now());
-        Upkeep { group, monitor, retention, options, environment, started }.spawn(&self.lifecycle, router);
+    fn look_after_disk(&self, stored: Arc<Stored>) {
+        self.lifecycle.spawn(peers::store(Arc::clone(&self.group), self.record.clone()));
+        let router = Router::new(Arc::clone(&self.ports.network), Vec::new(), Some(self.group.place.cluster));
+        self.upkeep.spawn(&self.lifecycle, stored, router);
     }
 }
 
@@ -320,7 +320,7 @@ struct Assembled {
     record: SharedRecord,
     is_unused: bool,
     tcp: TcpOptions,
-    disk: (Monitor, Retention),
+    disk: (Monitor, Arc<Stored>),
 }
 
 impl Assembled {
@@ -356,7 +356,7 @@ struct Driven {
     view: watch::Receiver<View>,
     driver: BoxFuture<'static, ()>,
     threads: Vec<JoinHandle<()>>,
-    retention: Retention,
+    stored: Arc<Stored>,
 }
 
 fn drive<L>(setup: Setup<'_>, meter: &Meter) -> Result<Driven, RestoreError>
@@ -375,13 +375,12 @@ where
         options,
         is_inline,
     } = setup;
-    let retention = Retention::new(config.keep_entries);
-    let keep_entries = Arc::clone(&retention.current);
-    let protocol = L::restore(config, history, &stored)?;
+    let protocol = L::restore(config.clone(), history, &stored)?;
+    let stored = Stored::new(0, (&mut log, &mut snapshots), config.keep_entries, Arc::default());
     let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
     let autopilot = options.autopilot.map(Autopilot::new);
     let (machine, view) =
-        Connected::new(protocol, network.peers(), autopilot, meter.protocol(), keep_entries);
+        Connected::new(protocol, network.peers(), autopilot, meter.protocol(), Arc::clone(&stored));
     let mut host = Host::new(machine, meter.log(log), service.applied());
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));
@@ -392,5 +391,5 @@ where
     let control = Arc::new(driver.control());
     // The driver logs errors, and the status names them.
     let driver = Box::pin(async move { drop(driver.run().await) });
-    Ok(Driven { handle, control, view, driver, threads, retention })
+    Ok(Driven { handle, control, view, driver, threads, stored })
 }

@@ -1,15 +1,13 @@
-//! Looks after the disk of a running node: it scrubs the files, replaces damaged ones, and watches the free space.
-//!
-//! The state in memory is intact, so a new snapshot makes a damaged snapshot or segment unnecessary. The same frees the space of the log.
+//! Looks after the disk of a running node, for all groups: it scrubs the files, replaces damaged ones, and watches the free space.
 
+pub(crate) mod compaction;
 mod damage;
 mod full;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use synod_node::SnapshotError;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::group::Group;
@@ -19,64 +17,68 @@ use crate::base::environment::Environment;
 use crate::base::options::DiskOptions;
 use crate::net::rpc::Router;
 use crate::storage::Monitor;
+use crate::storage::scrub::Scrub;
+use compaction::{Maintained, Stored};
 
-/// How often a node looks at its free space, and at the damage that reads have found.
+/// How often a node looks at its free space.
 const TICK: Duration = Duration::from_millis(250);
 
 /// What these tasks share.
 pub(crate) struct Upkeep {
-    pub(crate) group: Arc<Group>,
+    group: Arc<Group>,
     pub(crate) monitor: Monitor,
-    pub(super) retention: Retention,
-    pub(crate) options: DiskOptions,
-    pub(crate) environment: Environment,
-    pub(crate) started: Instant,
+    options: DiskOptions,
+    environment: Environment,
+    started: Instant,
 }
 
-/// How many entries the protocol keeps behind a snapshot.
-pub(super) struct Retention {
-    pub(crate) current: Arc<AtomicU64>,
-    /// The configured number. It is locked while `current` is zero.
-    configured: tokio::sync::Mutex<u64>,
-}
-
-impl Retention {
-    pub(crate) fn new(keep_entries: u64) -> Self {
-        Self { current: Arc::new(keep_entries.into()), configured: keep_entries.into() }
-    }
+/// A log, and the replicas that write to it: the default group alone, or all other groups.
+pub(crate) struct ReplicaSet {
+    /// The files that belong to no single replica. Damage in them concerns all.
+    pub(crate) shared: Option<Arc<dyn Scrub>>,
+    /// Those that run at the moment.
+    pub(crate) replicas: Box<dyn Fn() -> Vec<Maintained> + Send + Sync>,
+    /// Raised by whoever finds damage.
+    pub(crate) alarm: Arc<Notify>,
 }
 
 impl Upkeep {
-    /// Starts the tasks. `router` reaches the other members.
-    pub(crate) fn spawn(self, lifecycle: &Lifecycle, router: Router) {
-        let upkeep = Arc::new(self);
-        // A step uses the stores, so the node must not release its directory before that has ended.
-        lifecycle.spawn_graceful(damage::scrub(Arc::clone(&upkeep), lifecycle.shutdown.clone()));
+    pub(super) fn new(
+        group: Arc<Group>,
+        monitor: Monitor,
+        options: DiskOptions,
+        environment: Environment,
+    ) -> Arc<Self> {
+        Arc::new(Self { group, monitor, options, environment, started: Instant::now() })
+    }
+
+    /// Starts the tasks for the default group and the free space. `router` reaches the other members.
+    pub(super) fn spawn(self: &Arc<Self>, lifecycle: &Lifecycle, stored: Arc<Stored>, router: Router) {
+        let (upkeep, alarm) = (Arc::clone(self), Arc::clone(&stored.reports.alarm));
+        let replica = Maintained { handle: self.group.handle.clone(), stored };
+        let (shared, only) = (self.monitor.identity.clone(), replica.clone());
+        let replicas = Box::new(move || vec![only.clone()]);
+        self.protect(lifecycle, ReplicaSet { shared, replicas, alarm });
         lifecycle.spawn(async move {
             tokio::join!(
                 biased;
-                damage::mend(&upkeep),
                 full::measure(&upkeep),
                 full::hand_over(&upkeep, &router),
-                full::reclaim(&upkeep),
+                full::reclaim(&upkeep, &replica),
             );
         });
     }
-}
 
-impl Upkeep {
-    /// Takes a snapshot, and purges every entry that it includes.
-    async fn compact(&self) -> Result<(), SnapshotError> {
-        let configured = self.retention.configured.lock().await;
-        self.retention.current.store(0, Ordering::Relaxed);
-        // On a full disk, the log could otherwise take the room that the snapshot needs, and then nothing could ever be purged.
-        let hold = self.group.space.is_full(self.group.store.0).then(|| self.monitor.hold_log());
-        let taken = self.group.handle.snapshot().await;
-        drop(hold);
-        // The protocol hears of the snapshot after its caller.
-        sleep(TICK).await;
-        self.retention.current.store(*configured, Ordering::Relaxed);
-        taken.map(drop)
+    /// Scrubs the files of these replicas and replaces damaged ones, until the node stops.
+    pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
+        let set = Arc::new(set);
+        // A step uses the stores, so the node must not release its directory before that has ended.
+        lifecycle.spawn_graceful(damage::scrub(
+            Arc::clone(self),
+            Arc::clone(&set),
+            lifecycle.shutdown.clone(),
+        ));
+        lifecycle.spawn(damage::repair(Arc::clone(self), set));
     }
 
     /// Waits for the next tick. All loops get the same ones, because waking the runtime costs more than their work.

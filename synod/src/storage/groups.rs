@@ -2,14 +2,16 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use synod_transport::store::StoreError;
-use synod_wal::{Scrubber, SharedLog, SharedSnapshots};
+use synod_wal::{SharedLog, SharedSnapshots};
 
 use super::location::Location;
 use super::log::Log;
 use super::memory::GroupDisks;
 use super::monitor::Monitor;
+use super::scrub::Scrub;
 use super::snapshots::Snapshots;
 use super::{Storage, StoreContext, Threads, quarantine};
 use crate::base::error::StartError;
@@ -103,7 +105,7 @@ impl GroupStores {
         match self {
             Self::Files(log, snapshots) => Ok((
                 Log::new(Box::new(log.log(key)?), 0, Threads::default()),
-                Snapshots::new(Box::new(snapshots.store(key)?), Threads::default()),
+                Snapshots::of_group(snapshots.store(key)?),
             )),
             Self::Memory(disks) => {
                 let (_, mut stores) = Storage::from(disks.get(key)?).open()?;
@@ -132,8 +134,9 @@ impl GroupStores {
         }
     }
 
-    pub(crate) fn scrubber(&self) -> Option<Scrubber> {
-        if let Self::Files(log, _) = self { Some(log.scrubber()) } else { None }
+    /// For the shared log. In memory, each log has its own.
+    pub(crate) fn scrubber(&self) -> Option<Arc<dyn Scrub>> {
+        if let Self::Files(log, _) = self { Some(Arc::new(log.scrubber())) } else { None }
     }
 
     /// Why no log can be written any more.

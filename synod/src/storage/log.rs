@@ -10,7 +10,7 @@ use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, St
 use synod_wal::SpaceWait;
 
 use super::Threads;
-use super::scrub::Scrub;
+use super::scrub::Integrity;
 use super::slow::{SlowSyncs, SyncTime};
 
 /// Any log store. A protocol numbers its writes from 1, so this shifts them past the earlier ones.
@@ -18,7 +18,8 @@ pub(crate) struct Log {
     store: Box<dyn LogStore + Send>,
     earlier: u64,
     slow: Option<SlowSyncs>,
-    pub(super) scrubber: Option<Arc<dyn Scrub>>,
+    /// A message with a damaged entry is dropped. A damaged entry that has to be applied still stops the replica.
+    pub(crate) integrity: Integrity,
     pub(super) wait: SpaceWait,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
@@ -26,16 +27,18 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn new(store: Box<dyn LogStore + Send>, earlier: u64, threads: Threads) -> Self {
-        Self { store, earlier, slow: None, scrubber: None, wait: SpaceWait::default(), threads }
+        Self {
+            store,
+            earlier,
+            slow: None,
+            integrity: Integrity::default(),
+            wait: SpaceWait::default(),
+            threads,
+        }
     }
 
     pub(super) fn slowed(self, time: SyncTime) -> Self {
         Self { slow: Some(SlowSyncs::new(time)), ..self }
-    }
-
-    /// A message with a damaged entry is dropped. A damaged entry that has to be applied still stops the node.
-    fn soften(&self, error: StoreError) -> StoreError {
-        self.scrubber.iter().fold(error, |error, scrubber| scrubber.soften(error))
     }
 
     /// Blocks until the change is durable.
@@ -95,7 +98,7 @@ impl LogStore for Log {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        self.store.read(first, last, max_bytes, out).map_err(|error| self.soften(error))
+        self.store.read(first, last, max_bytes, out).map_err(|error| self.integrity.soften(error, first))
     }
 
     fn visit(
@@ -105,7 +108,7 @@ impl LogStore for Log {
         max_bytes: usize,
         each: &mut dyn FnMut(EntryRef<'_>),
     ) -> Result<(), StoreError> {
-        self.store.visit(first, last, max_bytes, each).map_err(|error| self.soften(error))
+        self.store.visit(first, last, max_bytes, each).map_err(|error| self.integrity.soften(error, first))
     }
 }
 

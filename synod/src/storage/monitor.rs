@@ -3,38 +3,23 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use synod_wal::{Damage, SpaceWait};
+use synod_wal::SpaceWait;
 
 use super::location::Location;
 use super::scrub::Scrub;
 
-/// It keeps no store open. Replaced stores have no scrubber.
+/// It keeps no store open.
 #[derive(Clone)]
 pub(crate) struct Monitor {
     pub(crate) location: Location,
     /// The lock of a `MemoryStorage`.
     pub(super) owner: Weak<()>,
-    pub(super) identity: Option<Arc<dyn Scrub>>,
-    pub(super) log: Option<Arc<dyn Scrub>>,
-    pub(super) snapshot: Option<Arc<dyn Scrub>>,
+    pub(crate) identity: Option<Arc<dyn Scrub>>,
     pub(super) wait: SpaceWait,
     pub(super) snapshot_room: Arc<AtomicU64>,
 }
 
 impl Monitor {
-    pub(crate) fn scrubbers(&self) -> Vec<Arc<dyn Scrub>> {
-        [&self.identity, &self.log, &self.snapshot].into_iter().flatten().cloned().collect()
-    }
-
-    pub(crate) fn log_damage(&self) -> Vec<Damage> {
-        self.log.iter().flat_map(|log| log.damage()).collect()
-    }
-
-    /// This may wait for the disk.
-    pub(crate) fn damage(&self) -> Vec<Damage> {
-        self.scrubbers().iter().flat_map(|store| store.damage()).collect()
-    }
-
     /// Keeps the log from growing until the result is dropped.
     pub(crate) fn hold_log(&self) -> impl Send + use<> {
         self.wait.hold()

@@ -1,7 +1,12 @@
 //! Looks for damage in a store that is in use.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use synod_transport::ids::LogIndex;
 use synod_transport::store::StoreError;
 use synod_wal::{Damage, Scrubber, WalError};
+use tokio::sync::Notify;
 
 /// See [`Scrubber`].
 pub(crate) trait Scrub: Send + Sync {
@@ -10,14 +15,6 @@ pub(crate) trait Scrub: Send + Sync {
 
     /// What steps and reads have found, until a new snapshot has made it unnecessary.
     fn damage(&self) -> Vec<Damage>;
-
-    /// Known damage doesn't end a node that can go on without the data.
-    fn soften(&self, error: StoreError) -> StoreError {
-        match error {
-            StoreError::Fatal(why) if !self.damage().is_empty() => StoreError::Damaged(why),
-            error => error,
-        }
-    }
 }
 
 impl Scrub for Scrubber {
@@ -27,5 +24,45 @@ impl Scrub for Scrubber {
 
     fn damage(&self) -> Vec<Damage> {
         Self::damage(self)
+    }
+}
+
+/// What is known about the damage in one store.
+#[derive(Clone, Default)]
+pub(crate) struct Integrity {
+    /// A custom store has none, and neither has one group's part of the shared log.
+    pub(crate) scrubber: Option<Arc<dyn Scrub>>,
+    /// Where the reads of a running replica report damage.
+    pub(crate) reports: Option<Arc<Reports>>,
+}
+
+/// Damage that the reads of one replica have met.
+pub(crate) struct Reports {
+    /// Many replicas share it, so that nobody has to poll them.
+    pub(crate) alarm: Arc<Notify>,
+    /// The highest index at which a failed read of the log has begun, since somebody has last reset this to zero.
+    pub(crate) unreadable: AtomicU64,
+}
+
+impl Integrity {
+    pub(crate) fn damage(&self) -> Vec<Damage> {
+        self.scrubber.iter().flat_map(|scrubber| scrubber.damage()).collect()
+    }
+
+    /// Known damage doesn't end a replica that can go on without the data. `first` is where a read of the log has begun.
+    pub(super) fn soften(&self, error: StoreError, first: LogIndex) -> StoreError {
+        let error = match error {
+            StoreError::Fatal(why) if !self.damage().is_empty() => StoreError::Damaged(why),
+            error => error,
+        };
+        self.report(&error, first);
+        error
+    }
+
+    pub(super) fn report(&self, error: &StoreError, first: LogIndex) {
+        if let (StoreError::Damaged(_), Some(reports)) = (error, &self.reports) {
+            reports.unreadable.fetch_max(first.get(), Relaxed);
+            reports.alarm.notify_one();
+        }
     }
 }

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use synod_transport::ids::Position;
+use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
-use synod_wal::FileSnapshotStore;
+use synod_wal::{FileSnapshotStore, GroupSnapshots};
 
 use super::Threads;
-use super::scrub::Scrub;
+use super::scrub::{Integrity, Scrub};
 
 pub(crate) struct Snapshots {
     store: Store,
     pub(crate) max_bytes: u64,
-    pub(super) scrubber: Option<Arc<dyn Scrub>>,
+    pub(crate) integrity: Integrity,
     /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
     len: u64,
     room: Arc<AtomicU64>,
@@ -37,8 +37,14 @@ impl Snapshots {
         Self::of(Store::Files(Box::new(store)), Some(scrubber), Threads::default())
     }
 
+    pub(super) fn of_group(store: GroupSnapshots) -> Self {
+        let scrubber = Arc::new(store.scrubber());
+        Self::of(Store::Other(Box::new(store)), Some(scrubber), Threads::default())
+    }
+
     fn of(store: Store, scrubber: Option<Arc<dyn Scrub>>, threads: Threads) -> Self {
-        Self { store, max_bytes: u64::MAX, scrubber, len: 0, room: Arc::default(), threads }
+        let integrity = Integrity { scrubber, reports: None };
+        Self { store, max_bytes: u64::MAX, integrity, len: 0, room: Arc::default(), threads }
     }
 
     /// See [`Monitor::snapshot_room`](super::Monitor::snapshot_room).
@@ -77,13 +83,13 @@ impl Snapshots {
 
 impl SnapshotStore for Snapshots {
     fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
-        let is_damaged = self.scrubber.as_ref().is_some_and(|scrubber| !scrubber.damage().is_empty());
-        Ok(self.store().newest()?.filter(|_| !is_damaged))
+        Ok(self.store().newest()?.filter(|_| self.integrity.damage().is_empty()))
     }
 
     fn read_chunk(&self, offset: u64, max_bytes: usize) -> Result<Bytes, StoreError> {
-        let soften = |error| self.scrubber.iter().fold(error, |error, scrubber| scrubber.soften(error));
-        self.store().read_chunk(offset, max_bytes).map_err(soften)
+        self.store()
+            .read_chunk(offset, max_bytes)
+            .map_err(|error| self.integrity.soften(error, LogIndex::ZERO))
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
@@ -104,7 +110,7 @@ impl SnapshotStore for Snapshots {
         let len = announced.len;
         let installed = self.store_mut().install(announced).map(|()| self.len = len);
         self.note_written(0);
-        installed
+        installed.inspect_err(|error| self.integrity.report(error, LogIndex::ZERO))
     }
 
     fn abandon(&mut self) -> Result<(), StoreError> {

@@ -11,6 +11,7 @@ use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 
 use crate::error::WalError;
 use crate::files::{Files, RealFiles, absolute, owned};
+use crate::scrub::Scrubber;
 use crate::snapshot::FileSnapshotStore;
 use crate::state::open_dir;
 
@@ -113,6 +114,13 @@ impl SharedSnapshots {
 
     fn lock(&self) -> MutexGuard<'_, Ids> {
         self.0.ids.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl GroupSnapshots {
+    /// Returns a scrubber for whichever snapshot of this group is the latest.
+    pub fn scrubber(&self) -> Scrubber {
+        self.store.scrubber()
     }
 }
 

@@ -26,8 +26,9 @@ use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{SnapshotMeta, SnapshotStore, check_install, fresh_part};
 
 use crate::error::{Damage, WalError, is_full};
+use crate::extents::unreadable;
 use crate::files::read_only::ReadOnlyFiles;
-use crate::files::{Files, Handle, RealFiles, absolute, open_if_exists, owned};
+use crate::files::{Files, Handle, RealFiles, absolute, is_bad_sector, open_if_exists, owned};
 use crate::format::{later_version, position_at, put, put_position, u32_at, u64_at};
 use crate::scrub::{Latest, Scrubber};
 use crate::state::{fatal, open_dir};
@@ -170,6 +171,17 @@ impl FileSnapshotStore {
         }
     }
 
+    /// A file without the magic number looks like somebody else's, and an attempt to replace it would end the store. If the store has a
+    /// scrubber, that reports the file as damaged instead, so the owner can keep it before the next snapshot replaces it.
+    fn find_damaged_magic(&self) -> Option<Damage> {
+        let has_scrubber = Arc::weak_count(&self.latest) > 0;
+        let old = self.latest.lock().clone().filter(|old| has_scrubber && old.damage.get().is_none())?;
+        let error = owned::check(&*self.files, &old.path, MAGIC).err()?;
+        let damage = || Damage { file: old.path.clone(), from: 0, to: HEAD as u64, reason: "not a snapshot" };
+        let is_damage = error.kind() == ErrorKind::AlreadyExists || is_bad_sector(&error);
+        is_damage.then(|| old.damage.get_or_init(damage).clone())
+    }
+
     /// Writes the frame of a complete snapshot, and gives it its name. That isn't durable yet.
     fn publish(&self, mut new: Installed, replaces_damage: bool) -> std::io::Result<()> {
         let (head, tail) = &new.frame;
@@ -276,14 +288,15 @@ impl SnapshotStore for FileSnapshotStore {
         };
         let file = if self.closes_files {
             let opened = self.files.open(&newest.path).map_err(failed_open);
-            opened.map_err(|error| {
-                if is_transient(&error) { StoreError::Full } else { fatal(&newest.path, &error) }
-            })?
+            if opened.as_ref().is_err_and(is_transient) {
+                return Err(StoreError::Full);
+            }
+            opened.map_err(unreadable(&newest.path, 0))
         } else {
-            Arc::clone(&newest.file)
+            Ok(Arc::clone(&newest.file))
         };
-        let read = newest.read(&*file, offset, max_bytes).inspect_err(|error| newest.note(error));
-        read.map_err(|error| StoreError::Fatal(error.to_string()))
+        let read = file.and_then(|file| newest.read(&*file, offset, max_bytes));
+        read.inspect_err(|error| newest.note(error)).map_err(|error| StoreError::Fatal(error.to_string()))
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
@@ -313,6 +326,10 @@ impl SnapshotStore for FileSnapshotStore {
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
         self.check_alive()?;
+        if let Some(damage) = self.find_damaged_magic() {
+            self.abandon()?;
+            return Err(StoreError::Damaged(damage.to_string()));
+        }
         let Some(Incoming { at, file, len, checksum, blocks }) = self.incoming.take() else {
             return Err(StoreError::Misuse("no snapshot is being received"));
         };

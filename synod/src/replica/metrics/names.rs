@@ -58,8 +58,11 @@ const COUNTERS: &[(&str, &str)] = &[
     (LEADER_CHANGES, "Terms in which this node has seen a leader."),
     (SNAPSHOTS, "Snapshots that were taken or received."),
     (SNAPSHOT_BYTES, "Bytes of the snapshots that were taken or received."),
-    (SCRUB_BYTES, "Bytes of the log and the snapshot that the scrub has verified."),
-    (SCRUB_PASSES, "Complete passes of the scrub."),
+    (SCRUB_BYTES, "Bytes of logs and snapshots that the scrub has verified."),
+    (
+        SCRUB_PASSES,
+        "Complete passes of the scrub, over the default group's files or over those of all other groups.",
+    ),
     ("synod_refusals_total", "Refused connections and requests."),
     ("synod_locks_total", "Leases of this process that were at risk or lost."),
     ("synod_lock_renewals_total", "On the leader: renewals of leases."),

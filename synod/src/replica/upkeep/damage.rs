@@ -1,91 +1,152 @@
-//! Finds damage while a node runs, and gets rid of it.
+//! Finds damage in the files of running replicas, and gets rid of it.
+//!
+//! A replica's state in memory is intact, so a new snapshot makes a damaged snapshot or segment unnecessary. Each log of a node has two
+//! tasks for that, however many replicas write to it: [`scrub`] reads the files, and [`repair`] sleeps until a read has met damage.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use metrics::counter;
+use synod_transport::ids::LogIndex;
 use synod_wal::Damage;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::Upkeep;
+use super::compaction::{Maintained, compact_all};
+use super::{ReplicaSet, Upkeep};
+use crate::replica::group::Group;
 use crate::replica::metrics::names::{SCRUB_BYTES, SCRUB_PASSES};
-use crate::storage::Monitor;
+use crate::storage::scrub::Scrub;
 
-/// The least and the most bytes that the scrub reads at a time.
-const STEP_BYTES: (u64, u64) = (64 << 10, 1 << 20);
+/// What the scrub reads at a time. A shorter read counts as much against the rate, so that thousands of small files cost little.
+const READ_BYTES: usize = 256 << 10;
+/// The most reads between two pauses. A node that stops waits for them.
+const MAX_READS: u64 = 16;
 /// The pause after a snapshot, for the purge to reach the disk. It doubles while the damage stays.
-const MEND_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_MEND_PAUSE: Duration = Duration::from_secs(8);
-/// A leader stops if it has had a damaged log and committed nothing for so many election timeouts.
+const REPAIR_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_REPAIR_PAUSE: Duration = Duration::from_secs(8);
+/// A leader stops if it can't read an entry to send, and has applied nothing for so many election timeouts.
 const STUCK_TIMEOUTS: u32 = 30;
 
 /// Verifies all files again and again, until the shutdown. The start has just done so.
-pub(super) async fn scrub(upkeep: Arc<Upkeep>, shutdown: CancellationToken) {
+pub(super) async fn scrub(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>, shutdown: CancellationToken) {
     let (rate, interval) = (upkeep.options.scrub_bytes_per_second, upkeep.options.scrub_interval);
-    let interval = interval.max(Duration::from_millis(1));
-    let step = usize::try_from((rate / 10).clamp(STEP_BYTES.0, STEP_BYTES.1)).unwrap_or(usize::MAX);
+    let reads = (rate / READ_BYTES as u64).clamp(1, MAX_READS);
     let rest = async |time| shutdown.run_until_cancelled(sleep(time)).await.is_some();
-    while rate > 0 && rest(interval).await {
-        for store in upkeep.monitor.scrubbers() {
-            loop {
-                let store = Arc::clone(&store);
-                let bytes = match upkeep.environment.blocking(move || store.step(step)).await {
-                    Ok(Some(bytes)) => bytes,
-                    Ok(None) => break,
-                    Err(error) => {
-                        tracing::warn!(%error, "the scrub skips a file");
-                        break;
-                    }
-                };
-                counter!(SCRUB_BYTES, upkeep.labels()).increment(bytes);
-                if !rest(Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate)).await {
-                    return;
-                }
+    while rate > 0 && rest(interval.max(Duration::from_millis(1))).await {
+        let stores = (set.replicas)()
+            .into_iter()
+            .flat_map(|it| [&it.stored.snapshot, &it.stored.log].map(|it| it.scrubber.clone()));
+        let mut files: Vec<_> = stores.flatten().chain(set.shared.clone()).collect();
+        while !files.is_empty() {
+            let alarm = Arc::clone(&set.alarm);
+            let step = move || (read(&mut files, reads, &alarm), files);
+            let ((count, bytes), left) = upkeep.environment.blocking(step).await;
+            files = left;
+            counter!(SCRUB_BYTES, upkeep.labels()).increment(bytes);
+            if !rest(Duration::from_nanos(count * READ_BYTES as u64 * 1_000_000_000 / rate)).await {
+                return;
             }
         }
         counter!(SCRUB_PASSES, upkeep.labels()).increment(1);
     }
 }
 
-/// Takes snapshots while a file is damaged.
-pub(super) async fn mend(upkeep: &Upkeep) {
-    let (group, mut known, mut pause) = (&upkeep.group, Vec::<Damage>::new(), MEND_PAUSE);
-    let mut progress = (group.status.borrow().applied_index, Instant::now());
-    loop {
-        let found = upkeep.look(Monitor::damage).await;
-        for damage in known.iter().filter(|damage| !found.contains(damage)) {
-            tracing::info!(node = %group.place.id, "a new snapshot has replaced {}", damage.file.display());
+/// Reads from the last of the stores, and removes those that are done. Returns the number of reads and their bytes. This blocks.
+fn read(stores: &mut Vec<Arc<dyn Scrub>>, max_reads: u64, alarm: &Notify) -> (u64, u64) {
+    let (mut reads, mut bytes) = (0, 0);
+    while let Some(store) = stores.last().filter(|_| reads < max_reads) {
+        let step = store.step(READ_BYTES);
+        if !store.damage().is_empty() {
+            alarm.notify_one();
         }
-        for damage in found.iter().filter(|damage| !known.contains(damage)) {
-            tracing::error!(node = %group.place.id, "{damage}; taking a new snapshot to replace it");
+        match step.inspect_err(|error| tracing::warn!(%error, "the scrub skips a file")) {
+            Ok(Some(read)) => (reads, bytes) = (reads + 1, bytes + read),
+            Ok(None) | Err(_) => drop(stores.pop()),
+        }
+    }
+    (reads, bytes)
+}
+
+/// Takes snapshots while a file is damaged.
+pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
+    let (node, timeout) = (upkeep.group.place.id, upkeep.group.election_timeout);
+    let (mut known, mut stuck, mut pause) = (BTreeSet::new(), BTreeMap::new(), REPAIR_PAUSE);
+    loop {
+        if known.is_empty() {
+            stuck.clear();
+            set.alarm.notified().await;
+        }
+        let inner = Arc::clone(&set);
+        let (found, affected) = upkeep.environment.blocking(move || inner.damage()).await;
+        let before = std::mem::replace(&mut known, found.iter().map(|it| it.file.clone()).collect());
+        for file in before.difference(&known) {
+            tracing::info!(%node, "a new snapshot has replaced {}", file.display());
+        }
+        for damage in found.iter().filter(|damage| !before.contains(&damage.file)) {
+            tracing::error!(%node, "{damage}; taking a new snapshot to replace it");
             let damage = damage.clone();
             upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
-            pause = MEND_PAUSE;
+            pause = REPAIR_PAUSE;
         }
-        known = found;
-        // Entries that no follower has, and that can't be read, are never committed. Another leader would do without them.
-        let applied = group.status.borrow().applied_index;
-        let is_leading = group.require_leader().is_ok() && !upkeep.monitor.is_stalled();
-        let in_log = upkeep.monitor.log_damage().into_iter().next().filter(|_| is_leading);
-        match in_log.filter(|_| applied == progress.0) {
-            Some(damage) if progress.1.elapsed() > group.election_timeout * STUCK_TIMEOUTS => {
-                let why = format!("{damage}; start this node again, so that it is repaired from its peers");
-                tracing::error!("{why}");
-                return group.end(why).await;
+        let Some(damage) = found.first() else { continue };
+        let mut due = Vec::new();
+        for (replica, has_bad_snapshot) in affected {
+            if is_stuck(&replica, &mut stuck, timeout.saturating_mul(STUCK_TIMEOUTS)) {
+                stop(&replica, replica.stored.log.damage().first().unwrap_or(damage));
+            } else if has_bad_snapshot || replica.can_purge() {
+                due.push((replica, true));
             }
-            Some(_) => {}
-            None => progress = (applied, Instant::now()),
         }
-        if known.is_empty() {
-            upkeep.tick().await;
-            continue;
-        }
-        if let Err(error) = upkeep.compact().await {
-            tracing::warn!(node = %group.place.id, %error, "cannot replace a damaged file yet");
-            progress.1 = Instant::now() + pause;
-        }
+        compact_all(due, timeout).await;
         sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_MEND_PAUSE);
+        pause = (pause * 2).min(LONGEST_REPAIR_PAUSE);
     }
+}
+
+impl ReplicaSet {
+    /// All known damage, and the replicas that it concerns, each with whether it is in the snapshot. This may wait for the disk.
+    fn damage(&self) -> (Vec<Damage>, Vec<(Maintained, bool)>) {
+        let mut found: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();
+        let (concerns_all, mut affected) = (!found.is_empty(), Vec::new());
+        for replica in (self.replicas)() {
+            let (log, snapshot) = (replica.stored.log.damage(), replica.stored.snapshot.damage());
+            if concerns_all || !log.is_empty() || !snapshot.is_empty() {
+                affected.push((replica, !snapshot.is_empty()));
+            }
+            found.extend(log.into_iter().chain(snapshot));
+        }
+        (found, affected)
+    }
+}
+
+/// No snapshot includes an entry that isn't applied. If a leader can't read one for its followers, it is never committed, and another leader
+/// would do without it. `stuck` has the applied index of each group at which that has first happened, and the time.
+fn is_stuck(replica: &Maintained, stuck: &mut BTreeMap<u64, (LogIndex, Instant)>, timeout: Duration) -> bool {
+    let (unreadable, status) = (replica.stored.reports.unreadable.swap(0, Relaxed), replica.handle.status());
+    if unreadable <= status.applied_index.get() || Group::leading_term(&status).is_none() {
+        return false;
+    }
+    let now = (status.applied_index, Instant::now());
+    let first = stuck.entry(replica.stored.group).or_insert(now);
+    if first.0 != now.0 {
+        *first = now;
+    }
+    first.1.elapsed() > timeout
+}
+
+/// The application may be busy, so this doesn't wait.
+fn stop(replica: &Maintained, damage: &Damage) {
+    let remedy = if replica.stored.group == 0 {
+        "; start this node again, so that it is repaired from its peers"
+    } else {
+        ""
+    };
+    let why = replica.stored.reason.get_or_init(|| format!("{damage}{remedy}"));
+    tracing::error!(group = replica.stored.group, "{why}");
+    replica.handle.stop().now_or_never();
 }

@@ -9,6 +9,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
 use tokio::time::{Instant, sleep};
 
+use super::compaction::Maintained;
 use super::{TICK, Upkeep};
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::group::Group;
@@ -78,20 +79,19 @@ pub(super) async fn hand_over(upkeep: &Upkeep, router: &Router) {
 }
 
 /// While the disk is full, purges the log. The snapshot for that also shrinks with what commands have deleted.
-pub(super) async fn reclaim(upkeep: &Upkeep) {
-    let (group, mut compacted) = (&upkeep.group, None);
+pub(super) async fn reclaim(upkeep: &Upkeep, replica: &Maintained) {
     loop {
         upkeep.tick().await;
-        let applied = Some(group.status.borrow().applied_index);
-        if !group.space.is_full(group.store.0) || applied == compacted {
+        if !upkeep.group.space.is_full(upkeep.group.store.0) || !replica.can_purge() {
             continue;
         }
-        let begun = Instant::now();
-        match upkeep.compact().await {
-            Ok(()) => compacted = applied,
-            Err(error) => tracing::debug!(%error, "cannot free the space of the log"),
+        // The log could otherwise take the room that the snapshot needs, and then nothing could ever be purged.
+        let (begun, hold) = (Instant::now(), upkeep.monitor.hold_log());
+        if let Err(error) = replica.compact(true).await {
+            tracing::debug!(%error, "cannot free the space of the log");
         }
-        sleep(RECLAIM_PAUSE.max(begun.elapsed().saturating_sub(TICK) * 10)).await;
+        drop(hold);
+        sleep(RECLAIM_PAUSE.max(begun.elapsed() * 10)).await;
     }
 }
 

@@ -22,7 +22,6 @@ mod recovery;
 mod registration;
 mod replica;
 mod requests;
-mod scrub;
 mod serve;
 mod steering;
 mod survivor;
@@ -61,7 +60,6 @@ use kind::Kinds;
 use label::StoredLabel;
 use replica::{Factory, failed};
 pub(crate) use requests::GroupServer;
-use scrub::Scrub;
 
 /// How many requests for new groups may wait. Further callers wait for a place.
 const CREATIONS: usize = 1024;
@@ -92,7 +90,7 @@ impl Hosting {
     ) -> Result<GroupServer, StartError> {
         let (Launched { lifecycle, options, .. }, default) = (node, DefaultGroup(log));
         let opener = Arc::new(Opener {
-            monitor: node.monitor.clone(),
+            monitor: node.upkeep.monitor.clone(),
             place: node.group.place,
             former,
             alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
@@ -140,13 +138,14 @@ impl Hosting {
             any_step: Arc::default(),
             inventory,
             any_write: Arc::clone(&node.group.other_writes),
+            alarm: Arc::default(),
         };
         let ((creations, requested), moving) = (mpsc::channel(CREATIONS), steering::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(Arc::clone(&host.surveyor).watch());
         tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
-        let scrub = Scrub::new(options.disk, opener.monitor.location.clone());
-        let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving, scrub), Arc::clone(&host));
+        node.upkeep.protect(lifecycle, upkeep::replica_set(&host, &factory));
+        let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
         let (record, (examinations, examined)) = (node.record.clone(), mpsc::channel(1));
         lifecycle.spawn_graceful(async move {

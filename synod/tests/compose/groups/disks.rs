@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod::groups::GroupSpec;
-use synod::{Client, NodeBuilder, Start};
+use synod::{Client, NodeBuilder, NodeOptions, Start};
+use synod_wal::FileSnapshotStore;
 
 use super::{all_grow_to, builder, create, eventually, name, settled_on};
 use crate::compose::{List, ListNode, quick, soon};
@@ -20,13 +21,15 @@ async fn alone(data: &Path) -> ListNode {
 }
 
 async fn three(data: &Path, max_log_bytes: u64) -> Vec<ListNode> {
+    three_with(data, |it| it.groups.max_log_bytes = max_log_bytes).await
+}
+
+async fn three_with(data: &Path, options: impl Fn(&mut NodeOptions)) -> Vec<ListNode> {
     let mut nodes = Vec::<ListNode>::new();
     for at in 0..3 {
         let start = nodes.first().map_or(Start::Found, |first| Start::join([first.address().to_string()]));
         let node = in_directory(&data.join(at.to_string()), "127.0.0.1:0");
-        nodes.push(
-            soon(node.options(|it| it.groups.max_log_bytes = max_log_bytes).start(start)).await.unwrap(),
-        );
+        nodes.push(soon(node.options(&options).start(start)).await.unwrap());
     }
     nodes
 }
@@ -41,6 +44,11 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     let mut all: Vec<_> = all.filter(|it| !it.ends_with("LOCK")).collect();
     all.sort();
     all
+}
+
+/// Without those that are being written.
+fn snapshots(folder: &Path) -> Vec<PathBuf> {
+    files(folder).into_iter().filter(|it| it.extension().is_some_and(|it| it == "snapshot")).collect()
 }
 
 fn flip_byte(path: &Path, offset: u64) {
@@ -154,6 +162,89 @@ async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
     assert_eq!(files(&data.path().join("damaged/1/groups-log")).len(), 1);
     let node = alone(data.path()).await;
     all_grow_to(&open(&node, 2).await, 3).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_scrub_replaces_the_damaged_snapshots_of_idle_groups() {
+    let data = tempfile::tempdir().unwrap();
+    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| {
+        (it.disk.scrub_interval, it.disk.scrub_bytes_per_second) = (Duration::from_millis(20), 1 << 30);
+        it.groups.max_log_bytes = 1;
+    });
+    let node = node.start(Start::Found).await.unwrap();
+    let (clients, folder) = (create(&node.groups(), 2).await, data.path().join("groups-snapshots"));
+    eventually(async || snapshots(&folder).len() == 2).await;
+    let all = snapshots(&folder);
+    let harms: [fn(&Path); 3] =
+        [|it| flip_byte(it, 0), |it| flip_byte(it, 50), |it| fs::remove_file(it).unwrap()];
+    for harm in harms {
+        all.iter().for_each(|path| harm(path));
+        eventually(async || all.iter().all(|it| matches!(FileSnapshotStore::inspect_file(it), Ok(Some(_)))))
+            .await;
+    }
+    assert_eq!(files(&data.path().join("damaged/1/groups-snapshots")).len(), 1);
+    all_grow_to(&clients, 2).await;
+    node.stop().await;
+
+    let node = alone(data.path()).await;
+    all_grow_to(&open(&node, 2).await, 3).await;
+    node.stop().await;
+}
+
+/// No scrub finds the damage, and each group needs both of its damaged replicas.
+async fn a_new_node_gets_intact_snapshots(harm: fn(&Path)) {
+    let options = |it: &mut NodeOptions| {
+        (it.disk.scrub_bytes_per_second, it.consensus.keep_entries, it.driver.snapshot_after_commands) =
+            (0, 0, 20);
+    };
+    let data = tempfile::tempdir().unwrap();
+    let nodes = three_with(data.path(), options).await;
+    let groups = nodes[0].groups();
+    let clients = create(&groups, 2).await;
+    for length in 2..=25 {
+        all_grow_to(&clients, length).await;
+    }
+    let all = || ["0", "1"].map(|at| snapshots(&data.path().join(at).join("groups-snapshots"))).concat();
+    eventually(async || all().len() == 4).await;
+    nodes[2].stop().await;
+    all().iter().for_each(|path| harm(path));
+
+    let new = in_directory(&data.path().join("3"), "127.0.0.1:0").options(options);
+    let new = soon(new.start(Start::join([nodes[0].address().to_string()]))).await.unwrap();
+    let [old_id, new_id] = [&nodes[2], &new].map(|it| it.place().id.get());
+    soon(nodes[0].admin().replace(old_id, new_id)).await.unwrap();
+    settled_on(&groups, |node| node != old_id).await;
+    nodes[1].stop().await;
+    all_grow_to(&clients, 26).await;
+}
+
+#[tokio::test]
+async fn a_leader_replaces_its_damaged_snapshot_for_a_new_node() {
+    a_new_node_gets_intact_snapshots(|path| flip_byte(path, 50)).await;
+}
+
+#[tokio::test]
+async fn a_leader_replaces_its_missing_snapshot_for_a_new_node() {
+    a_new_node_gets_intact_snapshots(|path| fs::remove_file(path).unwrap()).await;
+}
+
+#[tokio::test]
+async fn a_regular_snapshot_that_meets_a_damaged_header_does_not_end_the_store() {
+    let data = tempfile::tempdir().unwrap();
+    let node = in_directory(data.path(), "127.0.0.1:0");
+    let node = node.options(|it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1));
+    let node = node.start(Start::Found).await.unwrap();
+    let (clients, folder) = (create(&node.groups(), 2).await, data.path().join("groups-snapshots"));
+    eventually(async || snapshots(&folder).len() == 2).await;
+    node.handle().snapshot().await.unwrap();
+    let all = [snapshots(&folder), vec![data.path().join("snapshot/snapshot")]].concat();
+    all.iter().for_each(|path| flip_byte(path, 0));
+    all_grow_to(&clients, 2).await;
+    node.call(&0).await.unwrap();
+    node.handle().snapshot().await.unwrap_err();
+    eventually(async || all.iter().all(|it| FileSnapshotStore::inspect_file(it).is_ok())).await;
+    assert_eq!(files(&data.path().join("damaged")).len(), 3);
     node.stop().await;
 }
 

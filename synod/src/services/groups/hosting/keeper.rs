@@ -14,7 +14,6 @@ use tracing::Instrument as _;
 
 use super::host::Host;
 use super::replica::{Factory, Failure, Replica};
-use super::scrub::Scrub;
 use super::steering::Moving;
 use super::upkeep::Upkeep;
 use super::{label, recovery};
@@ -40,7 +39,6 @@ pub(super) struct Keeper {
     factory: Arc<Factory>,
     moving: Moving,
     upkeep: Upkeep,
-    scrub: Scrub,
     tasks: JoinSet<(Key, Result<(), NodeError>)>,
     /// The replicas of this node. One that has failed is tried again after a restart.
     assigned: BTreeSet<Key>,
@@ -52,21 +50,10 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving, scrub: Scrub) -> Self {
+    pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving) -> Self {
         let (assigned, failed, unused, examined) = Default::default();
-        let (upkeep, factory) = (Upkeep::new(Arc::clone(&host), &factory), Arc::new(factory));
-        Self {
-            host,
-            factory,
-            moving,
-            upkeep,
-            scrub,
-            tasks: JoinSet::new(),
-            assigned,
-            failed,
-            unused,
-            examined,
-        }
+        let (upkeep, factory) = (Upkeep::new(Arc::clone(&host)), Arc::new(factory));
+        Self { host, factory, moving, upkeep, tasks: JoinSet::new(), assigned, failed, unused, examined }
     }
 
     /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
@@ -84,8 +71,7 @@ impl Keeper {
                         return format!("the shared log of the groups has failed: {error}");
                     }
                     self.erase().await;
-                    let is_damaged = self.scrub.step(&self.host, &self.factory.stores, ticks.period()).await;
-                    self.upkeep.tick(&self.factory.stores, self.failed.len(), is_damaged);
+                    self.upkeep.tick(&self.factory, self.failed.len());
                     self.report_damage().await;
                 }
                 Some(ended) = self.tasks.join_next() => match ended {

@@ -12,6 +12,7 @@ use synod_transport::quorum::{ConfigurationHistory as _, NodeSet};
 use synod_transport::replication::{Command, News, ReplicatedLog};
 use synod_transport::time::Instant;
 
+use crate::replica::upkeep::compaction::Stored;
 use crate::services::groups::catalog::Key;
 use crate::services::groups::steps::{self, Goal, Step};
 use crate::services::redundancy::inventory::{LocalInventory, Membership};
@@ -27,8 +28,6 @@ pub(super) struct Shown {
     pub(super) is_asleep: AtomicBool,
     /// Set by every step, and cleared by the node.
     pub(super) has_worked: AtomicBool,
-    /// Set by the node: no entries stay behind the next snapshot.
-    pub(super) purges_all: AtomicBool,
 }
 
 pub(super) struct Steered<L: Machine> {
@@ -38,8 +37,7 @@ pub(super) struct Steered<L: Machine> {
     pub(super) any_step: Arc<AtomicBool>,
     /// The same for every durable write.
     pub(super) any_write: Arc<AtomicBool>,
-    /// How many entries usually stay behind a snapshot.
-    pub(super) keep_entries: u64,
+    pub(super) stored: Arc<Stored>,
     pub(super) reporter: Reporter,
 }
 
@@ -155,8 +153,7 @@ impl<L: ReplicatedLog<History>> Machine for Steered<L> {
             Input::Propose { tag, count, bytes } => Input::Propose { tag, count, bytes },
             Input::Read { tag } => Input::Read { tag },
             Input::Snapshot { snapshot, stored } => {
-                let purges_all = self.shown.purges_all.swap(false, Relaxed);
-                self.inner.protocol_mut().set_keep_entries(if purges_all { 0 } else { self.keep_entries });
+                self.inner.protocol_mut().set_keep_entries(self.stored.entries_behind(&snapshot));
                 Input::Snapshot { snapshot, stored }
             }
             Input::Command { tag, command: goal } => match self.steer(tag, &goal) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::History;
 use synod_mux::{Multiplexer, Port, Quiescent, Routes};
@@ -14,6 +15,7 @@ use synod_transport::ids::{LogIndex, Position};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _, StoreError};
 use synod_wal::WalError;
+use tokio::sync::Notify;
 
 use super::kind::{Kind, Kinds};
 use super::machine::{Answer, Reporter, Shown, Steered};
@@ -21,6 +23,7 @@ use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::protocol::Protocol;
 use crate::replica::erased::AnyService;
+use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{Key, Record};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
@@ -34,6 +37,7 @@ pub(super) struct Replica {
     pub(super) kind: Arc<Kind>,
     pub(super) feed: Feed,
     pub(super) shown: Arc<Shown>,
+    pub(super) stored: Arc<Stored>,
     pub(super) routes: Routes,
     pub(super) control: Box<dyn Steer>,
     /// What the catalog says: whether it is active, and whether it should lead.
@@ -44,6 +48,10 @@ pub(super) struct Replica {
 }
 
 impl Replica {
+    pub(super) fn maintained(&self) -> Maintained {
+        Maintained { handle: self.handle.clone(), stored: Arc::clone(&self.stored) }
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.shown.leader.load(Relaxed) == u64::from(self.key.member())
     }
@@ -116,6 +124,8 @@ pub(super) struct Factory {
     pub(super) any_step: Arc<AtomicBool>,
     pub(super) any_write: Arc<AtomicBool>,
     pub(super) inventory: Arc<LocalInventory>,
+    /// Raised by a replica whose read meets damage.
+    pub(super) alarm: Arc<Notify>,
 }
 
 /// What a replica has besides its protocol.
@@ -171,38 +181,50 @@ impl Factory {
         &self,
         parts: Parts,
     ) -> Result<(Replica, Running), StartError> {
-        let Parts { key, kind, stores: (log, snapshots), stored, port, history, is_eager } = parts;
+        let Parts { key, kind, stores: (mut log, mut snapshots), stored, port, history, is_eager } = parts;
         let seed = self.environment.random().map_err(|_| StartError::Random)?;
         let config =
             Config { id: steps::id(key.member()), auto_campaign: true, seed, ..self.consensus.clone() };
         let inner = Quiescent::new(L::restore(config.clone(), history, &stored)?, &config);
         let (inner, shown) = (if is_eager { inner.eager() } else { inner }, Arc::<Shown>::default());
+        let stored = Stored::new(
+            key.group(),
+            (&mut log, &mut snapshots),
+            config.keep_entries,
+            Arc::clone(&self.alarm),
+        );
         let machine = Steered {
             inner,
             shown: Arc::clone(&shown),
             any_step: Arc::clone(&self.any_step),
-            keep_entries: config.keep_entries,
             any_write: Arc::clone(&self.any_write),
             reporter: Reporter::new(key, Arc::clone(&self.inventory)),
+            stored: Arc::clone(&stored),
         };
         let ((application, feed), routes) = (kind.create()?, port.routes());
         let (handle, driver) =
             synod_node::start(Host::new(machine, log, LogIndex::ZERO), port, application, self.driver);
         let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
+        let reason = Arc::clone(&stored.reason);
         let replica = Replica {
             key,
             handle,
             kind,
             feed,
             shown,
+            stored,
             routes,
             control: Box::new(driver.control()),
             is_active: false.into(),
             is_preferred: false.into(),
             bytes_in_flight: 0.into(),
         };
-        Ok((replica, Box::pin(driver.run())))
+        // Only the upkeep gives a reason, when it stops a leader that can't read its log.
+        let damage = move |()| {
+            reason.get().map_or(Ok(()), |why| Err(HostError::Store(StoreError::Damaged(why.clone())).into()))
+        };
+        Ok((replica, Box::pin(driver.run().map(|ended| ended.and_then(damage)))))
     }
 }
 
