@@ -23,6 +23,18 @@ use crate::wire::{Reader, WireError, Writer};
 #[error("invariant broken: {0}")]
 pub struct Fatal(pub &'static str);
 
+impl Fatal {
+    /// A leader has proven that this node's log lacks entries that it had acknowledged.
+    pub const LOST_ENTRIES: Self =
+        Self("this node has lost entries that it had acknowledged; replace it by a new one");
+
+    /// Whether this is [`LOST_ENTRIES`](Self::LOST_ENTRIES). Machines that were written before that constant existed report the same with
+    /// any text that begins with "this node has lost entries".
+    pub fn is_lost_entries(self) -> bool {
+        self == Self::LOST_ENTRIES || crate::compat::names_lost_entries(self.0)
+    }
+}
+
 /// A protocol's message. Payloads of log entries are not part of it: the host adds them.
 pub trait Message: Clone + core::fmt::Debug + Send + Sized {
     /// The traffic class. Classes never block each other.

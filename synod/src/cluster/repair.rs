@@ -29,7 +29,7 @@ use crate::replica::introduction::store_verdict;
 use crate::replica::launch::Launch;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::storage::copies::Lineage;
-use crate::storage::directory::{Directory, RESTORING, is_bad_sector};
+use crate::storage::directory::{Directory, RESTORING};
 use crate::storage::record::{JOINING, Joining, Record};
 use crate::storage::{Location, MAX_INCIDENTS};
 
@@ -77,8 +77,7 @@ impl Repair {
                 | IdentityLost
                 | LogLost
                 | SnapshotLost
-        ) && !is_bad_sector(&damage)
-        {
+        ) {
             return Err(damage);
         }
         let record = Record::load(location.salvage()?, None, environment)?;

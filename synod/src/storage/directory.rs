@@ -29,7 +29,6 @@ use super::record::{Place, Record};
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
-use crate::base::os;
 use crate::base::protocol::Mark;
 use crate::net::rpc::Charter;
 
@@ -309,10 +308,4 @@ fn has_command(log: &Log) -> Result<bool, StoreError> {
         }
     }
     Ok(false)
-}
-
-pub(crate) fn is_bad_sector(error: &StartError) -> bool {
-    let StartError::Files(WalError::Io { what, message, .. }) = error else { return false };
-    let is_message = |code: &i32| *message == std::io::Error::from_raw_os_error(*code).to_string();
-    what.starts_with("reading ") && os::BAD_SECTOR.iter().any(is_message)
 }

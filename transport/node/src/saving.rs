@@ -44,7 +44,8 @@ pub fn save(
 /// Restores a service from the latest snapshot if that includes more than `applied`. Returns the latest snapshot.
 ///
 /// # Errors
-/// If the snapshot is damaged or the service can't read it. Don't use the service then.
+/// If the snapshot is damaged or the service can't read it. Don't use the service then. The error is [`StoreError::Damaged`] if the
+/// store's was.
 pub fn restore(
     service: &mut impl Service,
     applied: LogIndex,
@@ -100,7 +101,13 @@ impl<'a> Source<'a> {
     /// Reads the rest, and checks that all bytes are those of this snapshot.
     fn finish(mut self, snapshot: &SnapshotMeta) -> Result<(), StoreError> {
         let read = io::copy(&mut self, &mut io::sink());
-        read.map_err(|error| StoreError::Fatal(format!("the latest snapshot is damaged: {error}")))?;
+        read.map_err(|error| {
+            let why = format!("the latest snapshot is damaged: {error}");
+            match error.downcast() {
+                Ok(StoreError::Damaged(_)) => StoreError::Damaged(why),
+                _ => StoreError::Fatal(why),
+            }
+        })?;
         if (self.offset, self.checksum) != (snapshot.len, snapshot.checksum) {
             return Err(StoreError::Fatal("the latest snapshot is damaged".to_owned()));
         }
@@ -165,6 +172,42 @@ mod tests {
         assert_eq!(service.0, 0, "the service has applied as much");
         assert_eq!(restore(&mut service, LogIndex::new(4), &store), Ok(Some(saved)));
         assert_eq!(service.0, 7);
+    }
+
+    /// Fails every read.
+    struct Unreadable(StoreError);
+
+    impl SnapshotStore for Unreadable {
+        fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
+            Ok(Some(at(1)))
+        }
+
+        fn read_chunk(&self, _: u64, _: usize) -> Result<Bytes, StoreError> {
+            Err(self.0.clone())
+        }
+
+        fn begin(&mut self, _: Position) -> Result<(), StoreError> {
+            Err(self.0.clone())
+        }
+
+        fn write_chunk(&mut self, _: u64, _: &[u8]) -> Result<(), StoreError> {
+            Err(self.0.clone())
+        }
+
+        fn install(&mut self, _: SnapshotMeta) -> Result<(), StoreError> {
+            Err(self.0.clone())
+        }
+
+        fn abandon(&mut self) -> Result<(), StoreError> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn only_damage_in_the_store_is_reported_as_damage() {
+        let restored = |error| restore(&mut First(0), LogIndex::ZERO, &Unreadable(error));
+        assert!(matches!(restored(StoreError::Damaged("a file".to_owned())), Err(StoreError::Damaged(_))));
+        assert!(matches!(restored(StoreError::Full), Err(StoreError::Fatal(_))));
     }
 
     #[test]

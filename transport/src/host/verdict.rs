@@ -8,20 +8,18 @@
 use core::task::{Context, Poll, ready};
 
 use super::{Host, HostError};
-use crate::machine::{Fatal, Machine};
+use crate::machine::Machine;
 use crate::store::{Batch, HardState, LogStore, StoreError};
 
-/// How a protocol's [`Fatal`] begins if it is this verdict.
-const LOST_ENTRIES: &str = "this node has lost entries";
-
 impl<M: Machine, S: LogStore> Host<M, S> {
-    /// After a failure, a driver polls this until it is ready, and only then reports the failure. If the machine's [`Fatal`] begins
-    /// with "this node has lost entries", this makes [`HardState::LOST_ENTRIES`] durable. Otherwise it does nothing.
+    /// After a failure, a driver polls this until it is ready, and only then reports the failure. If the machine's error
+    /// [says that it has lost entries](crate::machine::Fatal::is_lost_entries), this makes [`HardState::LOST_ENTRIES`] durable. Otherwise it
+    /// does nothing.
     ///
     /// # Errors
     /// If the store fails. Nothing keeps the node from starting again then.
     pub fn poll_store_verdict(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StoreError>> {
-        if !matches!(self.failed, Some(HostError::Machine(Fatal(why))) if why.starts_with(LOST_ENTRIES)) {
+        if !matches!(self.failed, Some(HostError::Machine(fatal)) if fatal.is_lost_entries()) {
             return Poll::Ready(Ok(()));
         }
         let hard_state = Some(HardState::LOST_ENTRIES);

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use crate::device::{Device, RESERVE, segment_name};
 use crate::error::{Damage, WalError};
-use crate::extents::Extents;
+use crate::extents::{Extents, unreadable};
 use crate::files::{Files, Handle, owned};
 use crate::format::{
     CHECKPOINT, Checkpoint, Kind, MAGIC, RECORD_HEAD, RecordHead, SEGMENT_HEAD, SegmentHead, TRAILER, VERSION,
@@ -133,7 +133,7 @@ pub(crate) fn scan(
             return corrupt(dir, &name, 0, SEGMENT_HEAD, "the next segment does not continue this one");
         }
         let bytes = read_segment(&**handle, head, end.flatten(), &mut buffer)
-            .map_err(WalError::io(format!("reading {name}")))?;
+            .map_err(unreadable(&dir.join(&name), 0))?;
         let (is_first, is_last) = (head.sequence == first, next.is_none());
         Segment { dir, name: &name, head, bytes, is_first, is_last }.read_records(&mut scan, visit)?;
     }
@@ -158,7 +158,7 @@ fn open_segment(
     let what = || format!("opening {name}");
     let handle = files.open(&dir.join(&name)).map_err(WalError::io(what()))?;
     let mut bytes = [0; SEGMENT_HEAD];
-    handle.read_at(&mut bytes, 0).map_err(WalError::io(format!("reading {name}")))?;
+    handle.read_at(&mut bytes, 0).map_err(unreadable(&dir.join(&name), 0))?;
     if let Some(found) = SegmentHead::version(&bytes).filter(|found| *found > VERSION) {
         return Err(WalError::Newer { file: dir.join(name), found, supported: VERSION });
     }

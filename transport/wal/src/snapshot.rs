@@ -211,11 +211,10 @@ impl FileSnapshotStore {
 
 /// Reads the whole snapshot and verifies its checksums.
 fn verify(path: &Path, file: Arc<dyn Handle>) -> Result<Installed, WalError> {
-    let what = || format!("reading {}", path.display());
     let damaged =
         |from: u64, to: u64, reason| WalError::Corrupt(Damage { file: path.into(), from, to, reason });
     let mut head = [0; HEAD];
-    let got = file.read_at(&mut head, 0).map_err(WalError::io(what()))?;
+    let got = file.read_at(&mut head, 0).map_err(unreadable(path, 0))?;
     if let Some(found) = later_version(&head, MAGIC) {
         return Err(WalError::Newer { file: path.into(), found, supported: 1 });
     }
@@ -227,7 +226,7 @@ fn verify(path: &Path, file: Arc<dyn Handle>) -> Result<Installed, WalError> {
     while done < meta.len {
         let want = usize::try_from(meta.len - done).unwrap_or(CHUNK).min(CHUNK);
         let part = chunk.get_mut(..want).unwrap_or_default();
-        let got = file.read_at(part, HEAD as u64 + done).map_err(WalError::io(what()))?;
+        let got = file.read_at(part, HEAD as u64 + done).map_err(unreadable(path, HEAD as u64 + done))?;
         if got < want {
             return Err(damaged(HEAD as u64 + done + got as u64, end, "the file ends too early"));
         }
@@ -241,7 +240,7 @@ fn verify(path: &Path, file: Arc<dyn Handle>) -> Result<Installed, WalError> {
     let (len, checksum) = (u32_at(&head, 40).unwrap_or(0), u32_at(&head, 44));
     if len > 0 {
         let mut tail = vec![0; len.min(16 + SnapshotMeta::MAX_CONFIGURATION) as usize];
-        let got = file.read_at(&mut tail, end).map_err(WalError::io(what()))?;
+        let got = file.read_at(&mut tail, end).map_err(unreadable(path, end))?;
         let is_whole = got == len as usize && checksum == Some(crc32c::crc32c(&tail));
         let at = position_at(&tail, 0).filter(|_| is_whole);
         let at = at.ok_or_else(|| damaged(end, end + u64::from(len), "the list of members is damaged"))?;

@@ -15,6 +15,7 @@ use synod_transport::store::state::check_name;
 use synod_transport::store::{StateStore, StoreError};
 
 use crate::error::{Damage, WalError};
+use crate::extents::unreadable;
 use crate::files::read_only::ReadOnlyFiles;
 use crate::files::{Files, RealFiles, absolute, lock_dir, open_if_exists, owned};
 use crate::format::{later_version, u32_at};
@@ -104,7 +105,7 @@ impl FileStateStore {
     fn read(&self, name: &str) -> Result<Option<Bytes>, WalError> {
         self.check_alive()?;
         let path = self.path(name);
-        let failed = || WalError::io(format!("reading {}", path.display()));
+        let failed = || unreadable(&path, 0);
         let Some(file) = open_if_exists(&*self.files, &path).map_err(failed())? else { return Ok(None) };
         let len = file.len().map_err(failed())?;
         let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX).min(HEAD + LIMIT)];

@@ -6,11 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock, statvfs};
-use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
-
-/// The error codes of a read from a bad sector.
-pub(crate) const BAD_SECTOR: &[i32] = &[Errno::IO.raw_os_error()];
 
 pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
     file.read_exact_at(buffer, offset)

@@ -7,11 +7,6 @@ use std::path::Path;
 
 /// Without this flag, a directory can't be opened.
 const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
-const ERROR_CRC: i32 = 23;
-const ERROR_IO_DEVICE: i32 = 1117;
-
-/// The error codes of a read from a bad sector.
-pub(crate) const BAD_SECTOR: &[i32] = &[ERROR_CRC, ERROR_IO_DEVICE];
 
 /// Moves the file's cursor.
 pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {

@@ -202,9 +202,7 @@ impl<H: ConfigurationHistory> Replica<H> {
     /// If this node has lost some of these entries.
     pub fn commit_acknowledged(&mut self, index: LogIndex) -> Result<(), Fatal> {
         if index > self.log.last().index {
-            return Err(Fatal(
-                "this node has lost entries that it had acknowledged; replace it by a new one",
-            ));
+            return Err(Fatal::LOST_ENTRIES);
         }
         self.commit_through(index);
         Ok(())

@@ -20,6 +20,9 @@ pub(crate) enum Failure {
     Once(u64),
     /// This operation and all later ones fail.
     From(u64),
+    /// Reads from this operation on meet a bad sector.
+    #[cfg(unix)]
+    BadSector(u64),
     /// No file can be created or grow.
     Full,
     /// Syncs of files return without doing anything.
@@ -256,6 +259,11 @@ impl Handle for Open {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut inner = self.disk.operation()?;
+        #[cfg(unix)]
+        if matches!(inner.failure, Failure::BadSector(at) if inner.operations >= at) {
+            inner.has_failed = true;
+            return Err(rustix::io::Errno::IO.into());
+        }
         let bytes = inner.contents[self.id].cached.get(offset as usize..).unwrap_or_default();
         let len = bytes.len().min(buffer.len());
         buffer[..len].copy_from_slice(&bytes[..len]);

@@ -83,3 +83,38 @@ fn real_files_never_hide_data_behind_the_reported_end() {
         assert!(file.data_end().unwrap() >= offset + 4);
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn a_bad_sector_is_damage_in_every_kind_of_store() {
+    use synod_transport::ids::Position;
+    use synod_transport::store::{SnapshotMeta, SnapshotStore as _, StateStore as _};
+
+    use crate::{FileSnapshotStore, FileStateStore};
+
+    let files = |disk: &Arc<Disk>| Arc::clone(disk) as Arc<dyn Files>;
+    let snapshots = |disk: &Arc<Disk>| FileSnapshotStore::open_on(files(disk), Path::new(DIR), 100);
+    let states = |disk: &Arc<Disk>| FileStateStore::open_on(files(disk), Path::new(DIR));
+    let check = |intact: Arc<Disk>, read: &dyn Fn(&Arc<Disk>) -> Result<(), WalError>| {
+        for operation in 1.. {
+            let disk = intact.copy();
+            disk.set_failure(Failure::BadSector(operation));
+            let read = read(&disk);
+            if !disk.has_failed() {
+                return assert!(read.is_ok() && operation > 1, "{read:?}");
+            }
+            assert!(matches!(read, Err(WalError::Corrupt(_))), "operation {operation}: {read:?}");
+        }
+    };
+    check(written(&[700]), &|disk| open(disk).map(drop));
+
+    let (disk, at) = (Disk::new(Failure::None), Position::new(1, 1));
+    let (mut store, configuration) = (snapshots(&disk).unwrap(), Some((at, "members".into())));
+    store.begin(at).and_then(|()| store.write_chunk(0, b"state")).unwrap();
+    store.install(SnapshotMeta { at, len: 5, checksum: crc32c::crc32c(b"state"), configuration }).unwrap();
+    check(disk, &|disk| snapshots(disk).map(drop));
+
+    let disk = Disk::new(Failure::None);
+    states(&disk).unwrap().set("name", b"value").unwrap();
+    check(disk, &|disk| states(disk)?.verify("name").map(drop));
+}

@@ -27,7 +27,6 @@ use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{Key, Record};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
-use crate::storage::directory::is_bad_sector;
 use crate::storage::{GroupStores, Log, Snapshots};
 
 /// A replica that runs until its driver is told to stop.
@@ -83,7 +82,7 @@ pub(super) fn is_damage(error: &StartError) -> bool {
     matches!(
         error,
         Files(WalError::Corrupt(_)) | Store(StoreError::Damaged(_)) | Restore(RestoreError::LostEntries)
-    ) || is_bad_sector(error)
+    )
 }
 
 impl From<StartError> for Failure {
@@ -94,17 +93,15 @@ impl From<StartError> for Failure {
 
 impl From<NodeError> for Failure {
     fn from(error: NodeError) -> Self {
-        let why = error.to_string();
-        let is_damage = match error {
-            NodeError::Host(HostError::Store(_)) | NodeError::LogBehind { .. } => true,
-            NodeError::Host(_) => why.contains("has lost entries"),
-            // The same variant says that the program can't read an intact snapshot.
-            NodeError::Snapshots(_) => {
-                why.contains("the latest snapshot is damaged") || why.contains(".snapshot: bytes ")
-            }
+        let is_damage = match &error {
+            NodeError::Host(HostError::Machine(fatal)) => fatal.is_lost_entries(),
+            NodeError::Host(HostError::Store(_))
+            | NodeError::Snapshots(StoreError::Damaged(_))
+            | NodeError::LogBehind { .. }
+            | NodeError::VerdictNotStored(_) => true,
             _ => false,
         };
-        Self { why, is_damage }
+        Self { why: error.to_string(), is_damage }
     }
 }
 
