@@ -8,13 +8,15 @@ use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 use synod_wal::{FileSnapshotStore, GroupSnapshots};
 
-use super::Threads;
 use super::scrub::{Integrity, Scrub};
+use super::{Threads, quarantine};
 
 pub(crate) struct Snapshots {
     store: Store,
     pub(crate) max_bytes: u64,
     pub(crate) integrity: Integrity,
+    /// Whether the latest snapshot is damaged, and was given to the quarantine.
+    is_kept: bool,
     /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
     len: u64,
     room: Arc<AtomicU64>,
@@ -44,7 +46,7 @@ impl Snapshots {
 
     fn of(store: Store, scrubber: Option<Arc<dyn Scrub>>, threads: Threads) -> Self {
         let integrity = Integrity { scrubber, reports: None };
-        Self { store, max_bytes: u64::MAX, integrity, len: 0, room: Arc::default(), threads }
+        Self { store, max_bytes: u64::MAX, integrity, is_kept: false, len: 0, room: Arc::default(), threads }
     }
 
     /// See [`Monitor::snapshot_room`](super::Monitor::snapshot_room).
@@ -107,8 +109,13 @@ impl SnapshotStore for Snapshots {
     }
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
+        // Any snapshot replaces a damaged one, and not only one that was taken for that reason.
+        if let Some(damage) = self.integrity.damage().first().filter(|_| !self.is_kept) {
+            damage.file.ancestors().nth(2).inspect(|data_directory| quarantine::keep(data_directory, damage));
+            self.is_kept = true;
+        }
         let len = announced.len;
-        let installed = self.store_mut().install(announced).map(|()| self.len = len);
+        let installed = self.store_mut().install(announced).map(|()| (self.len, self.is_kept) = (len, false));
         self.note_written(0);
         installed.inspect_err(|error| self.integrity.report(error, LogIndex::ZERO))
     }

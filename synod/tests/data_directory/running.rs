@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod::testing::Cluster;
-use synod::{CallError, ChangeError, Consistency, MemoryStorage, Node, NodeOptions, Protocol};
+use synod::{CallError, ChangeError, Consistency, MemoryStorage, Node, NodeOptions, Protocol, Replica};
 
 use super::harm::last_group;
 use super::hosts::{Hosts, Text, files, flip, until};
@@ -55,6 +55,30 @@ async fn a_leader_replaces_a_damaged_snapshot_instead_of_sending_it() {
 async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
     for protocol in PROTOCOLS {
         a_follower_catches_up(protocol, |_| (), true).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_send_an_uncommitted_entry_makes_way() {
+    for protocol in PROTOCOLS {
+        let options = move |it: &mut NodeOptions| (it.protocol, it.consensus.keep_entries) = (protocol, 0);
+        let build = move |storage| Node::builder(storage, Text::default()).options(options);
+        let mut cluster = Cluster::start_with(3, build).await.unwrap();
+        let (leader, command) = (cluster.leader().await, Some("x".to_owned()));
+        let (handle, followers) = (cluster.node(leader).handle().clone(), [1, 2].map(|it| (leader + it) % 3));
+        cluster.node(leader).call(&command).await.unwrap();
+        handle.snapshot().await.unwrap();
+        followers.into_iter().for_each(|at| cluster.crash(at));
+        let proposal = handle.propose(Replica::<Text>::plain(&command).unwrap());
+        tokio::time::timeout(Duration::from_millis(10), proposal).await.unwrap_err();
+        cluster.storage(leader).set_log_damaged(true);
+        for at in followers {
+            cluster.restart(at).await.unwrap();
+        }
+        let stopped = tokio::time::timeout(Duration::from_secs(120), cluster.node(leader).stopped());
+        let reason = stopped.await.unwrap().unwrap();
+        assert!(reason.contains("start this node again"), "{reason}");
+        assert_eq!(cluster.node(followers[0]).call(&command).await, Ok(2));
     }
 }
 

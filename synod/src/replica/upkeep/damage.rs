@@ -82,22 +82,29 @@ pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
             set.alarm.notified().await;
         }
         let inner = Arc::clone(&set);
-        let (found, affected) = upkeep.environment.blocking(move || inner.damage()).await;
-        let before = std::mem::replace(&mut known, found.iter().map(|it| it.file.clone()).collect());
+        let Findings { in_logs, in_snapshots, affected } =
+            upkeep.environment.blocking(move || inner.damage()).await;
+        let found = || in_logs.iter().chain(&in_snapshots);
+        let before = std::mem::replace(&mut known, found().map(|it| it.file.clone()).collect());
         for file in before.difference(&known) {
             tracing::info!(%node, "a new snapshot has replaced {}", file.display());
         }
-        for damage in found.iter().filter(|damage| !before.contains(&damage.file)) {
+        let is_new = |damage: &&Damage| !before.contains(&damage.file);
+        for damage in found().filter(is_new) {
             tracing::error!(%node, "{damage}; taking a new snapshot to replace it");
-            let damage = damage.clone();
-            upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
             pause = REPAIR_PAUSE;
         }
-        let Some(damage) = found.first() else { continue };
+        // A snapshot store keeps its file itself.
+        for damage in in_logs.iter().filter(is_new).cloned() {
+            upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
+        }
+        if known.is_empty() {
+            continue;
+        }
         let mut due = Vec::new();
         for (replica, has_bad_snapshot) in affected {
-            if is_stuck(&replica, &mut stuck, timeout.saturating_mul(STUCK_TIMEOUTS)) {
-                stop(&replica, replica.stored.log.damage().first().unwrap_or(damage));
+            if let Some(damage) = in_logs.first().filter(|_| is_stuck(&replica, &mut stuck, timeout)) {
+                stop(&replica, damage);
             } else if has_bad_snapshot || replica.can_purge() {
                 due.push((replica, true));
             }
@@ -108,25 +115,39 @@ pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
     }
 }
 
+/// The known damage of a [`ReplicaSet`].
+struct Findings {
+    in_logs: Vec<Damage>,
+    in_snapshots: Vec<Damage>,
+    /// The replicas that it concerns, each with whether its snapshot is damaged.
+    affected: Vec<(Maintained, bool)>,
+}
+
 impl ReplicaSet {
-    /// All known damage, and the replicas that it concerns, each with whether it is in the snapshot. This may wait for the disk.
-    fn damage(&self) -> (Vec<Damage>, Vec<(Maintained, bool)>) {
-        let mut found: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();
-        let (concerns_all, mut affected) = (!found.is_empty(), Vec::new());
+    /// This may wait for the disk.
+    fn damage(&self) -> Findings {
+        let in_logs: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();
+        let concerns_all = !in_logs.is_empty();
+        let mut found = Findings { in_logs, in_snapshots: Vec::new(), affected: Vec::new() };
         for replica in (self.replicas)() {
             let (log, snapshot) = (replica.stored.log.damage(), replica.stored.snapshot.damage());
             if concerns_all || !log.is_empty() || !snapshot.is_empty() {
-                affected.push((replica, !snapshot.is_empty()));
+                found.affected.push((replica, !snapshot.is_empty()));
             }
-            found.extend(log.into_iter().chain(snapshot));
+            found.in_logs.extend(log);
+            found.in_snapshots.extend(snapshot);
         }
-        (found, affected)
+        found
     }
 }
 
 /// No snapshot includes an entry that isn't applied. If a leader can't read one for its followers, it is never committed, and another leader
 /// would do without it. `stuck` has the applied index of each group at which that has first happened, and the time.
-fn is_stuck(replica: &Maintained, stuck: &mut BTreeMap<u64, (LogIndex, Instant)>, timeout: Duration) -> bool {
+fn is_stuck(
+    replica: &Maintained,
+    stuck: &mut BTreeMap<u64, (LogIndex, Instant)>,
+    election_timeout: Duration,
+) -> bool {
     let (unreadable, status) = (replica.stored.reports.unreadable.swap(0, Relaxed), replica.handle.status());
     if unreadable <= status.applied_index.get() || Group::leading_term(&status).is_none() {
         return false;
@@ -136,7 +157,7 @@ fn is_stuck(replica: &Maintained, stuck: &mut BTreeMap<u64, (LogIndex, Instant)>
     if first.0 != now.0 {
         *first = now;
     }
-    first.1.elapsed() > timeout
+    first.1.elapsed() > election_timeout.saturating_mul(STUCK_TIMEOUTS)
 }
 
 /// The application may be busy, so this doesn't wait.
