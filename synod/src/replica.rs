@@ -13,6 +13,7 @@ mod names;
 mod notes;
 pub(crate) mod peers;
 pub(crate) mod probe;
+pub(crate) mod requests;
 pub(crate) mod space;
 mod trace_file;
 pub(crate) mod upkeep;

@@ -125,6 +125,13 @@ impl<A: App> NodeBuilder<A> {
         self
     }
 
+    /// Like [`skip`](Self::skip), in the log of the group with this [id](crate::groups::GroupInfo::id). The error names both numbers. Give
+    /// them to **all** nodes, because the group's replicas can move.
+    pub fn skip_in_group(mut self, group: u64, index: u64) -> Self {
+        self.spec.skipped_in_groups.push((group, index));
+        self
+    }
+
     /// Starts the node. Call it inside a tokio runtime. The node stops with [`Node::stop`], or when it and all its clients are dropped.
     ///
     /// A node that joins returns once it has caught up and votes. One that restarts doesn't wait for the others, but its first calls and reads do.

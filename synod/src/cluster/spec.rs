@@ -38,6 +38,8 @@ pub(crate) struct NodeSpec {
     pub(crate) environment: Environment,
     pub(crate) engine: Option<Engine>,
     pub(crate) skipped: Vec<u64>,
+    /// The same for other groups, each with the id of its group.
+    pub(crate) skipped_in_groups: Vec<(u64, u64)>,
     pub(crate) extras: Extras,
     /// Whether an option without effect is an error. Programs of earlier releases get a warning.
     pub(crate) is_strict: bool,
@@ -75,6 +77,7 @@ impl NodeSpec {
             environment: Environment::default(),
             engine: None,
             skipped: Vec::new(),
+            skipped_in_groups: Vec::new(),
             extras: Extras::default(),
             is_strict: true,
         }
@@ -117,6 +120,9 @@ impl NodeSpec {
 
     async fn run(mut self, app: AnyApp, entry: Entry) -> Result<RunningNode, StartError> {
         let name = self.prepare().await?;
+        for kind in self.extras.groups.iter_mut().flat_map(|it| it.kinds.values_mut()) {
+            Arc::make_mut(kind).skipped.clone_from(&self.skipped_in_groups);
+        }
         if name.is_none() && !matches!(entry, Entry::Bootstrap(_)) {
             self.check_reachable()?;
         }

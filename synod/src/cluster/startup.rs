@@ -22,6 +22,7 @@ use crate::net::rpc::{Request, Response, Router, Rpc, until_final};
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::replica::launch::{Engine, Launch, Launched};
 use crate::replica::probe;
+use crate::replica::requests::Serve as _;
 use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;

@@ -8,12 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use synod_membership::configuration::{Configuration, Member, StoreId};
-use synod_node::{Consistency, Handle, ProposeError, ReadError, Status};
+use synod_node::{Consistency, Handle, Status};
 use synod_transport::ids::{Incarnation, NodeId};
 use tokio::sync::watch;
 
 use super::changes::{Changes, Removal};
 use super::erased::AnyService;
+use super::requests::Serve;
 use super::space::Space;
 use crate::base::environment::wall_time;
 use crate::base::error::OperationError;
@@ -107,28 +108,9 @@ impl Group {
         self.handle.stop().await;
     }
 
-    pub(crate) async fn propose(&self, request: Bytes) -> Response {
-        match self.handle.propose(request).await {
-            Ok(reply) => Response::Done(reply),
-            Err(ProposeError::NotLeader { leader }) => self.redirect(leader),
-            Err(error @ (ProposeError::Busy | ProposeError::Stopped)) => Response::NotDone(error.to_string()),
-            Err(error @ ProposeError::TooLarge { .. }) => Response::Refused(error.to_string()),
-            Err(error) => Response::InDoubt(error.to_string()),
-        }
-    }
-
     /// Returns once this node has applied everything that was committed before the call. The error is the response for the caller.
     pub(crate) async fn catch_up(&self) -> Result<(), Response> {
         self.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|error| self.unread(error))
-    }
-
-    /// The response after a read has failed.
-    pub(crate) fn unread(&self, error: ReadError) -> Response {
-        match error {
-            ReadError::NotLeader { leader } => self.redirect(leader),
-            error @ ReadError::Service(_) => Response::Refused(error.to_string()),
-            error => Response::NotDone(error.to_string()),
-        }
     }
 
     pub(crate) fn node_status(&self) -> NodeStatus {
@@ -175,13 +157,6 @@ impl Group {
         }))
     }
 
-    fn redirect(&self, leader: Option<NodeId>) -> Response {
-        match leader.filter(|id| *id != self.place.id).and_then(|id| self.changes.locate(id)) {
-            Some((address, _)) => Response::Redirect(address),
-            None => Response::NotDone("there is no leader at the moment".to_owned()),
-        }
-    }
-
     async fn administer(&self, request: Request) -> Response {
         let (changes, done) = (&self.changes, |()| Response::Done(Bytes::new()));
         let result = match request {
@@ -222,9 +197,18 @@ impl Group {
             error => Response::Refused(error.to_string()),
         })
     }
+}
 
-    async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
-        self.handle.query(consistency, query).await.map_or_else(|error| self.unread(error), Response::Done)
+impl Serve for Group {
+    fn handle(&self) -> &Handle<AnyService> {
+        &self.handle
+    }
+
+    fn redirect(&self, leader: Option<NodeId>) -> Response {
+        match leader.filter(|id| *id != self.place.id).and_then(|id| self.changes.locate(id)) {
+            Some((address, _)) => Response::Redirect(address),
+            None => Response::NotDone("there is no leader at the moment".to_owned()),
+        }
     }
 }
 

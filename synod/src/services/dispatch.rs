@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use synod_node::Consistency;
-use synod_service::internal::{Feed, owned_request};
-use synod_service::{Format, WatchError};
+use synod_service::Format;
+use synod_service::internal::Feed;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::backup::server::BackupServer;
@@ -18,13 +18,10 @@ use super::redundancy::Surveyor;
 use super::shared_log::SharedLog;
 use crate::base::environment::Environment;
 use crate::net::rpc::{Request, Response, Rpc};
-use crate::replica::erased::{AnyReplica, migration};
+use crate::replica::erased::migration;
 use crate::replica::group::Group;
+use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve as _};
 
-/// How long a watch waits for a change before it gets an empty batch.
-const LONG_POLL: Duration = Duration::from_secs(1);
-/// After this many election timeouts without contact to a quorum, watches fail. An election usually takes less than two.
-const CUT_OFF_TIMEOUTS: u32 = 4;
 /// How often the sessions are counted.
 const SESSIONS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -52,7 +49,7 @@ impl Rpc for Services {
                 Err(failure) => Err(failure),
             },
             // Boxed, so that this future stays small.
-            Request::Watch { after } => Ok(Box::pin(self.watch(after)).await),
+            Request::Watch { after } => Ok(Box::pin(self.group.watch(&self.feed, after, None)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
             Request::Register(request) => Box::pin(self.log.register(&request)).await,
             Request::Backup(request) => Box::pin(self.backups.request(&self.log, request)).await,
@@ -90,7 +87,7 @@ impl Rpc for Services {
 }
 
 impl Services {
-    async fn call(&self, owner: Option<String>, mut request: Bytes) -> Result<Response, Response> {
+    async fn call(&self, owner: Option<String>, request: Bytes) -> Result<Response, Response> {
         if self.log.is_lock_service() {
             // Clients would otherwise be able to end leases.
             return Err(Response::Refused(
@@ -103,11 +100,7 @@ impl Services {
         self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
-        if let Some(owner) = owner.filter(|_| is_migrated) {
-            let too_long = || Response::Refused("the name in the certificate is too long".to_owned());
-            request = owned_request(&owner, &request).ok_or_else(too_long)?;
-        }
-        Ok(self.group.propose(request).await)
+        Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
     }
 
     async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
@@ -117,15 +110,6 @@ impl Services {
             groups.before_removal(node).await?;
         }
         Ok(self.group.request(request).await)
-    }
-
-    async fn watch(&self, after: u64) -> Response {
-        let waited = timeout(LONG_POLL, self.feed.wait(after)).await.unwrap_or(Ok(()));
-        match waited.and_then(|()| self.feed.batch(after)) {
-            Ok(batch) => Response::Done(batch),
-            Err(WatchError::Missed(through)) => Response::Missed(through),
-            Err(error) => Response::NotDone(error.to_string()),
-        }
     }
 
     /// Checks that the current state reads back from CBOR, because a migration can't be undone.
@@ -139,16 +123,10 @@ impl Services {
 
 /// Lets all nodes compare their states from time to time, while this one leads.
 pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
-    let (group, state) = (&log.group, |replica: &dyn AnyReplica| Some((replica.check(), replica.diverged())));
     loop {
         sleep(every).await;
-        let Ok((check, diverged)) = log.read(Consistency::Stale, state).await else { continue };
-        if let Some(diverged) = diverged {
-            tracing::error!(node = %group.place.id, "{diverged}");
-        }
-        if group.require_leader().is_ok() {
-            // If this fails, a later one will do.
-            group.propose(check).await;
+        if let Some(diverged) = log.group.compare_states(log.app).await {
+            tracing::error!(node = %log.group.place.id, "{diverged}");
         }
     }
 }

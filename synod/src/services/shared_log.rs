@@ -14,6 +14,7 @@ use super::registers::operation::{Change, MAX_BYTES, Operation, Outcome};
 use crate::net::rpc::Response;
 use crate::replica::erased::{AnyReplica, AppType, migration};
 use crate::replica::group::Group;
+use crate::replica::requests::Serve as _;
 
 /// Each method's error is the response for the caller.
 pub(crate) struct SharedLog {

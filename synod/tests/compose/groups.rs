@@ -1,6 +1,7 @@
 //! Many groups on the same nodes.
 
 mod disks;
+mod faults;
 mod life;
 mod moves;
 mod safety;

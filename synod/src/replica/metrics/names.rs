@@ -23,6 +23,7 @@ pub(crate) const SCRUB_PASSES: &str = "synod_scrub_passes_total";
 pub(crate) const GROUPS: &str = "synod_groups";
 pub(crate) const GROUP_REPLICAS: &str = "synod_group_replicas";
 pub(crate) const GROUPS_AWAKE: &str = "synod_group_replicas_awake";
+pub(crate) const GROUPS_DIVERGED: &str = "synod_group_replicas_diverged";
 pub(crate) const GROUP_LOG_BYTES: &str = "synod_group_log_bytes";
 pub(crate) const UNDER_REPLICATED: &str = "synod_groups_under_replicated";
 pub(crate) const WITHOUT_QUORUM: &str = "synod_groups_without_quorum";
@@ -33,6 +34,7 @@ const GAUGES: &[(&str, &str)] = &[
     (GROUPS, "Groups in the cluster, besides the default one."),
     (GROUP_REPLICAS, "Replicas of groups on this node, by state."),
     (GROUPS_AWAKE, "Replicas on this node that aren't idle."),
+    (GROUPS_DIVERGED, "Replicas on this node whose state differs from that of a leader."),
     (GROUP_LOG_BYTES, "Bytes in the logs of all replicas on this node."),
     (HAS_LEADER, "1 if this node knows a leader."),
     (IS_LEADER, "1 if this node is the leader."),

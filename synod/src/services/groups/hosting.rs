@@ -144,6 +144,7 @@ impl Hosting {
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(Arc::clone(&host.surveyor).watch());
         tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
+        tasks.spawn(Arc::clone(&host).compare_states(options.compare_every));
         node.upkeep.protect(lifecycle, upkeep::replica_set(&host, &factory));
         let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());

@@ -7,8 +7,10 @@ use synod_node::{Consistency, Service as _};
 use super::host::Host;
 use super::replica::Replica;
 use super::requests::GroupServer;
+use super::serve::Hosted;
 use crate::base::message::backup::BackupRequest;
 use crate::net::rpc::{Request, Response};
+use crate::replica::requests::Serve as _;
 use crate::services::backup::restore::TOMBSTONE;
 use crate::services::backup::server::{BackupServer, FrozenState, failed};
 use crate::services::groups::catalog::{Catalog, Change, Key};
@@ -40,7 +42,7 @@ impl GroupServer {
 
 async fn freeze(host: &Host, replica: &Replica) -> Result<FrozenState, Response> {
     let read = replica.handle.read(Consistency::Linearizable, |application| application.snapshot()).await;
-    let frozen = read.map_err(|error| host.unread(replica, error))?.map_err(failed)?;
+    let frozen = read.map_err(|error| Hosted(host, replica).unread(error))?.map_err(failed)?;
     let status = replica.handle.status();
     let (term, index) = (status.term.get(), status.commit_index.get());
     Ok(FrozenState { term, index, frozen, twin: None, groups: Vec::new() })

@@ -17,14 +17,20 @@ pub(super) const WATCH_BYTES: usize = 256 << 10;
 
 pub(crate) type Kinds = BTreeMap<String, Arc<Kind>>;
 
+/// Takes the indexes of the entries to skip.
+type New = dyn Fn(Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send + Sync;
+
+#[derive(Clone)]
 pub(crate) struct Kind {
-    new: Box<dyn Fn() -> Result<(AnyService, Feed), StoreError> + Send + Sync>,
+    new: Arc<New>,
+    /// The entries whose commands aren't executed: a group's id, and an index.
+    pub(crate) skipped: Vec<(u64, u64)>,
     pub(super) app: AppType,
 }
 
 impl Kind {
     pub(crate) fn of<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Self {
-        let new = move || {
+        let new = move |skipped: Vec<u64>| {
             let app = new();
             if app.stored()?.is_some() {
                 return Err(StoreError::Misuse("the state of a group must be in memory, not in a database"));
@@ -35,14 +41,15 @@ impl Kind {
             replica.apply(&[Entry { payload: migration(), ..Entry::default() }], &mut Vec::new())?;
             let feed = replica.feed();
             feed.trim(WATCH_BYTES);
-            Ok((AnyService::new(replica), feed))
+            Ok((AnyService::new(skipped.into_iter().fold(replica, Replica::skip)), feed))
         };
-        Self { new: Box::new(new), app: AppType::of::<A>() }
+        Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>() }
     }
 
     /// The state of a new group, and where its watches get their changes.
-    pub(super) fn create(&self) -> Result<(AnyService, Feed), StoreError> {
-        catch_unwind(AssertUnwindSafe(&self.new))
+    pub(super) fn create(&self, group: u64) -> Result<(AnyService, Feed), StoreError> {
+        let skipped = self.skipped.iter().filter(|(id, _)| *id == group).map(|(_, index)| *index).collect();
+        catch_unwind(AssertUnwindSafe(|| (self.new)(skipped)))
             .unwrap_or(Err(StoreError::Misuse("the function that creates the application has panicked")))
     }
 }

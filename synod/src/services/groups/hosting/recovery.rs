@@ -79,7 +79,7 @@ pub(super) fn recover_replica(
     kinds: &Kinds,
 ) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
-    let (mut application, _) = find(kinds, &record.definition.kind)?.create()?;
+    let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
     let (last, next) = (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()));
     if next <= last.index {
         return Err(StartError::Clock { next, last: last.index });

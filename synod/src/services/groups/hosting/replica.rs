@@ -198,7 +198,7 @@ impl Factory {
             reporter: Reporter::new(key, Arc::clone(&self.inventory)),
             stored: Arc::clone(&stored),
         };
-        let ((application, feed), routes) = (kind.create()?, port.routes());
+        let ((application, feed), routes) = (kind.create(key.group())?, port.routes());
         let (handle, driver) =
             synod_node::start(Host::new(machine, log, LogIndex::ZERO), port, application, self.driver);
         let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);

@@ -1,30 +1,48 @@
 //! Answers the requests to one group, or says which node can.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use metrics::counter;
-use synod_node::{Consistency, ProposeError, ReadError};
-use synod_service::WatchError;
-use synod_service::internal::{DISK_FULL, owned_request};
+use metrics::{counter, gauge};
+use synod_node::{Consistency, Handle};
+use synod_service::internal::DISK_FULL;
 use synod_transport::ids::NodeId;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::host::{Host, reply};
 use super::replica::Replica;
 use crate::net::rpc::{Request, Response};
+use crate::replica::erased::AnyService;
+use crate::replica::metrics::names::GROUPS_DIVERGED;
+use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve};
 use crate::services::groups::catalog::{Assignment, Key};
 
 /// What a request in progress costs besides its bytes.
 const REQUEST_BYTES: usize = 1024;
 /// Which part of the node's limit one group gets.
 const SHARES: usize = 8;
-/// How long a watch waits for a change before it gets an empty batch.
-const LONG_POLL: Duration = Duration::from_secs(1);
-/// After this many election timeouts without contact to a quorum, watches move on.
-const CUT_OFF_TIMEOUTS: u32 = 4;
+/// After a change, one check computes checksums, and the next one compares them.
+const CHECKS: u8 = 2;
+
+/// A replica on its node.
+pub(super) struct Hosted<'a>(pub(super) &'a Host, pub(super) &'a Replica);
+
+impl Serve for Hosted<'_> {
+    fn handle(&self) -> &Handle<AnyService> {
+        &self.1.handle
+    }
+
+    fn redirect(&self, leader: Option<NodeId>) -> Response {
+        let node = self.0.catalog.read(|catalog| {
+            let member = u16::try_from(leader?.get()).ok()?;
+            catalog.node_of(catalog.groups.get(&self.1.key.group())?.replica(member)?)
+        });
+        self.0.redirect(node, "the group has no leader at the moment")
+    }
+}
 
 impl Host {
     pub(super) async fn request(&self, group: u64, request: Request) -> Response {
@@ -39,7 +57,10 @@ impl Host {
             Request::Query(query) => self.query(&replica, Consistency::Linearizable, query).await,
             Request::Stale(query) => self.query(&replica, Consistency::Stale, query).await,
             // Boxed, so that this future stays small.
-            Request::Watch { after } => Ok(Box::pin(self.watch(&replica, after)).await),
+            Request::Watch { after } => {
+                let recent = Consistency::Recent(self.election_timeout * CUT_OFF_TIMEOUTS);
+                Ok(Box::pin(Hosted(self, &replica).watch(&replica.feed, after, Some(recent))).await)
+            }
             Request::Status => Box::pin(self.confirm_leader(&replica)).await,
             _ => Err(Response::Refused("only the default group takes this request".to_owned())),
         };
@@ -51,7 +72,7 @@ impl Host {
         &self,
         replica: &Replica,
         owner: Option<String>,
-        mut request: Bytes,
+        request: Bytes,
     ) -> Result<Response, Response> {
         // A replica that can't read an entry stops.
         (replica.kind.app.validate)(&request)
@@ -59,17 +80,8 @@ impl Host {
         if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
             return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
         }
-        if let Some(owner) = owner {
-            let too_long = || Response::Refused("the name in the certificate is too long".to_owned());
-            request = owned_request(&owner, &request).ok_or_else(too_long)?;
-        }
         let _admitted = self.admit(replica, request.len())?;
-        replica.handle.propose(request).await.map(Response::Done).map_err(|error| match error {
-            ProposeError::NotLeader { leader } => self.to_leader(replica.key, leader),
-            ProposeError::Busy | ProposeError::Stopped => Response::NotDone(error.to_string()),
-            ProposeError::TooLarge { .. } => Response::Refused(error.to_string()),
-            error => Response::InDoubt(error.to_string()),
-        })
+        Ok(Hosted(self, replica).call(owner, request).await)
     }
 
     async fn query(
@@ -79,46 +91,44 @@ impl Host {
         query: Bytes,
     ) -> Result<Response, Response> {
         let _admitted = self.admit(replica, query.len())?;
-        replica
-            .handle
-            .query(consistency, query)
-            .await
-            .map(Response::Done)
-            .map_err(|it| self.unread(replica, it))
-    }
-
-    async fn watch(&self, replica: &Replica, after: u64) -> Response {
-        let waited = timeout(LONG_POLL, replica.feed.wait(after)).await;
-        if waited.is_err() {
-            let recent = Consistency::Recent(self.election_timeout * CUT_OFF_TIMEOUTS);
-            if let Err(error) = replica.handle.read(recent, |_| ()).await {
-                return Response::NotDone(error.to_string());
-            }
-        }
-        match waited.unwrap_or(Ok(())).and_then(|()| replica.feed.batch(after)) {
-            Ok(batch) => Response::Done(batch),
-            Err(WatchError::Missed(through)) => Response::Missed(through),
-            Err(error) => Response::NotDone(error.to_string()),
-        }
+        Ok(Hosted(self, replica).query(consistency, query).await)
     }
 
     async fn confirm_leader(&self, replica: &Replica) -> Result<Response, Response> {
-        replica
-            .handle
-            .read(Consistency::Linearizable, |_| ())
-            .await
-            .map_err(|it| self.unread(replica, it))?;
+        let hosted = Hosted(self, replica);
+        replica.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|it| hosted.unread(it))?;
         Ok(match replica.leads() {
             true => reply(Ok(self.place.id.get())),
-            false => self.to_leader(replica.key, replica.handle.status().leader),
+            false => hosted.redirect(replica.handle.status().leader),
         })
     }
 
-    pub(super) fn unread(&self, replica: &Replica, error: ReadError) -> Response {
-        match error {
-            ReadError::NotLeader { leader } => self.to_leader(replica.key, leader),
-            error @ ReadError::Service(_) => Response::Refused(error.to_string()),
-            error => Response::NotDone(error.to_string()),
+    /// Lets the groups whose states have changed compare them, one after the other. Idle groups sleep on.
+    pub(super) async fn compare_states(self: Arc<Self>, every: Duration) {
+        // For each replica: its applied index unless it changes again, the checks that remain, and whether it has diverged.
+        let mut known = BTreeMap::<Key, (u64, u8, bool)>::new();
+        loop {
+            sleep(every).await;
+            known.retain(|key, _| self.replicas().contains_key(key));
+            let keys: Vec<_> = self.replicas().keys().copied().collect();
+            for key in keys {
+                let Some(replica) = self.replicas().get(&key).cloned() else { continue };
+                let (expected, checks, has_diverged) = known.entry(key).or_default();
+                let applied = replica.handle.status().applied_index.get();
+                *checks = if applied == *expected { checks.saturating_sub(1) } else { CHECKS };
+                if *checks == 0 {
+                    continue;
+                }
+                *expected = applied + u64::from(replica.leads());
+                // A group whose application hangs must not keep the others from their turn.
+                let (hosted, limit) = (Hosted(&self, &replica), self.election_timeout * CUT_OFF_TIMEOUTS);
+                if let Ok(Some(diverged)) = timeout(limit, hosted.compare_states(replica.kind.app)).await {
+                    tracing::error!(node = %self.place.id, group = key.group(), "{diverged}");
+                    *has_diverged = true;
+                }
+            }
+            let diverged = known.values().filter(|(.., has_diverged)| *has_diverged).count();
+            gauge!(GROUPS_DIVERGED, "node" => self.place.id.get().to_string()).set(diverged as f64);
         }
     }
 
@@ -129,14 +139,6 @@ impl Host {
             Some(kind) => format!("{why}; the group has the kind {kind:?}"),
             None => why,
         })
-    }
-
-    fn to_leader(&self, own: Key, leader: Option<NodeId>) -> Response {
-        let node = self.catalog.read(|catalog| {
-            let member = u16::try_from(leader?.get()).ok()?;
-            catalog.node_of(catalog.groups.get(&own.group())?.replica(member)?)
-        });
-        self.redirect(node, "the group has no leader at the moment")
     }
 
     /// This node has no replica that can answer.

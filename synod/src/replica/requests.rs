@@ -1,0 +1,85 @@
+//! How a replica of any group answers calls, queries and watches. Groups differ only in how they name their leader's node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_node::{Consistency, Handle, ProposeError, ReadError};
+use synod_service::internal::{Feed, owned_request};
+use synod_service::{Diverged, WatchError};
+use synod_transport::ids::NodeId;
+
+use super::erased::{AnyService, AppType};
+use crate::net::rpc::Response;
+
+/// How long a watch waits for a change before it gets an empty batch.
+const LONG_POLL: Duration = Duration::from_secs(1);
+/// After this many election timeouts without contact to a quorum, watches fail. An election usually takes less than two.
+pub(crate) const CUT_OFF_TIMEOUTS: u32 = 4;
+
+/// A running replica.
+pub(crate) trait Serve: Sync {
+    fn handle(&self) -> &Handle<AnyService>;
+
+    /// The response that sends a client to this member, or says that there is no leader.
+    fn redirect(&self, leader: Option<NodeId>) -> Response;
+
+    /// A client's request must be [validated](AppType::validate) first.
+    async fn propose(&self, request: Bytes) -> Response {
+        match self.handle().propose(request).await {
+            Ok(reply) => Response::Done(reply),
+            Err(ProposeError::NotLeader { leader }) => self.redirect(leader),
+            Err(error @ (ProposeError::Busy | ProposeError::Stopped)) => Response::NotDone(error.to_string()),
+            Err(error @ ProposeError::TooLarge { .. }) => Response::Refused(error.to_string()),
+            Err(error) => Response::InDoubt(error.to_string()),
+        }
+    }
+
+    /// Proposes a request of the session that belongs to the name in a client's certificate, if there is one.
+    async fn call(&self, owner: Option<String>, request: Bytes) -> Response {
+        match owner.map_or_else(|| Some(request.clone()), |owner| owned_request(&owner, &request)) {
+            Some(request) => self.propose(request).await,
+            None => Response::Refused("the name in the certificate is too long".to_owned()),
+        }
+    }
+
+    async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
+        self.handle().query(consistency, query).await.map_or_else(|error| self.unread(error), Response::Done)
+    }
+
+    /// The response after a read has failed.
+    fn unread(&self, error: ReadError) -> Response {
+        match error {
+            ReadError::NotLeader { leader } => self.redirect(leader),
+            error @ ReadError::Service(_) => Response::Refused(error.to_string()),
+            error => Response::NotDone(error.to_string()),
+        }
+    }
+
+    /// Waits for the changes after an entry. An empty batch needs `confirmed`, unless a task tells the feed when it is cut off.
+    async fn watch(&self, feed: &Feed, after: u64, confirmed: Option<Consistency>) -> Response {
+        let waited = tokio::time::timeout(LONG_POLL, feed.wait(after)).await;
+        if let Some(consistency) = confirmed.filter(|_| waited.is_err()) {
+            if let Err(error) = self.handle().read(consistency, |_| ()).await {
+                return Response::NotDone(error.to_string());
+            }
+        }
+        match waited.unwrap_or(Ok(())).and_then(|()| feed.batch(after)) {
+            Ok(batch) => Response::Done(batch),
+            Err(WatchError::Missed(through)) => Response::Missed(through),
+            Err(error) => Response::NotDone(error.to_string()),
+        }
+    }
+
+    /// Returns whether this replica was found to differ from a leader. A leader also lets all replicas compare their last checksums, and
+    /// compute new ones.
+    async fn compare_states(&self, app: AppType) -> Option<Diverged> {
+        let state = move |service: &AnyService| (app.replica)(service).map(|it| (it.check(), it.diverged()));
+        let (check, diverged) = self.handle().read(Consistency::Stale, state).await.ok()??;
+        let status = self.handle().status();
+        if status.leader == Some(status.id) {
+            // If this fails, a later one will do.
+            self.propose(check).await;
+        }
+        diverged
+    }
+}

@@ -1,0 +1,96 @@
+//! Applications that panic or aren't deterministic.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use metrics_exporter_prometheus::PrometheusBuilder;
+use serde::{Deserialize, Serialize};
+use synod::groups::GroupSpec;
+use synod::testing::Cluster;
+use synod::{App, Node};
+
+use super::{builder, create, eventually};
+use crate::compose::{List, PROTOCOLS, quick};
+
+/// The index of the entry on which [`Fragile`] has panicked.
+static POISON: AtomicU64 = AtomicU64::new(0);
+
+/// Counts commands, and panics on `true`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Fragile(u64);
+
+impl App for Fragile {
+    type Command = bool;
+    type Reply = u64;
+
+    fn apply(&mut self, panics: bool, index: u64) -> u64 {
+        POISON.fetch_max(index * u64::from(panics), Relaxed);
+        assert!(!panics, "the test wants this panic");
+        self.0 += 1;
+        self.0
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_skips_the_command_on_which_it_panics() {
+    for &protocol in PROTOCOLS {
+        let skipped = Arc::new(Mutex::new((0, 0)));
+        let told = Arc::clone(&skipped);
+        let build = move |storage| {
+            let (group, index) = *told.lock().unwrap();
+            Node::builder(storage, List::default())
+                .skip_in_group(group, index)
+                .group_kind("fragile", Fragile::default)
+        };
+        let mut cluster = Cluster::start_with(3, build).await.unwrap();
+        let (groups, spec) = (cluster.remote().groups(), GroupSpec::new("fragile").protocol(protocol));
+        let id = groups.create("broken", spec.clone()).await.unwrap().id;
+        groups.create("healthy", spec).await.unwrap();
+        let broken = groups.open::<Fragile>("broken").await.unwrap();
+        let healthy = groups.open::<Fragile>("healthy").await.unwrap();
+        for count in 1..=10 {
+            assert_eq!(healthy.call(&false).await, Ok(count));
+        }
+        assert_eq!(broken.call(&false).await, Ok(1));
+        broken.call(&true).await.unwrap_err();
+
+        *skipped.lock().unwrap() = (id, POISON.swap(0, Relaxed));
+        for at in 0..3 {
+            cluster.restart(at).await.unwrap();
+        }
+        assert_eq!(broken.call(&false).await, Ok(2));
+        assert_eq!(healthy.call(&false).await, Ok(11), "another group executes its entry with that index");
+    }
+}
+
+/// Checksums are computed on threads, so time isn't paused.
+#[tokio::test]
+async fn the_replicas_of_a_group_compare_their_states() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let (_installed, starts) = (metrics::set_default_local_recorder(&recorder), AtomicU64::new(0));
+    let build = move |storage| {
+        let own = starts.fetch_add(1, Relaxed);
+        let node = builder(storage).options(quick).options(|it| it.compare_every = Duration::from_millis(50));
+        node.group_kind("random", move || List(vec![own]))
+    };
+    let cluster = Cluster::start_with(3, build).await.unwrap();
+    let groups = cluster.remote().groups();
+    let mut clients = create(&groups, 2).await;
+    for &protocol in PROTOCOLS {
+        let name = protocol.to_string();
+        groups.create(&name, GroupSpec::new("random").protocol(protocol)).await.unwrap();
+        clients.push(groups.open(&name).await.unwrap());
+    }
+    eventually(async || {
+        for client in &clients {
+            client.call(&0).await.unwrap();
+        }
+        let text = recorder.handle().render();
+        let gauges = text.lines().filter(|line| line.starts_with("synod_group_replicas_diverged"));
+        // The followers of two groups, and their leaders too once others have led.
+        (4..=6)
+            .contains(&gauges.map(|it| it.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()).sum::<u64>())
+    })
+    .await;
+}
