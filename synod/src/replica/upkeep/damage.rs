@@ -95,7 +95,8 @@ pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
             pause = REPAIR_PAUSE;
         }
         // A snapshot store keeps its file itself.
-        for damage in in_logs.iter().filter(is_new).cloned() {
+        for damage in in_logs.iter().filter(is_new) {
+            let damage = damage.clone();
             upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
         }
         if known.is_empty() {
