@@ -159,7 +159,11 @@ impl<'a> Search<'a> {
         if self.rounds % ROUNDS_PER_CONNECTION == 0 {
             self.probes.iter_mut().for_each(|probe| probe.connection = None);
         }
-        let request = Request::Describe { store: self.store, name: self.launch.name.clone(), is_confirming };
+        // Members would conclude that a node has no name if it asked them before it has found that in the list.
+        let request = match self.launch.name.clone() {
+            None if !is_confirming => Request::DESCRIBE,
+            name => Request::Describe { store: self.store, name, is_confirming },
+        };
         self.answers = join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))).await;
     }
 

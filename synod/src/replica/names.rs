@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use synod_membership::configuration::{Configuration, StoreId};
+use synod_membership::configuration::{Configuration, Member, StoreId};
 use synod_tcp::{Peers, parse_address};
 use synod_transport::ids::NodeId;
 use tokio::sync::watch;
@@ -58,16 +58,22 @@ impl Names {
         }
     }
 
-    /// Older members on the same host and port. That node must have lost their data, because it has joined again. A member with a name may have
-    /// left its IP address to another one, so only the name counts then.
+    /// Whether a member or a peer has said what this node advertises.
+    pub(super) fn knows(&self, store: StoreId) -> bool {
+        self.book.borrow().contains_key(&store.0)
+    }
+
+    /// Older members that have advertised the same `host:port`. That node must have lost their data, because it has joined again.
+    ///
+    /// The address of a member with a name identifies nothing: it may have passed to another host, or be 127.0.1.1 on all of them. So an
+    /// address counts only if the member is known to have no name, or if the cluster uses no names at all.
     pub(crate) fn predecessors(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
         let Some(own) = members.get(id) else { return Vec::new() };
-        let older = members.iter().filter(|(other, _)| *other < id);
-        older
-            .filter(|(_, it)| {
-                self.of(it.store).map_or(it.address == own.address, |name| Some(name) == self.of(own.store))
-            })
-            .map(|(other, _)| other)
-            .collect()
+        let uses_names = members.iter().any(|(_, member)| self.of(member.store).is_some());
+        let is_same = |it: &Member| match self.of(it.store) {
+            Some(name) => Some(name) == self.of(own.store),
+            None => it.address == own.address && (self.knows(it.store) || !uses_names),
+        };
+        members.iter().filter(|(other, it)| *other < id && is_same(it)).map(|(other, _)| other).collect()
     }
 }

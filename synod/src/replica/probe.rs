@@ -25,9 +25,14 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const SKEW: &str = "synod_peer_clock_skew_seconds";
 const UP: &str = "synod_peer_up";
 
-/// Exchanges names with all members. A node that has just joined knows none, and uses its seeds.
+/// Exchanges names with all members. A node that has just joined lacks their names, and their addresses may not lead to them. So it also
+/// asks its seeds, and the members that those have named.
 pub(crate) async fn round(group: &Group, router: &Router) {
-    let targets = Some(group.others()).filter(|others| !others.is_empty()).unwrap_or_else(|| router.all());
+    let mut targets = group.others();
+    if targets.is_empty() || group.members().iter().any(|(_, it)| !group.changes.names.knows(it.store)) {
+        let further: Vec<_> = router.all().into_iter().filter(|it| !targets.contains(it)).collect();
+        targets.extend(further);
+    }
     let request = Request::Describe {
         store: group.store.0,
         name: group.changes.names.of(group.store),

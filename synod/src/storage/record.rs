@@ -138,7 +138,8 @@ impl Record {
     }
 
     pub(crate) fn set_names(&mut self, mut names: Book) -> Result<(), StoreError> {
-        names.retain(|_, name| name.is_some());
+        // That another member has no name must outlast a restart, because only then does its address identify it.
+        names.retain(|store, name| name.is_some() || *store != self.identity.store);
         self.set(NAMES, Some(&names).filter(|names| !names.is_empty()))
     }
 

@@ -3,90 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use synod::service::Format;
 use synod::testing::MemoryNetwork;
-use synod::{Consistency, MemoryStorage, NodeBuilder, Protocol, Remote, Start, StartError};
-use tokio::task::JoinHandle;
+use synod::{Consistency, MemoryStorage, Protocol, Remote, Start};
 use tokio::time::timeout;
 
-use super::{Sum, SumNode, Total, assert_says, builder, soon};
-
-const PEERS: [&str; 1] = ["db-0:7000, db-1:7000 DB-2:7000"];
-
-struct Host {
-    name: String,
-    ip: IpAddr,
-    network: MemoryNetwork,
-    storage: MemoryStorage,
-}
-
-type Starting = JoinHandle<Result<SumNode, StartError>>;
-
-impl Host {
-    fn builder(&self) -> NodeBuilder<Sum> {
-        self.network.set_records(&self.name, [self.ip]);
-        builder(&self.storage).network(self.network.clone()).listen(SocketAddr::new(self.ip, 7000)).options(
-            |options| {
-                options.plaintext = synod::Plaintext::AcceptTheRisk;
-            },
-        )
-    }
-
-    fn bootstrap(&self) -> Starting {
-        tokio::spawn(self.builder().bootstrap(PEERS))
-    }
-
-    fn crash(&mut self) {
-        self.network.crash();
-        self.storage.crash();
-    }
-
-    fn wipe(&mut self) {
-        self.crash();
-        self.storage = MemoryStorage::new();
-    }
-}
-
-fn hosts(count: u8) -> Vec<Host> {
-    let network = MemoryNetwork::seeded(1);
-    network.set_latency(Duration::from_millis(2));
-    let host = |at| Host {
-        name: format!("db-{at}"),
-        ip: ip(at),
-        network: network.host(),
-        storage: MemoryStorage::new(),
-    };
-    (0..count).map(host).collect()
-}
-
-fn ip(number: u8) -> IpAddr {
-    Ipv4Addr::new(10, 0, 0, number + 1).into()
-}
-
-async fn running(starting: impl IntoIterator<Item = Starting>) -> Vec<SumNode> {
-    soon(join_all(starting)).await.into_iter().map(|started| started.unwrap().unwrap()).collect()
-}
-
-/// None of them starts or fails within half a minute.
-async fn assert_waiting(starting: &mut [Starting]) {
-    for start in starting {
-        assert!(timeout(Duration::from_secs(30), start).await.is_err());
-    }
-}
-
-/// The name of each member, in order, and whether it votes.
-async fn members(node: &SumNode) -> Vec<(String, bool)> {
-    let overview = node.admin().overview().await.unwrap();
-    let mut members: Vec<_> =
-        overview.members.iter().map(|it| (it.name().unwrap_or("none").to_owned(), it.votes)).collect();
-    members.sort();
-    members
-}
-
-fn voters(count: usize) -> Vec<(String, bool)> {
-    (0..count).map(|at| (format!("db-{at}:7000"), true)).collect()
-}
+use super::hosts::{Host, PEERS, Starting, assert_waiting, hosts, ip, members, running, voters};
+use super::{Sum, Total, assert_says, builder, soon};
 
 #[tokio::test(start_paused = true)]
 async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {

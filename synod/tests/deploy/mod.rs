@@ -2,6 +2,8 @@
 
 mod addresses;
 mod bootstrap;
+mod hosts;
+mod identity;
 mod limits;
 #[cfg(target_os = "linux")]
 mod memory;
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 use synod::{MemoryStorage, Node, NodeBuilder};
 
-use crate::support::{Padding, Sum, SumNode, Total, soon};
+use crate::support::{Padding, Sum, SumNode, Total, pass, soon};
 
 fn builder(storage: &MemoryStorage) -> NodeBuilder<Sum> {
     Node::builder(storage.clone(), Sum::default()).listen("127.0.0.1:0")

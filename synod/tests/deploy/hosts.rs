@@ -1,0 +1,96 @@
+//! Hosts with names, on a network in memory.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod::testing::MemoryNetwork;
+use synod::{MemoryStorage, NodeBuilder, Protocol, StartError};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::{Sum, SumNode, builder, soon};
+
+pub(super) const PEERS: [&str; 1] = ["db-0:7000, db-1:7000 DB-2:7000"];
+pub(super) const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
+
+pub(super) struct Host {
+    pub(super) name: String,
+    pub(super) ip: IpAddr,
+    pub(super) network: MemoryNetwork,
+    pub(super) storage: MemoryStorage,
+    protocol: Protocol,
+}
+
+pub(super) type Starting = JoinHandle<Result<SumNode, StartError>>;
+
+impl Host {
+    pub(super) fn builder(&self) -> NodeBuilder<Sum> {
+        self.network.set_records(&self.name, [self.ip]);
+        builder(&self.storage).network(self.network.clone()).listen(SocketAddr::new(self.ip, 7000)).options(
+            |options| {
+                options.plaintext = synod::Plaintext::AcceptTheRisk;
+                options.protocol = self.protocol;
+            },
+        )
+    }
+
+    pub(super) fn bootstrap(&self) -> Starting {
+        tokio::spawn(self.builder().bootstrap(PEERS))
+    }
+
+    pub(super) fn crash(&mut self) {
+        self.network.crash();
+        self.storage.crash();
+    }
+
+    pub(super) fn wipe(&mut self) {
+        self.crash();
+        self.storage = MemoryStorage::new();
+    }
+}
+
+pub(super) fn hosts(count: u8) -> Vec<Host> {
+    hosts_with(Protocol::Raft, count)
+}
+
+pub(super) fn hosts_with(protocol: Protocol, count: u8) -> Vec<Host> {
+    let network = MemoryNetwork::seeded(1);
+    network.set_latency(Duration::from_millis(2));
+    let host = |at| Host {
+        name: format!("db-{at}"),
+        ip: ip(at),
+        network: network.host(),
+        storage: MemoryStorage::new(),
+        protocol,
+    };
+    (0..count).map(host).collect()
+}
+
+pub(super) fn ip(number: u8) -> IpAddr {
+    Ipv4Addr::new(10, 0, 0, number + 1).into()
+}
+
+pub(super) async fn running(starting: impl IntoIterator<Item = Starting>) -> Vec<SumNode> {
+    soon(join_all(starting)).await.into_iter().map(|started| started.unwrap().unwrap()).collect()
+}
+
+/// None of them starts or fails within half a minute.
+pub(super) async fn assert_waiting(starting: &mut [Starting]) {
+    for start in starting {
+        assert!(timeout(Duration::from_secs(30), start).await.is_err());
+    }
+}
+
+/// The name of each member, in order, and whether it votes.
+pub(super) async fn members(node: &SumNode) -> Vec<(String, bool)> {
+    let overview = node.admin().overview().await.unwrap();
+    let mut members: Vec<_> =
+        overview.members.iter().map(|it| (it.name().unwrap_or("none").to_owned(), it.votes)).collect();
+    members.sort();
+    members
+}
+
+pub(super) fn voters(count: usize) -> Vec<(String, bool)> {
+    (0..count).map(|at| (format!("db-{at}:7000"), true)).collect()
+}
