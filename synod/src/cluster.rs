@@ -10,6 +10,7 @@ mod joining;
 mod lobby;
 pub(crate) mod readiness;
 pub(crate) mod repair;
+mod rivals;
 pub(crate) mod running;
 mod serve;
 pub(crate) mod spec;

@@ -148,7 +148,7 @@ impl<A: App> NodeBuilder<A> {
     ///
     /// - The peers create a cluster once **all** of them run and have no data, in any order. All of them vote.
     /// - An empty node joins instead if a peer belongs to a cluster. It replaces its former self if it has lost its disk.
-    /// - A node with data just restarts.
+    /// - A node with data just restarts. A restored or recovered one first makes sure that no peer runs another cluster.
     ///
     /// # Errors
     /// See [`StartError`]. While a peer is missing, this waits and logs why.

@@ -108,6 +108,12 @@ pub enum StartError {
         "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
     )]
     Copy(SocketAddr),
+    /// This node would be the only member of its cluster, but the peer with this `host:port` runs another cluster or is about to. For example,
+    /// a backup was restored on several hosts, or the old cluster still runs. Nothing was changed.
+    #[error(
+        "this node would be a cluster on its own, but its peer {0} belongs to another cluster; to join that one, empty this node's data directory; to keep this node's data instead, stop the nodes of that cluster and empty theirs"
+    )]
+    OtherCluster(String),
 }
 
 /// Shows the message, because `main` prints an error in this way if it returns one.

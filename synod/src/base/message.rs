@@ -165,6 +165,18 @@ pub(crate) struct Description {
     /// Whether its disk is full. Earlier releases don't say.
     #[serde(default)]
     pub(crate) is_full: bool,
+    /// Set while it is about to start as the only member of its cluster.
+    #[serde(default)]
+    pub(crate) contender: Option<Contender>,
+}
+
+/// A node that is about to start as the only member of its cluster. If several meet, the least one goes on.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) enum Contender {
+    /// It may have taken writes.
+    Restarting,
+    /// It hasn't run since it was restored or recovered.
+    Restored,
 }
 
 /// How far a node is; see `synod/spec/Bootstrap.tla`.

@@ -5,18 +5,17 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_service::Format;
-use synod_tcp::{Network, parse_address, split_addresses};
+use synod_tcp::{parse_address, split_addresses};
 use tokio::time::{Instant, sleep};
 
 use super::lobby::Lobby;
 use crate::address::resolve_all;
 use crate::base::error::StartError;
-use crate::net::rpc::{Charter, Connection, Description, Request, Response, Stage, Target};
+use crate::net::rpc::{Charter, Description, Probe, Request, Stage, Target};
 use crate::replica::launch::Launch;
 
 /// A configuration has room for this many members.
@@ -157,7 +156,7 @@ impl<'a> Search<'a> {
         self.lobby.begin_round();
         self.rounds += 1;
         if self.rounds % ROUNDS_PER_CONNECTION == 0 {
-            self.probes.iter_mut().for_each(|probe| probe.connection = None);
+            self.probes.iter_mut().for_each(Probe::disconnect);
         }
         // Members would conclude that a node has no name if it asked them before it has found that in the list.
         let request = match self.launch.name.clone() {
@@ -309,25 +308,3 @@ impl<'a> Search<'a> {
 }
 
 type Founder = (u64, SocketAddr, Option<String>);
-
-/// A connection to a peer, whatever its cluster.
-struct Probe {
-    network: Arc<dyn Network>,
-    target: Target,
-    connection: Option<Connection>,
-}
-
-impl Probe {
-    fn new(network: &Arc<dyn Network>, target: Target) -> Self {
-        Self { network: Arc::clone(network), target, connection: None }
-    }
-
-    async fn ask(&mut self, request: Request) -> Result<Description, String> {
-        self.connection.take_if(|connection| connection.is_closed());
-        let open = || Connection::open(Arc::clone(&self.network), self.target.clone(), |_, _| Ok(()), |_| ());
-        match self.connection.get_or_insert_with(open).request(request).await.map_err(|unsent| unsent.why)? {
-            Response::Description(description) => Ok(*description),
-            response => Err(format!("{}: {response}", self.target)),
-        }
-    }
-}

@@ -6,6 +6,7 @@ use synod_transport::ids::{ClusterId, NodeId};
 use super::bootstrap::{Decision, Search};
 use super::joining::Joiner;
 use super::lobby::Lobby;
+use super::rivals::Rivals;
 use crate::base::error::StartError;
 use crate::replica::launch::Launch;
 use crate::replica::peers::StoredPeers;
@@ -83,13 +84,18 @@ pub(super) async fn enter(
             .await?;
     }
     let peers = match entry {
-        Entry::Start(start) => return begin(launch, directory, start, stored?).await,
+        Entry::Start(start) => {
+            let seeds = if let Start::Join(seeds) = &start { seeds.clone() } else { Vec::new() };
+            let directory = exclude_rivals(launch, &lobby, directory, None, seeds).await?;
+            return begin(launch, directory, start, stored?).await;
+        }
         Entry::Bootstrap(peers) => peers,
     };
     let (stored, store) = (stored?, directory.record.store().0);
     let search = Search::new(launch, &lobby, store, &peers)?;
     if directory.record.place.is_some() || stored.is_some() {
         search.relocate(names?.remove(&store).flatten()).await?;
+        let directory = exclude_rivals(launch, &lobby, directory, Some(peers.clone()), Vec::new()).await?;
         let start = if stored.is_some() { Start::Join(peers.clone()) } else { Start::Existing };
         let (directory, plan, joiner) = begin(launch, directory, start, stored).await?;
         return Ok((directory, Plan { seeds: peers, ..plan }, joiner));
@@ -109,6 +115,22 @@ pub(super) async fn enter(
         launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
     let plan = Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true, former: Vec::new() };
     Ok((directory, plan, None))
+}
+
+/// Fails if the node is the only member of its cluster, and a peer runs another one.
+async fn exclude_rivals(
+    launch: &Launch,
+    lobby: &Lobby,
+    mut directory: Directory,
+    list: Option<Vec<String>>,
+    seeds: Vec<String>,
+) -> Result<Directory, StartError> {
+    let read = move || Rivals::of(&mut directory, list, seeds).map(|rivals| (directory, rivals));
+    let (directory, rivals) = launch.environment.blocking(read).await?;
+    if let Some(rivals) = rivals {
+        rivals.exclude(launch, lobby).await?;
+    }
+    Ok(directory)
 }
 
 /// Creates or joins a cluster, unless that has happened.

@@ -56,14 +56,13 @@ impl Joiner {
         let request = Request::Join { store: directory.record.store().0, address };
         let response = if directory.record.place.is_some() {
             // It may have been promoted already, and then there may be no leader until it runs.
-            let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request)).await else {
+            let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request, || false)).await else {
                 return Ok(directory);
             };
             response?
         } else {
             // Nothing is stored before a cluster has answered, so that a wrong address has no consequences.
-            self.insist(&Request::Status).await?;
-            self.cluster.cluster().map_or(Ok(()), |cluster| mark.check(cluster))?;
+            self.find(mark).await?;
             let joining = self.joining.clone();
             let prepare = move || {
                 directory.prepare_join()?;
@@ -71,7 +70,13 @@ impl Joiner {
                 Ok::<_, StartError>(directory)
             };
             directory = environment.blocking(prepare).await?;
-            self.insist(&request).await?
+            // Until the node has an id, it belongs to no cluster. So it follows its seeds into a recovered or restored one.
+            loop {
+                match self.insist(&request, || self.cluster.forget_outdated_cluster()).await? {
+                    response if response.is_temporary() => self.find(mark).await?,
+                    response => break response,
+                }
+            }
         };
         let Response::Joined { cluster, id } = response else {
             return Err(StartError::Refused(format!("unexpected response: {response}")));
@@ -94,7 +99,15 @@ impl Joiner {
         }
     }
 
-    async fn insist(&self, request: &Request) -> Result<Response, StartError> {
+    /// Waits until a cluster answers, and checks its protocol.
+    async fn find(&self, mark: Mark) -> Result<(), StartError> {
+        while self.insist(&Request::Status, || self.cluster.forget_outdated_cluster()).await?.is_temporary() {
+        }
+        self.cluster.cluster().map_or(Ok(()), |cluster| mark.check(cluster))
+    }
+
+    /// Repeats a request until its response is final, or `gives_up` returns true.
+    async fn insist(&self, request: &Request, gives_up: impl Fn() -> bool) -> Result<Response, StartError> {
         let (mut retry, mut warned) = (Retry::forever(), Vec::new());
         loop {
             match self.cluster.request(request.clone()).await {
@@ -103,7 +116,7 @@ impl Joiner {
                 }
                 // It was removed while it moved, and will get a new id.
                 Response::Removed(_) => {}
-                response if !response.is_temporary() => return Ok(response),
+                response if !response.is_temporary() || gives_up() => return Ok(response),
                 response if warned.len() < 16 && !warned.contains(&response) => {
                     tracing::warn!("can't join the cluster yet: {response}");
                     warned.push(response);

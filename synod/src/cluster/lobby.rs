@@ -8,7 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::base::environment::wall_time;
 use crate::net::endpoint::Ports;
-use crate::net::rpc::{Description, Request, Response, Rpc, Server, Stage, serve};
+use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, Stage, serve};
 use crate::services::permissions::authorize;
 use crate::storage::record::Book;
 
@@ -28,11 +28,12 @@ struct State {
     name: Option<String>,
     /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
     is_outdated: bool,
+    contender: Option<Contender>,
 }
 
 impl Lobby {
     pub(crate) fn open(ports: &Ports, store: u64) -> Self {
-        let state = State { stage: Stage::Starting, name: None, is_outdated: false };
+        let state = State { stage: Stage::Starting, name: None, is_outdated: false, contender: None };
         let answers = Arc::new(Answers { store, state: Mutex::new(state) });
         let server = Server {
             handler: answers.clone(),
@@ -49,6 +50,11 @@ impl Lobby {
     pub(crate) fn confirm(&self, stage: Stage, name: Option<String>) {
         let mut state = self.answers.lock();
         (state.stage, state.name) = (stage, name);
+    }
+
+    /// From now on, tells peers that this node is about to start a cluster on its own.
+    pub(super) fn contend(&self, contender: Contender) {
+        self.answers.lock().contender = Some(contender);
     }
 
     pub(super) fn begin_round(&self) {
@@ -90,6 +96,7 @@ impl Rpc for Answers {
             time: wall_time(),
             stage,
             is_full: false,
+            contender: state.contender,
         }))
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod compat;
 mod connection;
 pub(crate) mod dial;
 pub(crate) mod known;
+mod probe;
 mod router;
 mod server;
 pub(crate) mod wire;
@@ -22,11 +23,11 @@ use synod_transport::time::Instant;
 use super::security::Caller;
 use crate::base::environment::Environment;
 pub(crate) use crate::base::message::{
-    Charter, Description, MemberStatus, NodeStatus, Overview, Refusal, Request, Response, Stage,
+    Charter, Contender, Description, MemberStatus, NodeStatus, Overview, Refusal, Request, Response, Stage,
 };
 use crate::base::retry::Retry;
-pub(crate) use connection::Connection;
 pub(crate) use dial::Target;
+pub(crate) use probe::Probe;
 pub(crate) use router::Router;
 pub(crate) use server::{Clients, Roster, Server, refuse, serve};
 

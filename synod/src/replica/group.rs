@@ -154,6 +154,7 @@ impl Group {
             time: wall_time(),
             stage,
             is_full: self.space.is_full(self.store.0),
+            contender: None,
         }))
     }
 

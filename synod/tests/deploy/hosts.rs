@@ -9,9 +9,11 @@ use synod::{MemoryStorage, NodeBuilder, Protocol, StartError};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::{Sum, SumNode, builder, soon};
+use super::{Sum, SumNode, assert_says, builder, pass, soon};
 
 pub(super) const PEERS: [&str; 1] = ["db-0:7000, db-1:7000 DB-2:7000"];
+/// The list of a single node.
+pub(super) const FIRST: [&str; 1] = ["db-0:7000"];
 pub(super) const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
 
 pub(super) struct Host {
@@ -93,4 +95,18 @@ pub(super) async fn members(node: &SumNode) -> Vec<(String, bool)> {
 
 pub(super) fn voters(count: usize) -> Vec<(String, bool)> {
     (0..count).map(|at| (format!("db-{at}:7000"), true)).collect()
+}
+
+#[track_caller]
+pub(super) fn assert_refused(started: Result<SumNode, StartError>) {
+    assert_says(started.unwrap_err(), "belongs to another cluster");
+}
+
+/// The nodes are the voters of one cluster with the sum 5.
+pub(super) async fn assert_formed(nodes: &[SumNode]) {
+    for (sum, node) in (6..).zip(nodes) {
+        assert_eq!(node.call(&1).await, Ok(sum));
+    }
+    pass(Duration::from_secs(2)).await;
+    assert_eq!(members(&nodes[0]).await, voters(nodes.len()));
 }

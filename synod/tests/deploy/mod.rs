@@ -7,6 +7,7 @@ mod identity;
 mod limits;
 #[cfg(target_os = "linux")]
 mod memory;
+mod restores;
 mod roles;
 mod tls;
 mod wire;

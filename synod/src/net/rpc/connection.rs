@@ -35,7 +35,7 @@ const MAX_OLD_CONNECTIONS: usize = 256;
 /// Why a request wasn't sent.
 #[derive(Clone, Debug)]
 pub(crate) struct Unsent {
-    pub(super) kind: io::ErrorKind,
+    pub(crate) kind: io::ErrorKind,
     pub(crate) why: String,
 }
 

@@ -62,6 +62,22 @@ impl Router {
         lock(&self.known).cluster
     }
 
+    /// Starts over if a seed has turned out to belong to another cluster than the one that has answered first. Returns whether it did.
+    pub(crate) fn forget_outdated_cluster(&self) -> bool {
+        let is_outdated = lock(&self.known).conflict.is_some();
+        if is_outdated {
+            self.forget_cluster();
+        }
+        is_outdated
+    }
+
+    fn forget_cluster(&self) {
+        lock(&self.connections).clear();
+        let mut known = lock(&self.known);
+        *known = Known::new(std::mem::take(&mut known.seeds), None);
+        self.has_met.store(known.seeds.len() < 2, Ordering::Relaxed);
+    }
+
     pub(crate) fn set_members(&self, members: impl IntoIterator<Item = Target>) {
         lock(&self.known).members = members.into_iter().collect();
     }
@@ -117,8 +133,7 @@ impl Router {
             self.has_met.store(true, Ordering::Relaxed);
             return Ok(());
         };
-        lock(&self.connections).clear();
-        *lock(&self.known) = Known::new(seeds, None);
+        self.forget_cluster();
         Err(Response::Refused(conflict))
     }
 

@@ -1,0 +1,152 @@
+//! Keeps a node that is the only member of its cluster from starting next to another cluster. `synod/spec/BootstrapRestore.tla` specifies it.
+//!
+//! A restore or a recovery makes such a node, which needs nobody's vote. So one backup on three hosts would give three clusters. The node first
+//! announces in its [`Lobby`] that it is about to start, and then probes its peers. Of two such nodes, at least one therefore sees the other.
+//! A peer that refuses the connection doesn't run, and will see this node when it starts. A second round finds a peer that has joined another
+//! cluster during the first one.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod_membership::configuration::Configuration;
+use synod_tcp::split_addresses;
+use synod_transport::ids::ClusterId;
+use synod_transport::machine::Message as _;
+use synod_transport::store::{LogStore as _, SnapshotStore as _, StoreError};
+use synod_transport::wire::Reader;
+use tokio::time::{Instant, sleep};
+
+use super::lobby::Lobby;
+use crate::base::error::StartError;
+use crate::net::rpc::{Contender, Probe, Request, Response, Target};
+use crate::replica::launch::Launch;
+use crate::replica::peers::{PEERS, StoredPeers};
+use crate::storage::directory::Directory;
+
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+/// For how long a peer may close connections before it counts as silent. A node does that while it opens its stores.
+const STARTING_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that still waits after this time says why, and does so again after six times as long.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
+
+/// The peers that may run another cluster.
+pub(super) struct Rivals {
+    /// Those that are no rivals.
+    clusters: Vec<ClusterId>,
+    /// The second part is the id of the data directory.
+    rank: (Contender, u64),
+    peers: Vec<String>,
+    /// Whether the node waits for a silent peer. It does so only at its first start, and only for a list that the operator can change.
+    needs_all: bool,
+}
+
+/// What a probe finds.
+enum Found {
+    Nothing,
+    Rival,
+    /// A contender that gives way once it sees this node, unless it has already decided to start.
+    Contender,
+    /// It accepts connections, and closes them.
+    Starting(String),
+    Silence(String),
+}
+
+impl Rivals {
+    /// `None` unless the node is the only member of its cluster. `list` is that for `bootstrap`, and `seeds` are from `Start::Join`. This blocks.
+    pub(super) fn of(
+        directory: &mut Directory,
+        list: Option<Vec<String>>,
+        seeds: Vec<String>,
+    ) -> Result<Option<Self>, StartError> {
+        let Some(place) = directory.record.place else { return Ok(None) };
+        let is_alone = latest_members(directory)?.is_some_and(|it| it.ids().ids() == [place.id]);
+        let record = &directory.record;
+        // A cluster that has shrunk to one node may still list its former hosts, whatever they run now.
+        if !is_alone || record.charter()?.is_some_and(|charter| charter.founders.len() > 1) {
+            return Ok(None);
+        }
+        let is_first = StoredPeers::load(record)?.is_none();
+        let (needs_all, mut clusters) = (is_first && list.is_some(), vec![place.cluster]);
+        let peers = match list {
+            Some(list) => list,
+            // A recovered node still knows its old cluster. Without a list, it may be a copy that is meant to run next to that one.
+            None if is_first => {
+                let old = record.get::<StoredPeers>(PEERS)?;
+                clusters.extend(old.as_ref().map(|it| ClusterId(it.cluster)));
+                [old.unwrap_or_default().others, split_addresses(seeds)].concat()
+            }
+            None => Vec::new(),
+        };
+        let contender = if is_first { Contender::Restored } else { Contender::Restarting };
+        Ok(Some(Self { clusters, rank: (contender, record.store().0), peers, needs_all }))
+    }
+
+    /// Returns once the node may start. Once the lobby is dropped, it must close connections or answer as a member.
+    pub(super) async fn exclude(&self, launch: &Launch, lobby: &Lobby) -> Result<(), StartError> {
+        lobby.contend(self.rank.0);
+        let is_own =
+            |peer: &String| Some(peer) == launch.name.as_ref() || *peer == launch.address.to_string();
+        let peers: Vec<_> = self.peers.iter().filter(|peer| !is_own(peer)).collect();
+        let (begun, mut warn_at) = (Instant::now(), Instant::now() + WARNING_DELAY);
+        let mut is_confirming = false;
+        loop {
+            let found = join_all(peers.iter().map(|peer| self.probe(launch, peer))).await;
+            let mut obstacles = Vec::new();
+            for (&peer, found) in peers.iter().zip(found) {
+                obstacles.push(match found {
+                    Found::Rival => return Err(StartError::OtherCluster(peer.clone())),
+                    Found::Contender => format!("{peer} is about to start a cluster too"),
+                    Found::Starting(why) if begun.elapsed() < STARTING_TIMEOUT => why,
+                    Found::Starting(why) | Found::Silence(why) if self.needs_all => why,
+                    _ => continue,
+                });
+            }
+            match (std::mem::replace(&mut is_confirming, obstacles.is_empty()), is_confirming) {
+                (true, true) => return Ok(()),
+                (false, true) => continue,
+                (_, false) => {}
+            }
+            if Instant::now() >= warn_at {
+                warn_at = Instant::now() + WARNING_DELAY * 6;
+                tracing::warn!(
+                    "this node is a cluster on its own, and waits until it knows that no peer runs another one: {}. If those hosts are gone, start it once without them in `bootstrap`",
+                    obstacles.join("; ")
+                );
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn probe(&self, launch: &Launch, peer: &str) -> Found {
+        use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotConnected, UnexpectedEof};
+        // A malformed seed leads to no node.
+        let Ok(target) = Target::parse(peer) else { return Found::Nothing };
+        let mut probe = Probe::new(&launch.endpoint.ports().network, target).expecting(self.clusters.clone());
+        match probe.request(Request::DESCRIBE).await {
+            Ok(Response::Description(it)) => match it.contender.map(|contender| (contender, it.store)) {
+                Some(rank) if rank < self.rank => Found::Rival,
+                Some(rank) if rank > self.rank => Found::Contender,
+                _ => Found::Nothing,
+            },
+            Ok(response) if response.is_temporary() => Found::Starting(format!("{peer}: {response}")),
+            Ok(response) => Found::Silence(format!("{peer}: {response}")),
+            Err(unsent) => match unsent.kind {
+                Probe::OTHER_CLUSTER => Found::Rival,
+                ConnectionRefused => Found::Nothing,
+                BrokenPipe | ConnectionReset | NotConnected | UnexpectedEof => Found::Starting(unsent.why),
+                _ => Found::Silence(unsent.why),
+            },
+        }
+    }
+}
+
+/// The latest configuration in the log or the snapshot.
+fn latest_members(directory: &mut Directory) -> Result<Option<Configuration>, StartError> {
+    let snapshot = directory.stores.snapshots()?.newest()?.and_then(|snapshot| snapshot.configuration);
+    let all = directory.stores.log()?.summary().configurations.into_iter().chain(snapshot);
+    let latest =
+        all.max_by_key(|(at, _)| at.index).map(|(_, it)| Configuration::decode(&mut Reader::new(it)));
+    Ok(latest.transpose().map_err(|error| StoreError::Fatal(format!("a list of members: {error}")))?)
+}
