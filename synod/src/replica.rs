@@ -1,6 +1,7 @@
 //! One instance of a protocol with its stores and its members. It doesn't know what a command means.
 
 mod autopilot;
+pub(crate) mod beacon;
 pub(crate) mod changes;
 pub(crate) mod connected;
 pub(crate) mod erased;

@@ -147,7 +147,7 @@ impl<A: App> NodeBuilder<A> {
     /// commas or spaces.
     ///
     /// - The peers create a cluster once **all** of them run and have no data, in any order. All of them vote.
-    /// - An empty node joins instead if a peer belongs to a cluster. It replaces its former self if it has lost its disk.
+    /// - An empty node joins instead if a peer belongs to a cluster, or if a cluster calls for a member with its name. It replaces its former self if it has lost its disk.
     /// - A node with data just restarts. A restored or recovered one first makes sure that no peer runs another cluster.
     ///
     /// # Errors

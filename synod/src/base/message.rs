@@ -97,6 +97,8 @@ pub(crate) enum Request {
     ForceRemove { id: u64, successor: Option<u64> },
     /// Return the term and index at which the log of a replica ends. If that is `recover_at`, make the replica the only voter of its group.
     Examine { key: Key, recover_at: Option<(u64, u64)> },
+    /// The caller's cluster can't reach a member at the receiver's address.
+    Beacon(Box<Beacon>),
     /// For another group than the default one. The id travels in the frame, so this stays the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -177,6 +179,23 @@ pub(crate) enum Contender {
     Restarting,
     /// It hasn't run since it was restored or recovered.
     Restored,
+}
+
+/// Tells whoever has the name of an unreachable member that a cluster exists.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Beacon {
+    pub(crate) cluster: u128,
+    /// The `host:port` that the member has advertised.
+    pub(crate) member: String,
+    /// Those of the other members, the sender's first.
+    pub(crate) others: Vec<String>,
+}
+
+impl Beacon {
+    /// A stale record can lead it to any node.
+    pub(crate) fn is_for(&self, name: Option<&str>, address: SocketAddr) -> bool {
+        name == Some(&self.member) || self.member.parse() == Ok(address)
+    }
 }
 
 /// How far a node is; see `synod/spec/Bootstrap.tla`.

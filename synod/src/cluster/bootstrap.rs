@@ -2,6 +2,8 @@
 //!
 //! An empty node probes all peers in rounds. If one belongs to a cluster, the node takes its seat as a founder, or joins. The first peer
 //! creates the cluster once two rounds in a row have found the same empty directories everywhere: then there was a moment without any data.
+//!
+//! A cluster may have members outside the list. The node learns of them from a [`beacon`], and then probes them too.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,6 +18,7 @@ use super::lobby::Lobby;
 use crate::address::resolve_all;
 use crate::base::error::StartError;
 use crate::net::rpc::{Charter, Description, Probe, Request, Stage, Target};
+use crate::replica::beacon;
 use crate::replica::launch::Launch;
 
 /// A configuration has room for this many members.
@@ -33,8 +36,8 @@ const UNLOCATED: &str = "can't tell which peer this node is: each name in the li
 /// How an empty node gets into the cluster.
 pub(super) enum Decision {
     Found(Charter),
-    /// It passes the charter on, because a founder may start late.
-    Join(Option<Charter>),
+    /// It passes the charter on, because a founder may start late. The seeds begin with the list.
+    Join(Option<Charter>, Vec<String>),
 }
 
 /// The peers, in the order that all nodes agree on.
@@ -62,6 +65,10 @@ pub(super) struct Search<'a> {
     probes: Vec<Probe>,
     /// What each peer has said in the last round, or why it hasn't.
     answers: Vec<Result<Description, String>>,
+    /// The same for the members outside the list.
+    outsiders: Vec<(String, Result<Description, String>)>,
+    /// Since when the node has accepted beacons.
+    listening: Option<Instant>,
     warn_at: Instant,
     rounds: u64,
     /// Since when the list has seemed wrong.
@@ -85,6 +92,8 @@ impl<'a> Search<'a> {
             peers,
             probes,
             answers: Vec::new(),
+            outsiders: Vec::new(),
+            listening: None,
             warn_at: Instant::now() + WARNING_DELAY,
             rounds: 0,
             doubted: None,
@@ -122,7 +131,7 @@ impl<'a> Search<'a> {
                 self.pause(UNLOCATED).await;
                 continue;
             }
-            let founders = self.founders();
+            let founders = self.founders().filter(|_| self.is_unclaimed());
             if founders.is_some() && self.has_shared_name().await {
                 self.doubt(StartError::Option(
                     "a name in the list for `bootstrap` belongs to several nodes",
@@ -144,6 +153,7 @@ impl<'a> Search<'a> {
                 self.check_vote()?;
                 let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.launch.address };
                 self.lobby.confirm(stage, self.launch.name.clone());
+                self.listening.get_or_insert_with(Instant::now);
             }
             earlier = founders;
             if earlier.is_none() {
@@ -163,7 +173,28 @@ impl<'a> Search<'a> {
             None if !is_confirming => Request::DESCRIBE,
             name => Request::Describe { store: self.store, name, is_confirming },
         };
-        self.answers = join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))).await;
+        let network = &self.launch.endpoint.ports().network;
+        let ask_outsider = async |member: String| {
+            let mut probe = Probe::new(network, Target::parse(&member).ok()?);
+            Some((member, probe.ask(Request::DESCRIBE).await))
+        };
+        let members = self.lobby.members().into_iter().filter(|it| !self.peers.contains(it)).take(MAX_NODES);
+        let (answers, outsiders) = tokio::join!(
+            biased;
+            join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))),
+            join_all(members.map(ask_outsider)),
+        );
+        (self.answers, self.outsiders) = (answers, outsiders.into_iter().flatten().collect());
+    }
+
+    /// Whether this node has waited for a beacon, and no member that one has named can still have data.
+    fn is_unclaimed(&self) -> bool {
+        let is_gone = |member: &String| {
+            let mut answers = self.outsiders.iter().filter(|(other, _)| other == member);
+            answers.any(|(_, it)| it.as_ref().is_ok_and(|it| matches!(it.stage, Stage::Empty { .. })))
+        };
+        self.listening.is_some_and(|since| since.elapsed() >= beacon::QUIET)
+            && self.lobby.members().iter().all(|member| self.peers.contains(member) || is_gone(member))
     }
 
     /// Where this node is in the list, if it has reached itself.
@@ -251,7 +282,8 @@ impl<'a> Search<'a> {
     /// `None` unless a peer belongs to a cluster. One that has had no leader may still vanish, and a joiner would block its successor.
     fn membership(&self) -> Option<Decision> {
         let members = || {
-            self.answers.iter().flatten().filter_map(|answer| match &answer.stage {
+            let answers = self.answers.iter().chain(self.outsiders.iter().map(|(_, answer)| answer));
+            answers.flatten().filter_map(|answer| match &answer.stage {
                 Stage::Member { charter, has_led } => Some((charter.clone(), *has_led)),
                 _ => None,
             })
@@ -259,11 +291,12 @@ impl<'a> Search<'a> {
         let has_seat = |charter: &Charter| charter.founders.iter().any(|(store, ..)| *store == self.store);
         let led =
             members().filter_map(|(charter, has_led)| has_led.then_some(charter)).max_by_key(Option::is_some);
+        let seeds = self.peers.iter().chain(self.outsiders.iter().map(|(member, _)| member));
         members()
             .filter_map(|(charter, _)| charter)
             .find(has_seat)
             .map(Decision::Found)
-            .or(led.map(Decision::Join))
+            .or(led.map(|charter| Decision::Join(charter, seeds.cloned().collect())))
     }
 
     /// The founders, if this is the first peer and all have confirmed that they are empty.
@@ -300,7 +333,9 @@ impl<'a> Search<'a> {
         };
         if Instant::now() >= self.warn_at {
             self.warn_at = Instant::now() + WARNING_DELAY * 6;
-            let obstacles: Vec<_> = self.peers.iter().zip(&self.answers).filter_map(obstacle).collect();
+            let outsiders = self.outsiders.iter().map(|(member, answer)| (member, answer));
+            let answers = self.peers.iter().zip(&self.answers).chain(outsiders);
+            let obstacles: Vec<_> = answers.filter_map(obstacle).collect();
             tracing::warn!("{state}: {}", obstacles.join("; "));
         }
         sleep(PAUSE).await;

@@ -96,17 +96,20 @@ pub(super) async fn enter(
     if directory.record.place.is_some() || stored.is_some() {
         search.relocate(names?.remove(&store).flatten()).await?;
         let directory = exclude_rivals(launch, &lobby, directory, Some(peers.clone()), Vec::new()).await?;
-        let start = if stored.is_some() { Start::Join(peers.clone()) } else { Start::Existing };
+        // A beacon may have added seeds to the list.
+        let has_list = |seeds: &&Vec<String>| seeds.starts_with(&peers);
+        let seeds = stored.as_ref().map(|it| Some(&it.seeds).filter(has_list).unwrap_or(&peers).clone());
+        let start = seeds.clone().map_or(Start::Existing, Start::Join);
         let (directory, plan, joiner) = begin(launch, directory, start, stored).await?;
-        return Ok((directory, Plan { seeds: peers, ..plan }, joiner));
+        return Ok((directory, Plan { seeds: seeds.unwrap_or(peers), ..plan }, joiner));
     }
     let charter = match search.decide().await? {
         Decision::Found(charter) => charter,
-        Decision::Join(charter) => {
+        Decision::Join(charter, seeds) => {
             let note =
                 move || charter.map_or(Ok(()), |it| directory.record.set_charter(&it)).map(|()| directory);
             let directory = launch.environment.blocking(note).await?;
-            return begin(launch, directory, Start::Join(peers), None).await;
+            return begin(launch, directory, Start::Join(seeds), None).await;
         }
     };
     tracing::info!("creating a cluster of {} nodes, because all of them were empty", charter.founders.len());
@@ -126,11 +129,10 @@ async fn exclude_rivals(
     seeds: Vec<String>,
 ) -> Result<Directory, StartError> {
     let read = move || Rivals::of(&mut directory, list, seeds).map(|rivals| (directory, rivals));
-    let (directory, rivals) = launch.environment.blocking(read).await?;
-    if let Some(rivals) = rivals {
-        rivals.exclude(launch, lobby).await?;
-    }
-    Ok(directory)
+    let (mut directory, rivals) = launch.environment.blocking(read).await?;
+    let Some(rivals) = rivals else { return Ok(directory) };
+    rivals.exclude(launch, lobby).await?;
+    Ok(launch.environment.blocking(move || directory.record.set_rivals(&[]).map(|()| directory)).await?)
 }
 
 /// Creates or joins a cluster, unless that has happened.

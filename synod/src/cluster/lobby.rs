@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,11 +30,19 @@ struct State {
     /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
     is_outdated: bool,
     contender: Option<Contender>,
+    /// The other members of a cluster that has a member with this node's name, according to the latest beacon.
+    members: Vec<String>,
 }
 
 impl Lobby {
     pub(crate) fn open(ports: &Ports, store: u64) -> Self {
-        let state = State { stage: Stage::Starting, name: None, is_outdated: false, contender: None };
+        let state = State {
+            stage: Stage::Starting,
+            name: None,
+            is_outdated: false,
+            contender: None,
+            members: Vec::new(),
+        };
         let answers = Arc::new(Answers { store, state: Mutex::new(state) });
         let server = Server {
             handler: answers.clone(),
@@ -55,6 +64,11 @@ impl Lobby {
     /// From now on, tells peers that this node is about to start a cluster on its own.
     pub(super) fn contend(&self, contender: Contender) {
         self.answers.lock().contender = Some(contender);
+    }
+
+    /// The members that a beacon has named since this node has confirmed that it is empty.
+    pub(super) fn members(&self) -> Vec<String> {
+        self.answers.lock().members.clone()
     }
 
     pub(super) fn begin_round(&self) {
@@ -81,10 +95,17 @@ impl Answers {
 #[async_trait]
 impl Rpc for Answers {
     async fn request(&self, request: Request) -> Response {
-        let Request::Describe { store: caller, is_confirming, .. } = request else {
-            return Response::NotDone("this node is starting".to_owned());
-        };
         let mut state = self.lock();
+        let (caller, is_confirming) = match (request, &state.stage) {
+            (Request::Describe { store, is_confirming, .. }, _) => (store, is_confirming),
+            (Request::Beacon(it), Stage::Empty { address, .. })
+                if it.is_for(state.name.as_deref(), *address) =>
+            {
+                state.members = it.others;
+                return Response::Done(Bytes::new());
+            }
+            _ => return Response::NotDone("this node is starting".to_owned()),
+        };
         state.is_outdated |= is_confirming && caller != self.store;
         let names = Book::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
         let stage = state.stage.clone();

@@ -69,7 +69,7 @@ impl Rivals {
         }
         let is_first = StoredPeers::load(record)?.is_none();
         let (needs_all, mut clusters) = (is_first && list.is_some(), vec![place.cluster]);
-        let peers = match list {
+        let mut peers = match list {
             Some(list) => list,
             // A recovered node still knows its old cluster. Without a list, it may be a copy that is meant to run next to that one.
             None if is_first => {
@@ -79,6 +79,7 @@ impl Rivals {
             }
             None => Vec::new(),
         };
+        peers.extend(record.rivals()?);
         let contender = if is_first { Contender::Restored } else { Contender::Restarting };
         Ok(Some(Self { clusters, rank: (contender, record.store().0), peers, needs_all }))
     }

@@ -23,7 +23,8 @@ use synod_transport::time::Instant;
 use super::security::Caller;
 use crate::base::environment::Environment;
 pub(crate) use crate::base::message::{
-    Charter, Contender, Description, MemberStatus, NodeStatus, Overview, Refusal, Request, Response, Stage,
+    Beacon, Charter, Contender, Description, MemberStatus, NodeStatus, Overview, Refusal, Request, Response,
+    Stage,
 };
 use crate::base::retry::Retry;
 pub(crate) use dial::Target;

@@ -19,7 +19,7 @@ use super::space::Space;
 use crate::base::environment::wall_time;
 use crate::base::error::OperationError;
 use crate::net::rpc::{
-    Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
+    Beacon, Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
 };
 use crate::storage::record::Place;
 
@@ -45,6 +45,8 @@ pub(crate) struct Group {
     pub(crate) space: Space,
     /// Set when another group has written to this node's disk, so that an image from before is known to be old.
     pub(crate) other_writes: Arc<AtomicBool>,
+    /// The latest one that has arrived.
+    pub(super) beacon: watch::Sender<Option<Box<Beacon>>>,
     /// Why the node was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
 }
@@ -223,6 +225,10 @@ impl Rpc for Group {
             Request::Stale(query) => self.query(Consistency::Stale, query).await,
             Request::Status => Response::Status(self.node_status()),
             Request::Describe { store, name, .. } => self.describe(store, name),
+            Request::Beacon(beacon) => {
+                self.beacon.send_replace(Some(beacon));
+                Response::Done(Bytes::new())
+            }
             Request::Overview => self.require_leader().map_or_else(|redirect| redirect, |_| self.overview()),
             // Boxed, so that this future stays small.
             request => Box::pin(self.administer(request)).await,

@@ -28,7 +28,7 @@ use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
 use super::upkeep::compaction::Stored;
-use super::{introduction, notes, peers, probe, trace_file};
+use super::{beacon, introduction, notes, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
@@ -237,6 +237,7 @@ impl Launch {
             space: Space::default(),
             other_writes: Arc::default(),
             reason: Arc::clone(&stored.reason),
+            beacon: watch::Sender::new(None),
         };
         let record = SharedRecord::new(record, self.environment.clone());
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) })
@@ -267,6 +268,8 @@ impl Launch {
         lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
+        lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network)));
+        lifecycle.spawn(beacon::stop_if_second(Arc::clone(&group), record.clone()));
         let upkeep = Upkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
         let launched = Launched {
             group,

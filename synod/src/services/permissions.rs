@@ -67,6 +67,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Move { .. }
         | Request::Describe { .. }
         | Request::CallAs { .. }
+        | Request::Beacon(_)
         | Request::Inventory { .. }
         | Request::Examine { .. } => Role::Peer,
     }

@@ -22,6 +22,7 @@ pub(crate) const JOINING: &str = "joining";
 const CHARTER: &str = "charter";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
+const RIVALS: &str = "rivals";
 const VERSION: u8 = 1;
 
 /// The host names of the members, by data directory. `None` for a member that is known to have no name.
@@ -150,6 +151,15 @@ impl Record {
 
     pub(crate) fn set_address(&mut self, address: Option<SocketAddr>) -> Result<(), StoreError> {
         self.set(ADDRESS, address.as_ref())
+    }
+
+    /// The members of another cluster that has a member with this node's name.
+    pub(crate) fn rivals(&self) -> Result<Vec<String>, StoreError> {
+        self.get(RIVALS).map(Option::unwrap_or_default)
+    }
+
+    pub(crate) fn set_rivals(&mut self, rivals: &[String]) -> Result<(), StoreError> {
+        self.set(RIVALS, Some(&rivals).filter(|rivals| !rivals.is_empty()))
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {

@@ -13,7 +13,7 @@ use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
 
 /// Records that a node learns again from its peers. If one is damaged, it counts as missing.
-const HINTS: [&str; 3] = ["address", "names", "peers"];
+const HINTS: [&str; 4] = ["address", "names", "peers", "rivals"];
 
 /// Holds the lock of the data directory.
 pub(super) struct StateFiles(Arc<Mutex<Files>>);

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bootstrap;
+mod grown;
 mod hosts;
 mod identity;
 mod limits;

@@ -50,6 +50,7 @@ pub(super) async fn exchange(
             | Request::CanStop { .. }
             | Request::ForceRemove { .. }
             | Request::Examine { .. }
+            | Request::Beacon(_)
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));
