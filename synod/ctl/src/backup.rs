@@ -1,54 +1,51 @@
 //! Backups, restores, and what can be checked offline.
 
+use std::io::{self, Write as _};
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use synod::backup::{self, BackupInfo, DirectoryInfo, Inspection};
 use synod::membership::configuration::Member;
 use synod::transport::ids::{NodeId, Position};
-#[cfg(unix)]
-use tokio::signal::unix::{SignalKind, signal};
-#[cfg(windows)]
-use tokio::signal::windows::{ctrl_break, ctrl_c};
 
 use crate::connect::Options;
 use crate::output::{self, Format, Progress, date};
+use crate::stream;
 
 pub(crate) async fn take(options: &Options, file: &Path) -> Result<()> {
-    let (admin, progress) = (options.admin()?, Progress::new("backing up")?);
-    #[cfg(windows)]
-    let (mut interrupt, mut terminate) = (ctrl_c()?, ctrl_break()?);
-    #[cfg(unix)]
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let backup = async {
+    let admin = options.admin()?;
+    let write = async |file: &Path| {
+        let progress = Progress::new("backing up")?;
         // The total costs the leader extra work.
-        match progress.is_visible() {
-            true => admin.backup_with_progress(file, |done, total| progress.set(done, total)).await,
-            false => admin.backup(file).await,
-        }
+        Ok(match progress.is_visible() {
+            true => admin.backup_with_progress(file, |done, total| progress.set(done, total)).await?,
+            false => admin.backup(file).await?,
+        })
     };
-    // Dropping the backup removes its temporary file.
-    let info = tokio::select! {
-        info = backup => info?,
-        _ = interrupt.recv() => bail!("the backup was interrupted"),
-        _ = terminate.recv() => bail!("the backup was terminated"),
-    };
-    drop(progress);
+    let is_piped = stream::is_standard(file);
+    let backup = async { if is_piped { stream::to_stdout(write).await } else { write(file).await } };
+    let info = stream::until_signal("the backup", backup).await?;
     let groups = match info.groups {
         0 => String::new(),
         1 => format!(", and {} of 1 group", HumanBytes(info.group_bytes)),
         count => format!(", and {} of {count} groups", HumanBytes(info.group_bytes)),
     };
-    let (file, size) = (file.display(), HumanBytes(info.state_bytes));
-    output::line(&format!("wrote {file}: {size} through entry {}{groups}", info.last.index))
+    let contents = format!("{} through entry {}{groups}", HumanBytes(info.state_bytes), info.last.index);
+    match is_piped {
+        true => writeln!(io::stderr(), "wrote {contents}").context("writing to the standard error"),
+        false => output::line(&format!("wrote {}: {contents}", file.display())),
+    }
 }
 
-pub(crate) fn restore(file: &Path, directory: &Path) -> Result<()> {
-    let progress = Progress::new("verifying and restoring")?;
-    let restored = backup::restore(file, directory, |done, total| progress.set(done, total))?;
-    drop(progress);
+pub(crate) async fn restore(file: &Path, directory: &Path) -> Result<()> {
+    let target = directory.to_owned();
+    let restored = with_input(file, move |file| {
+        let progress = Progress::new("verifying and restoring")?;
+        Ok(backup::restore(file, target, |done, total| progress.set(done, total))?)
+    })
+    .await?;
     let (id, cluster) = (restored.place.id, restored.place.cluster.0);
     output::line(&format!(
         "restored through entry {} into {}, as node {id} of the new cluster {cluster:x}",
@@ -60,8 +57,8 @@ pub(crate) fn restore(file: &Path, directory: &Path) -> Result<()> {
     )
 }
 
-pub(crate) fn inspect(path: &Path, format: Format) -> Result<()> {
-    let found = read(path)?;
+pub(crate) async fn inspect(path: &Path, format: Format) -> Result<()> {
+    let found = read(path).await?;
     let fields = match &found {
         Inspection::Backup(info) => backup_fields(info),
         Inspection::Directory(info) => directory_fields(info),
@@ -77,14 +74,29 @@ pub(crate) fn inspect(path: &Path, format: Format) -> Result<()> {
     require_intact(path, &found)
 }
 
-pub(crate) fn verify(path: &Path) -> Result<()> {
-    require_intact(path, &read(path)?)?;
-    output::line(&format!("{} is intact", path.display()))
+pub(crate) async fn verify(path: &Path) -> Result<()> {
+    require_intact(path, &read(path).await?)?;
+    let name = if stream::is_standard(path) { Path::new("the standard input") } else { path };
+    output::line(&format!("{} is intact", name.display()))
 }
 
-fn read(path: &Path) -> Result<Inspection> {
-    let progress = Progress::new("verifying")?;
-    Ok(backup::inspect(path, |done, total| progress.set(done, total))?)
+async fn read(path: &Path) -> Result<Inspection> {
+    with_input(path, |path| {
+        let progress = Progress::new("verifying")?;
+        Ok(backup::inspect(path, |done, total| progress.set(done, total))?)
+    })
+    .await
+}
+
+/// Calls `read` with this path, or with a copy if it is a stream.
+async fn with_input<T: Send + 'static>(
+    path: &Path,
+    read: impl FnOnce(&Path) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    if !stream::is_stream(path) {
+        return read(path);
+    }
+    stream::until_signal("reading the backup", stream::through_file(path.to_owned(), read)).await
 }
 
 fn require_intact(path: &Path, found: &Inspection) -> Result<()> {

@@ -25,11 +25,13 @@ pub(crate) enum Command {
     /// Create a shared secret. Whoever has it has every role.
     NewSecret {
         /// It must not exist.
+        #[arg(value_parser = crate::stream::real_path())]
         file: PathBuf,
     },
     /// Create a CA.
     NewCa {
         /// Writes PREFIX.pem and PREFIX.key.
+        #[arg(value_parser = crate::stream::real_path())]
         prefix: PathBuf,
     },
     /// Issue a certificate, from --secret-file or from --ca and --ca-key.
@@ -37,6 +39,7 @@ pub(crate) enum Command {
     /// Show the name, the role and the validity of a certificate. Fails if it isn't valid now.
     Show {
         /// The certificate.
+        #[arg(value_parser = crate::stream::real_path())]
         file: PathBuf,
         #[command(flatten)]
         format: Format,
@@ -46,6 +49,7 @@ pub(crate) enum Command {
 #[derive(clap::Args)]
 pub(crate) struct Issue {
     /// Writes PREFIX.pem, PREFIX.key, and the CAs to trust to PREFIX.ca.pem.
+    #[arg(value_parser = crate::stream::real_path())]
     prefix: PathBuf,
     /// One of read-only, client, admin and peer.
     #[arg(long)]

@@ -7,6 +7,7 @@ mod connect;
 mod groups;
 mod output;
 mod status;
+mod stream;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -77,26 +78,27 @@ enum Command {
     Cert(cert::Command),
     /// Write the state of the running cluster, with all groups, to a new file.
     Backup {
-        /// It must not exist.
+        /// It must not exist. `-` is the standard output.
         file: PathBuf,
     },
     /// Make the first node of a new cluster from a backup. Stop all old nodes first.
     Restore {
-        /// The backup.
+        /// The backup. `-` is the standard input.
         file: PathBuf,
         /// A new or empty data directory.
+        #[arg(value_parser = stream::real_path())]
         directory: PathBuf,
     },
     /// Describe a backup, or the data directory of a stopped node. Changes nothing.
     Inspect {
-        /// The file or the directory.
+        /// The file or the directory. `-` is the standard input.
         path: PathBuf,
         #[command(flatten)]
         format: Format,
     },
     /// Check all checksums of a backup, or of the data directory of a stopped node. Changes nothing.
     Verify {
-        /// The file or the directory.
+        /// The file or the directory. `-` is the standard input.
         path: PathBuf,
     },
 }
@@ -129,9 +131,9 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Migrate => online(cluster::migrate(&options)),
         Command::Cert(command) => cert::run(&options, command),
         Command::Backup { file } => online(backup::take(&options, &file)),
-        Command::Restore { file, directory } => backup::restore(&file, &directory),
-        Command::Inspect { path, format } => backup::inspect(&path, format),
-        Command::Verify { path } => backup::verify(&path),
+        Command::Restore { file, directory } => online(backup::restore(&file, &directory)),
+        Command::Inspect { path, format } => online(backup::inspect(&path, format)),
+        Command::Verify { path } => online(backup::verify(&path)),
     }
 }
 
@@ -139,7 +141,7 @@ fn online(work: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting tokio")?;
     let done = runtime.block_on(work);
-    // The lookup of a host name can't be cancelled.
+    // Neither the lookup of a host name nor a copy through a pipe can be cancelled.
     runtime.shutdown_timeout(Duration::from_secs(1));
     done
 }

@@ -1,6 +1,8 @@
 //! The real binary, against real nodes on loopback.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
+#[path = "cli/backups.rs"]
+mod backups;
 #[path = "cli/groups.rs"]
 mod groups;
 
