@@ -81,6 +81,7 @@ pub use {
     services::registers::{ChangeError, RegisterClient},
     storage::directory::Recovered,
     storage::record::Place,
+    storage::recovery::RecoveryOptions,
     storage::{MemoryStorage, Storage, StoreContext},
     synod_lease as lease,
     synod_node::{Consistency, Handle, ProposeError, ReadError, Service, Status},

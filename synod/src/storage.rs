@@ -10,6 +10,7 @@ mod memory;
 mod monitor;
 mod quarantine;
 pub(crate) mod record;
+pub(crate) mod recovery;
 pub(crate) mod scrub;
 mod slow;
 mod snapshots;

@@ -2,10 +2,12 @@
 
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
+use synod::RecoveryOptions;
 use synod::backup::{self, BackupInfo, DirectoryInfo, Inspection};
 use synod::membership::configuration::Member;
 use synod::transport::ids::{NodeId, Position};
@@ -13,6 +15,16 @@ use synod::transport::ids::{NodeId, Position};
 use crate::connect::Options;
 use crate::output::{self, Format, Progress, date};
 use crate::stream;
+
+#[derive(clap::Args)]
+pub(crate) struct Clock {
+    /// Accept a backup from the future: the leader's clock was ahead, and this host's is right.
+    #[arg(long)]
+    ignore_backup_time: bool,
+    /// Continue this far ahead of the clock, because one that was ahead has made Snowflake ids or restored the lost cluster.
+    #[arg(long, default_value = "0s", value_name = "TIME", value_parser = humantime::parse_duration)]
+    clock_offset: Duration,
+}
 
 pub(crate) async fn take(options: &Options, file: &Path) -> Result<()> {
     let admin = options.admin()?;
@@ -39,11 +51,12 @@ pub(crate) async fn take(options: &Options, file: &Path) -> Result<()> {
     }
 }
 
-pub(crate) async fn restore(file: &Path, directory: &Path) -> Result<()> {
-    let target = directory.to_owned();
+pub(crate) async fn restore(file: &Path, directory: &Path, clock: Clock) -> Result<()> {
+    let (target, mut options) = (directory.to_owned(), RecoveryOptions::default());
+    (options.ignore_backup_time, options.clock_offset) = (clock.ignore_backup_time, clock.clock_offset);
     let restored = with_input(file, move |file| {
         let progress = Progress::new("verifying and restoring")?;
-        Ok(backup::restore(file, target, |done, total| progress.set(done, total))?)
+        Ok(backup::restore_with(file, target, &options, |done, total| progress.set(done, total))?)
     })
     .await?;
     let (id, cluster) = (restored.place.id, restored.place.cluster.0);

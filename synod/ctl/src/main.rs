@@ -88,6 +88,8 @@ enum Command {
         /// A new or empty data directory.
         #[arg(value_parser = stream::real_path())]
         directory: PathBuf,
+        #[command(flatten)]
+        clock: backup::Clock,
     },
     /// Describe a backup, or the data directory of a stopped node. Changes nothing.
     Inspect {
@@ -131,7 +133,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Migrate => online(cluster::migrate(&options)),
         Command::Cert(command) => cert::run(&options, command),
         Command::Backup { file } => online(backup::take(&options, &file)),
-        Command::Restore { file, directory } => online(backup::restore(&file, &directory)),
+        Command::Restore { file, directory, clock } => online(backup::restore(&file, &directory, clock)),
         Command::Inspect { path, format } => online(backup::inspect(&path, format)),
         Command::Verify { path } => online(backup::verify(&path)),
     }

@@ -11,4 +11,4 @@
 pub use crate::services::backup::error::BackupError;
 pub use crate::services::backup::file::BackupInfo;
 pub use crate::services::backup::inspect::{DirectoryInfo, Inspection, inspect};
-pub use crate::services::backup::restore::restore;
+pub use crate::services::backup::restore::{restore, restore_with};

@@ -21,6 +21,7 @@ use crate::replica::launch::Engine;
 use crate::services::backup::error::BackupError;
 use crate::services::groups::hosting::kind::Kind;
 use crate::storage::directory::Recovered;
+use crate::storage::recovery::RecoveryOptions;
 use crate::storage::{Storage, StoreContext};
 
 /// A node that is about to start; see [`Node::builder`]. `docs/compose.md` shows how to replace each part.
@@ -162,6 +163,12 @@ impl<A: App> NodeBuilder<A> {
 
     async fn enter(self, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
         self.spec.start(AnyApp::new(self.app), entry).await.map(Node::new)
+    }
+
+    /// Changes the options of [`recover`](Self::recover) and [`restore`](Self::restore). A start doesn't use them.
+    pub fn recovery_options(mut self, change: impl FnOnce(&mut RecoveryOptions)) -> Self {
+        change(&mut self.spec.recovery);
+        self
     }
 
     /// Turns the data of a stopped node into a new cluster with this node alone, with its locks and registers. Then start it as usual. Read

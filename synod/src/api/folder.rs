@@ -14,6 +14,7 @@ use crate::base::error::StartError;
 use crate::base::protocol::{Mark, Protocol};
 use crate::storage::directory::{Directory, Recovered};
 use crate::storage::record::Place;
+use crate::storage::recovery::RecoveryOptions;
 
 /// The data directory of a node with the default stores, for [`Node::start`](crate::Node::start). While it is open, no other process can use
 /// it. Its methods block.
@@ -86,7 +87,20 @@ impl Folder {
     /// # Errors
     /// [`StartError::New`], [`StartError::Clock`], and errors of the disk and the service.
     pub fn recover(&mut self, service: impl Service, address: SocketAddr) -> Result<Recovered, StartError> {
-        self.directory().recover(service, address)
+        self.recover_with(service, address, &RecoveryOptions::default())
+    }
+
+    /// Like [`recover`](Self::recover), after a clock was wrong.
+    ///
+    /// # Errors
+    /// Like [`recover`](Self::recover).
+    pub fn recover_with(
+        &mut self,
+        service: impl Service,
+        address: SocketAddr,
+        options: &RecoveryOptions,
+    ) -> Result<Recovered, StartError> {
+        self.directory().recover(service, address, options)
     }
 
     /// The last entry that this node has. After a disaster, compare terms first and then indexes to find the node with the most.

@@ -69,8 +69,10 @@ pub enum StartError {
     #[error(transparent)]
     Network(#[from] TcpError),
     /// The system's clock is wrong. A recovered cluster continues at an index that follows from the time, so that it never uses an
-    /// index again.
-    #[error("the clock is wrong: the log would continue at index {next}, but it already ends at {last}")]
+    /// index again. If an earlier clock was wrong instead, see [`RecoveryOptions`](crate::RecoveryOptions).
+    #[error(
+        "the clock is wrong: the log would continue at index {next}, but it already ends at {last}; correct this host's clock, or if an earlier one was ahead, recover with a `RecoveryOptions::clock_offset` of at least its error"
+    )]
     Clock {
         /// The index that follows from the time.
         next: LogIndex,

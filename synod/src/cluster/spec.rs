@@ -22,10 +22,11 @@ use crate::replica::erased::{AnyService, AppType};
 use crate::replica::launch::{Engine, Launch};
 use crate::replica::space;
 use crate::services::backup::error::BackupError;
-use crate::services::backup::restore::restore_with;
+use crate::services::backup::restore::run_restore;
 use crate::services::builtin::Builtins;
 use crate::storage::Storage;
 use crate::storage::directory::{Directory, Recovered};
+use crate::storage::recovery::RecoveryOptions;
 
 /// Everything that a node is started with, except for its application.
 pub(crate) struct NodeSpec {
@@ -41,6 +42,7 @@ pub(crate) struct NodeSpec {
     /// The same for other groups, each with the id of its group.
     pub(crate) skipped_in_groups: Vec<(u64, u64)>,
     pub(crate) extras: Extras,
+    pub(crate) recovery: RecoveryOptions,
     /// Whether an option without effect is an error. Programs of earlier releases get a warning.
     pub(crate) is_strict: bool,
 }
@@ -79,6 +81,7 @@ impl NodeSpec {
             skipped: Vec::new(),
             skipped_in_groups: Vec::new(),
             extras: Extras::default(),
+            recovery: RecoveryOptions::default(),
             is_strict: true,
         }
     }
@@ -100,21 +103,21 @@ impl NodeSpec {
             if self.prepare().await?.is_none() {
                 self.check_reachable()?;
             }
-            let Self { storage, options, environment, skipped, .. } = self;
+            let Self { storage, options, environment, skipped, recovery, .. } = self;
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
                 let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
                 let (replica, _) = (app.wrap)(Builtins::empty(None), skipped)?;
-                directory.recover(replica, address)
+                directory.recover(replica, address, &recovery)
             };
             environment.blocking(recover).await
         })
     }
 
     pub(crate) fn restore(self, backup: PathBuf) -> BoxFuture<'static, Result<Recovered, BackupError>> {
-        let Self { storage, environment, .. } = self;
+        let Self { storage, environment, recovery, .. } = self;
         let inner = environment.clone();
-        let restore = move || restore_with(&backup, storage, inner, &mut |_, _| ());
+        let restore = move || run_restore(&backup, storage, &recovery, inner, &mut |_, _| ());
         Box::pin(async move { environment.blocking(restore).await })
     }
 

@@ -26,8 +26,9 @@ use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
 use super::record::{Place, Record};
+use super::recovery::RecoveryOptions;
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
-use crate::base::environment::{Environment, wall_time};
+use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::protocol::Mark;
 use crate::net::rpc::Charter;
@@ -164,12 +165,13 @@ impl Directory {
         &mut self,
         mut service: impl Service,
         address: SocketAddr,
+        options: &RecoveryOptions,
     ) -> Result<Recovered, StartError> {
         let old = self.record.place.ok_or(StartError::New)?;
         let place = Place { cluster: Mark::of(old.cluster).new_cluster(&self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
         let (last, next_id) = (apply_all(log, snapshots, &mut service)?, self.next_id()?);
-        let next = LogIndex::new(wall_time());
+        let next = options.first_index()?;
         if next <= last.index {
             return Err(StartError::Clock { next, last: last.index });
         }

@@ -1,5 +1,6 @@
 //! Backups of real nodes, restores, and offline checks.
 
+mod clocks;
 mod files;
 mod restores;
 mod transfers;
@@ -10,7 +11,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod::backup::{BackupError, DirectoryInfo, Inspection, inspect};
-use synod::{App, Consistency, Node, NodeBuilder, Recovered, Replica, Start, Storage};
+use synod::testing::MemoryNetwork;
+use synod::{
+    App, Consistency, MemoryStorage, Node, NodeBuilder, Protocol, Recovered, Replica, Start, Storage,
+};
 
 use crate::support::{soon, voters};
 
@@ -35,6 +39,18 @@ fn builder<A: App>(storage: impl Into<Storage>, app: A) -> NodeBuilder<A> {
         options.consensus.election_timeout = Duration::from_millis(500);
         options.consensus.heartbeat_interval = Duration::from_millis(50);
     })
+}
+
+/// A node on a seeded network of its own, for paused time.
+fn in_memory(storage: &MemoryStorage, protocol: Protocol) -> NodeBuilder<List> {
+    let builder = Node::builder(storage.clone(), List::default()).options(|it| it.protocol = protocol);
+    builder.network(MemoryNetwork::seeded(next_seed()))
+}
+
+/// Equal seeds would give two clusters the same id.
+fn next_seed() -> u64 {
+    thread_local!(static SEED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
+    SEED.replace(SEED.get() + 1)
 }
 
 async fn start(storage: impl Into<Storage>, start: Start) -> ListNode {

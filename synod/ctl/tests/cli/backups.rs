@@ -122,3 +122,19 @@ async fn a_terminal_takes_no_backup_and_a_dash_names_no_file() {
     shell.ok("backup ./-").await;
     shell.ok("verify ./-").await;
 }
+
+#[tokio::test]
+async fn a_backup_from_the_future_needs_an_option() {
+    let (shell, _node) = shell_and_node(Protocol::Raft).await;
+    shell.ok("backup file").await;
+    let mut bytes = fs::read(shell.path("file")).unwrap();
+    let taken = u64::from_le_bytes(bytes[48..56].try_into().unwrap()) + 30 * 24 * 3600 * 1_000_000;
+    bytes[48..56].copy_from_slice(&taken.to_le_bytes());
+    let checksum = synod::transport::store::snapshot::crc32c(0, &bytes[16..68]);
+    bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
+    fs::write(shell.path("file"), bytes).unwrap();
+    shell.fails("restore file new", "--ignore-backup-time").await;
+    shell.fails("restore file new --clock-offset 29days", "--clock-offset").await;
+    shell.ok("restore file new --ignore-backup-time").await;
+    shell.ok("restore file other --clock-offset 31days").await;
+}

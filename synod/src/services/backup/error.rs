@@ -1,5 +1,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use synod_transport::store::StoreError;
 use synod_wal::WalError;
@@ -41,11 +42,19 @@ pub enum BackupError {
     /// A running node or a restore has locked the data directory. Nothing was changed.
     #[error("{0} is in use by a running node or a restore; stop it first")]
     InUse(PathBuf),
-    /// The system's clock is behind the time of the backup, so tokens and ids could repeat. Nothing was restored.
+    /// The system's clock is behind the time or the indexes of the backup, so tokens and ids could repeat. Nothing was restored. If an earlier
+    /// clock was ahead instead, see [`RecoveryOptions`](crate::RecoveryOptions).
     #[error(
-        "this host's clock is behind the time of the backup, so tokens and ids could repeat; correct the clock"
+        "this host's clock is behind the time of the backup, so tokens and ids could repeat; correct the clock. If it is right and the leader's was ahead, use `--ignore-backup-time`, or `--clock-offset` if that clock has made Snowflake ids or restored the cluster (in a program: `RecoveryOptions`)"
     )]
     Clock,
+    /// Even with these [`RecoveryOptions`](crate::RecoveryOptions), tokens or ids could repeat. The backup shows that a clock was ahead by more
+    /// than this. Nothing was restored.
+    #[error(
+        "the backup is more than {} s ahead of this host's clock, so tokens and ids could repeat; use a `--clock-offset` (in a program: `RecoveryOptions::clock_offset`) of at least the error of the wrong clock",
+        .0.as_secs()
+    )]
+    ClockOffset(Duration),
     /// A store has failed. A restore can be repeated, and no node starts on what it has left.
     #[error(transparent)]
     Store(#[from] StartError),

@@ -6,8 +6,7 @@
 //! | check that the stores are empty | [`CLAIMED`] | No node starts. The next restore checks again |
 //! | write the snapshots, the log and the identity | [`WRITING`] | No node starts. The next restore replaces them |
 //!
-//! As in a recovery, the log continues at the current time in microseconds. A cluster commits less than one entry per microsecond, so
-//! that is above every index of the lost cluster and of earlier restores. Fencing tokens and session ids are indexes.
+//! As in a [recovery](crate::storage::recovery), the log continues at the current time in microseconds.
 //!
 //! Each other group gets a snapshot without members. The node's first start recovers them, as it does the replicas of a survivor.
 
@@ -15,7 +14,7 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use synod_membership::configuration::{Configuration, Member};
 use synod_transport::ids::{LogIndex, Position};
@@ -27,13 +26,14 @@ use synod_wal::{FileStateStore, WalError};
 use super::error::BackupError;
 use super::file::{BackupFile, Section};
 use super::parallel;
-use crate::base::environment::Environment;
+use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
 use crate::base::protocol::Mark;
 use crate::replica::group::Group;
 use crate::services::groups::catalog::{Key, MemberId};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered};
 use crate::storage::record::{Place, Record};
+use crate::storage::recovery::RecoveryOptions;
 use crate::storage::{GroupStores, Location, Storage, Threads, groups};
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.
@@ -65,14 +65,28 @@ pub(crate) const TOMBSTONE: MemberId = 0;
 pub fn restore(
     backup: impl AsRef<Path>,
     directory: impl Into<Storage>,
-    mut progress: impl FnMut(u64, u64),
+    progress: impl FnMut(u64, u64),
 ) -> Result<Recovered, BackupError> {
-    restore_with(backup.as_ref(), directory.into(), Environment::default(), &mut progress)
+    restore_with(backup, directory, &RecoveryOptions::default(), progress)
 }
 
-pub(crate) fn restore_with(
+/// Like [`restore`], after a clock was wrong.
+///
+/// # Errors
+/// Like [`restore`].
+pub fn restore_with(
+    backup: impl AsRef<Path>,
+    directory: impl Into<Storage>,
+    options: &RecoveryOptions,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<Recovered, BackupError> {
+    run_restore(backup.as_ref(), directory.into(), options, Environment::default(), &mut progress)
+}
+
+pub(crate) fn run_restore(
     backup: &Path,
     storage: Storage,
+    options: &RecoveryOptions,
     environment: Environment,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Recovered, BackupError> {
@@ -80,20 +94,12 @@ pub(crate) fn restore_with(
     let (len, last) = (backup.info.all_bytes(), backup.info.last);
     storage.directory().map(require_empty).transpose()?;
     backup.verify(&mut |done| progress(done, len.saturating_mul(2)))?;
-    let now = SystemTime::now();
-    let micros = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
-    let index = LogIndex::new(u64::try_from(micros).unwrap_or(0));
-    let highest = backup.groups.values().map(|it| it.last.index).fold(last.index, LogIndex::max);
-    if now < backup.info.taken || index <= highest {
-        return Err(BackupError::Clock);
-    }
+    let index = first_index(&backup, options)?;
 
     let mut directory = claim(storage, environment)?;
     // What an interrupted attempt has left must not be ahead.
     let earlier = directory.last()?;
-    if index <= earlier.index {
-        return Err(BackupError::Clock);
-    }
+    require_above(index, earlier.index.get(), options)?;
     let at = Position { term: last.term.max(earlier.term), index };
     let mut done = len;
     let mut advance = |bytes| {
@@ -115,6 +121,32 @@ pub(crate) fn restore_with(
 pub(crate) async fn take_address(group: &Group) -> bool {
     group.members().get(group.place.id).is_none_or(|own| own.address != NO_ADDRESS)
         || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
+}
+
+/// Fails if the backup shows that the lost cluster may have got further.
+fn first_index(backup: &BackupFile, options: &RecoveryOptions) -> Result<LogIndex, BackupError> {
+    let (now, index) = (wall_time(), options.first_index()?);
+    let last =
+        backup.groups.values().map(|it| it.last.index).fold(backup.info.last.index, LogIndex::max).get();
+    let taken = backup.info.taken.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let taken = u64::try_from(taken.as_micros()).unwrap_or(u64::MAX);
+    let reached = if options.ignore_backup_time {
+        last
+    } else if last < now {
+        last.max(taken)
+    } else {
+        // The log was ahead of the time, and has grown since the backup.
+        taken.max(last.saturating_add(now.saturating_sub(taken)))
+    };
+    require_above(index, reached, options).map(|()| index)
+}
+
+fn require_above(index: LogIndex, reached: u64, options: &RecoveryOptions) -> Result<(), BackupError> {
+    match reached.checked_sub(index.get()).map(Duration::from_micros) {
+        None => Ok(()),
+        Some(_) if *options == RecoveryOptions::default() => Err(BackupError::Clock),
+        Some(missing) => Err(BackupError::ClockOffset(options.clock_offset.saturating_add(missing))),
+    }
 }
 
 /// Accepts what an interrupted restore has left, and changes nothing.
