@@ -67,7 +67,18 @@ pub(crate) async fn restore(file: &Path, directory: &Path, clock: Clock) -> Resu
     ))?;
     output::line(
         "Start this node, then the others with empty data directories. Never start a node of the old cluster again.",
+    )?;
+    output::line(
+        "If your programs use locks, run `synodctl resume-locks` then. No lock is granted before that.",
     )
+}
+
+pub(crate) async fn resume_locks(options: &Options, after: Duration) -> Result<()> {
+    Progress::during("asking the leader", options.admin()?.resume_locks(after)).await?;
+    output::line(&format!(
+        "if grants of locks were suspended, they resume in {}",
+        humantime::format_duration(after)
+    ))
 }
 
 pub(crate) async fn inspect(path: &Path, format: Format) -> Result<()> {

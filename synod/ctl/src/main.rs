@@ -91,6 +91,12 @@ enum Command {
         #[command(flatten)]
         clock: backup::Clock,
     },
+    /// Let a restored or recovered cluster grant locks again.
+    ResumeLocks {
+        /// The longest TTL plus lock delay that your programs use, or 0s if no lease of the lost cluster can still be in use.
+        #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+        after: Duration,
+    },
     /// Describe a backup, or the data directory of a stopped node. Changes nothing.
     Inspect {
         /// The file or the directory. `-` is the standard input.
@@ -134,6 +140,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Cert(command) => cert::run(&options, command),
         Command::Backup { file } => online(backup::take(&options, &file)),
         Command::Restore { file, directory, clock } => online(backup::restore(&file, &directory, clock)),
+        Command::ResumeLocks { after } => online(backup::resume_locks(&options, after)),
         Command::Inspect { path, format } => online(backup::inspect(&path, format)),
         Command::Verify { path } => online(backup::verify(&path)),
     }

@@ -79,7 +79,8 @@ impl Folder {
     /// restore a backup of a folder. Use the node with the [longest log](Self::last). Then add new, empty nodes.
     ///
     /// Writes that only the lost nodes had are lost. [`Recovered::certain`] says from where on. Never start other nodes of the old cluster
-    /// again: clients might use them.
+    /// again: clients might use them. The lost writes may include grants of locks, so no lock is granted until
+    /// [`Admin::resume_locks`](crate::Admin::resume_locks) allows it.
     ///
     /// If this fails, repeat it. For an [`App`](crate::App), use [`NodeBuilder::recover`](crate::NodeBuilder::recover), which also keeps
     /// its locks and registers.

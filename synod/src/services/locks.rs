@@ -13,6 +13,7 @@ pub(crate) mod request;
 pub(crate) mod server;
 #[cfg(feature = "idgen")]
 mod snowflakes;
+mod suspension;
 mod sync;
 pub(crate) mod table;
 #[cfg(all(test, feature = "sim", not(synod_loom)))]
@@ -78,6 +79,8 @@ pub struct Locks {
     environment: Environment,
     /// A request for a lock, without its name.
     wanted: Acquire,
+    /// Whether two holders would do no harm, so that a [`suspension`] doesn't apply.
+    is_exempt: bool,
 }
 
 impl Locks {
@@ -116,6 +119,7 @@ impl Locks {
             clock: Arc::new(move || clocks.lease_clock()),
             environment,
             wanted: Acquire { wait: true, ..wanted },
+            is_exempt: false,
         }
     }
 
@@ -303,7 +307,10 @@ impl Locks {
     /// A request with an owner that nobody else uses.
     fn wanted(&self, name: &str) -> Result<Acquire, LockError> {
         let number = self.environment.random().map_err(|error| LockError::Unavailable(error.to_string()))?;
-        let owner = format!("{}#{number:x}", self.wanted.owner);
+        let owner = match self.is_exempt {
+            true => format!("{}#{}{:x}", self.wanted.owner, suspension::EXEMPT, number >> 4),
+            false => format!("{}#{number:x}", self.wanted.owner),
+        };
         Ok(Acquire { name: name.to_owned(), owner, ..self.wanted.clone() })
     }
 

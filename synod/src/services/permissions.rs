@@ -36,6 +36,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Overview
         | Request::Redundancy
         | Request::CanStop { .. } => Role::ReadOnly,
+        Request::Locks(it) if matches!(postcard::from_bytes(it), Ok(LockRequest::Resume(_))) => Role::Admin,
         Request::Locks(request) => for_data(matches!(
             postcard::from_bytes(request),
             Ok(LockRequest::Query(_) | LockRequest::AwaitHolders(..) | LockRequest::List { .. })

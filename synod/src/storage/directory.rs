@@ -26,7 +26,7 @@ use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
 use super::record::{Place, Record};
-use super::recovery::RecoveryOptions;
+use super::recovery::{RecoveryOptions, successor};
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
@@ -168,7 +168,7 @@ impl Directory {
         options: &RecoveryOptions,
     ) -> Result<Recovered, StartError> {
         let old = self.record.place.ok_or(StartError::New)?;
-        let place = Place { cluster: Mark::of(old.cluster).new_cluster(&self.environment)?, ..old };
+        let place = Place { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
         let (last, next_id) = (apply_all(log, snapshots, &mut service)?, self.next_id()?);
         let next = options.first_index()?;

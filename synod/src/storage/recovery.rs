@@ -1,15 +1,19 @@
-//! Where a restored or recovered cluster continues.
+//! The id of a restored or recovered cluster, and where its log continues.
 //!
-//! Its log continues at the current time in microseconds. A cluster commits less than one entry per microsecond, so that is above every index
+//! The log continues at the current time in microseconds. A cluster commits less than one entry per microsecond, so that is above every index
 //! of the lost cluster and of earlier restores, unless a clock was wrong. Fencing tokens and session ids are indexes.
 
 use std::time::Duration;
 
-use synod_transport::ids::LogIndex;
+use synod_transport::ids::{ClusterId, LogIndex};
 
-use crate::base::environment::wall_time;
+use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
+use crate::base::protocol::Mark;
 
+/// The last bits of the id of a restored or recovered cluster. Every node knows the id, whatever its state contains and whenever it joins.
+const RECOVERED: u128 = 0x005e_c04d;
+const RECOVERED_MASK: u128 = 0x00ff_ffff;
 /// A thousand years. Backups of indexes much further ahead count as damaged.
 const MAX_OFFSET: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
 
@@ -37,4 +41,14 @@ impl RecoveryOptions {
         let offset = offset.ok_or(StartError::Option("the clock offset is longer than 1000 years"))?;
         Ok(LogIndex::new(wall_time().saturating_add(offset)))
     }
+}
+
+/// A random id for the cluster that continues this one, with the same protocol.
+pub(crate) fn successor(lost: ClusterId, environment: &Environment) -> Result<ClusterId, StartError> {
+    Ok(ClusterId(Mark::of(lost).new_cluster(environment)?.0 & !RECOVERED_MASK | RECOVERED))
+}
+
+/// Whether the id comes from [`successor`]. One random id in 16 million looks like that too, and its cluster is only more careful.
+pub(crate) fn is_recovered(cluster: ClusterId) -> bool {
+    cluster.0 & RECOVERED_MASK == RECOVERED
 }

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod files;
+mod leases;
 mod restores;
 mod transfers;
 

@@ -109,6 +109,7 @@ async fn locks_expire_and_tokens_grow(protocol: Protocol) {
             [("held", "before", held.token())]
         );
         assert_eq!(node.registers().get("colour").await.unwrap().as_deref(), Some(b"red".as_slice()));
+        node.admin().resume_locks(Duration::ZERO).await.unwrap();
         let token = soon(node.locks().lock("held")).await.unwrap().token();
         assert!(token > highest);
         highest = node.call(&"more".to_owned()).await.unwrap();

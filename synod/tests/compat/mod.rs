@@ -171,6 +171,9 @@ async fn services_continue(folder: &Path, data: &str) {
         let builder = builder.options(|options| options.driver.snapshot_after_commands = 2);
         let node = builder.group_kind("ledger", Ledger::default).start(Start::Existing).await.unwrap();
         wait_for_log(&node).await;
+        if data == "restored" {
+            node.admin().resume_locks(std::time::Duration::ZERO).await.unwrap();
+        }
         check_locks(&node.locks(), folder).await;
         for name in ["early", "late"] {
             for (key, value) in [("set", Some(name)), ("updated", Some(name)), ("removed", None)] {

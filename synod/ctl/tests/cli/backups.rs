@@ -138,3 +138,22 @@ async fn a_backup_from_the_future_needs_an_option() {
     shell.ok("restore file new --ignore-backup-time").await;
     shell.ok("restore file other --clock-offset 31days").await;
 }
+
+#[tokio::test]
+async fn only_an_admin_resumes_locks_after_a_restore() {
+    let (mut shell, old) = shell_and_node(Protocol::Raft).await;
+    shell.ok("backup file").await;
+    old.stop().await;
+    assert!(shell.ok("restore file new").await.contains("resume-locks"));
+    shell.ok("cert new-secret secret").await;
+    let tls = synod::Tls::from_secret_file(shell.path("secret")).unwrap();
+    let nodes = [shell.node("new").tls(tls).start(Start::Existing).await.unwrap()];
+    shell.point_at(&nodes);
+    shell.ok("cert issue shop --secret-file secret --role client --name shop").await;
+    shell
+        .fails("resume-locks --after 0s --cert shop.pem --key shop.key --ca shop.ca.pem", "needs admin")
+        .await;
+    shell.run("resume-locks --secret-file secret", 2).await;
+    shell.ok("resume-locks --after 0s --secret-file secret").await;
+    nodes[0].locks().try_lock("job").await.unwrap().release().await;
+}

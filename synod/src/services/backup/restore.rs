@@ -28,12 +28,11 @@ use super::file::{BackupFile, Section};
 use super::parallel;
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
-use crate::base::protocol::Mark;
 use crate::replica::group::Group;
 use crate::services::groups::catalog::{Key, MemberId};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered};
 use crate::storage::record::{Place, Record};
-use crate::storage::recovery::RecoveryOptions;
+use crate::storage::recovery::{RecoveryOptions, successor};
 use crate::storage::{GroupStores, Location, Storage, Threads, groups};
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.
@@ -53,7 +52,10 @@ pub(crate) const TOMBSTONE: MemberId = 0;
 ///
 /// **Stop all nodes of the old cluster first**, including one that an earlier restore has made, and never start them again. Then no log index,
 /// fencing token or session id repeats, not even one from after the backup, as long as this host's clock is right. Leased Snowflake ids wait
-/// until 15 seconds after the restore for the same reason. Locks in the backup expire after their TTL.
+/// until 15 seconds after the restore for the same reason.
+///
+/// Leases from after the backup may still be running, so no lock is granted until [`Admin::resume_locks`](crate::Admin::resume_locks) allows
+/// it. Locks in the backup expire after their TTL.
 ///
 /// The node gets the only replica of every [group](crate::groups), and must start with all their kinds. They spread as nodes join.
 ///
@@ -110,8 +112,7 @@ pub(crate) fn run_restore(
     copy_groups(&mut directory, &backup, index, &mut advance)?;
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
-    let place =
-        Place { cluster: Mark::of(backup.info.cluster).new_cluster(&directory.environment)?, id: FIRST };
+    let place = Place { cluster: successor(backup.info.cluster, &directory.environment)?, id: FIRST };
     directory.set_place(place)?;
     directory.record.identity.state.set(RESTORING, &[])?;
     Ok(Recovered { place, certain: last.index, last, next: index.next() })

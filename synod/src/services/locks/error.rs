@@ -7,7 +7,8 @@ pub enum LockError {
     /// The request was refused. [`Refused::Held`] says who has the lock.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// Nobody has answered for ten seconds, or the nodes refuse this client.
+    /// Nobody has answered for ten seconds, the nodes refuse this client, or grants are [suspended](crate::Admin::resume_locks) after a restore
+    /// or a recovery.
     #[error("nobody can grant locks at the moment: {0}")]
     Unavailable(String),
     /// The lease ended too early, because nobody could renew it. The work was stopped.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use synod_lease::table::{Mode, Table};
 
-use super::table::display_name;
+use super::table::{RESERVED, display_name};
 
 /// The highest limit of a page. It bounds the response, and the time for which a listing delays commands.
 const MAX_PAGE: usize = 1000;
@@ -34,7 +34,7 @@ pub struct LockInfo {
 
 pub(super) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage {
     let mut locks = Vec::<LockInfo>::new();
-    for name in table.names(after) {
+    for name in table.names(after).filter(|name| *name != RESERVED) {
         if locks.len() >= limit.clamp(1, MAX_PAGE) {
             return LockPage { next: locks.last().map(|lock| lock.name.clone()), locks };
         }

@@ -13,6 +13,8 @@ use tokio::runtime::Handle;
 use super::lease::End;
 use super::{Lock, LockError, Locks};
 
+/// How far the stored ceiling of [`Snowflakes`](super::Snowflakes) is ahead of the clock at most, and so how long ids don't need the cluster.
+pub(super) const MAX_WINDOW: Duration = Duration::from_secs(10);
 /// For how long after its end a cluster's generators may still make ids: ten seconds below their ceilings, and five for clock skew.
 const LOST_CEILINGS: Duration = Duration::from_secs(15);
 
@@ -35,7 +37,8 @@ const LOST_CEILINGS: Duration = Duration::from_secs(15);
 /// ```
 ///
 /// The lock service remembers up to which time each number was used. So ids stay unique even if a clock is wrong. After a
-/// [restore](crate::backup::restore), that needs a window of at most ten seconds, and clocks within five seconds of each other.
+/// [restore](crate::backup::restore), that needs clocks within five seconds of each other. With a window of more than ten seconds, no number
+/// is granted until [locks resume](crate::Admin::resume_locks).
 ///
 /// Only [`release`](NodeGrants::release) frees a number at once. If this value is dropped, the number is free when its term is over,
 /// because other threads may still use the generator until then.
@@ -112,7 +115,9 @@ pub(super) async fn claim_number<L: Layout>(
     wanted: Position<L>,
 ) -> Result<(Lock, Grant<L>), LockError> {
     // The ceiling keeps ids unique after the lease has ended, so keeping the lock until then is no fault.
-    let locks = locks.clone().if_stuck(|_| {});
+    let mut locks = locks.clone().if_stuck(|_| {});
+    // With a longer window, only the lease separates the ids from those of a lost cluster.
+    locks.is_exempt = wanted <= Position::at(System.wall() + MAX_WINDOW);
     // Processes that start together begin at different numbers.
     let (asked, count) = (Instant::now(), 1 << L::NODE_BITS);
     let first =

@@ -1,5 +1,7 @@
 //! What the clients of locks send to the leader, in postcard. Variants are only ever added at the end.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use synod_lease::table::{Claim, Id, Operation, Refused};
 
@@ -22,6 +24,8 @@ pub(crate) enum LockRequest {
     AwaitHolders(String, Vec<LockHolder>),
     /// Return a page of the held locks, with a linearizable read.
     List { after: Option<String>, limit: usize },
+    /// End the suspension of grants after this time.
+    Resume(Duration),
 }
 
 /// The answers to the first three, in order. `None` if an outcome is unknown, or if a claim still waits. It's safe to ask again.

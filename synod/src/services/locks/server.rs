@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use synod_lease::grantor::Renewal;
-use synod_lease::table::{Claim, Id, Operation, Refused};
+use synod_lease::table::{Claim, Id, MAX_TERM, Operation, Refused};
 use synod_node::Consistency;
 use synod_service::App as _;
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +17,8 @@ use tokio_util::sync::CancellationToken;
 use super::list::page;
 use super::measure::{Asked, measure};
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
-use super::table::{LockCommand, LockReply, LockTable, holders};
+use super::suspension::{self, Suspension, is_exempt};
+use super::table::{LockCommand, LockReply, LockTable, RESERVED, holders};
 use crate::base::environment::Environment;
 use crate::net::rpc::Response;
 use crate::services::shared_log::SharedLog;
@@ -38,6 +39,7 @@ pub(crate) struct LockServer {
     in_use: CancellationToken,
     /// A lease has two thirds of its TTL left when it should have been renewed, and an election usually takes less than two timeouts.
     min_ttl: Duration,
+    suspension: Suspension,
 }
 
 impl LockServer {
@@ -47,8 +49,9 @@ impl LockServer {
         environment: Environment,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let ((renewals, asked), in_use) = (mpsc::channel(QUEUE), CancellationToken::new());
+        let suspension = Suspension::new(Arc::clone(&log), environment.clone(), in_use.clone());
         let task = measure(Arc::clone(&log), environment, in_use.clone(), asked);
-        (Self { min_ttl: 3 * log.group.election_timeout, log, renewals, in_use }, task)
+        (Self { min_ttl: 3 * log.group.election_timeout, log, renewals, in_use, suspension }, task)
     }
 
     pub(crate) async fn request(&self, request: &[u8]) -> Result<Response, Response> {
@@ -77,10 +80,21 @@ impl LockServer {
                 timeout(LONG_POLL, self.await_holders(name, known)).await.unwrap_or(Ok(()))?;
                 return Ok(Ok(Vec::new()));
             }
+            LockRequest::Resume(after) => {
+                return self.suspension.end_after(after).await.map(|()| Ok(Vec::new()));
+            }
             LockRequest::Do(operations) if operations.len() <= MAX_OPERATIONS => {
-                join_all(operations.into_iter().map(|operation| self.execute(operation))).await
+                if self.suspension.is_in_force().await? {
+                    self.execute_suspended(operations).await?
+                } else {
+                    join_all(operations.into_iter().map(|operation| self.execute(operation))).await
+                }
             }
             LockRequest::Wait(ids) if ids.len() <= MAX_OPERATIONS => {
+                if self.suspension.is_in_force().await? {
+                    // Only claims from the lost cluster can be waiting.
+                    return Ok(postcard::to_stdvec(&vec![Answer::Some(Err(Refused::Ended)); ids.len()]));
+                }
                 // A waiting claim expires too, and only the next request renews it.
                 match timeout(LONG_POLL.min(self.min_ttl / 3), self.first_grants(&ids)).await {
                     Ok(answers) => answers,
@@ -126,8 +140,32 @@ impl LockServer {
         }
     }
 
+    /// Leaves requests for locks unanswered, so that clients repeat them, and renews no claim from the lost cluster.
+    async fn execute_suspended(&self, operations: Vec<Operation>) -> Result<Answers, Response> {
+        let is_withheld =
+            |it: &Operation| matches!(it, Operation::Acquire(wanted) if !is_exempt(&wanted.owner));
+        let execute = |operation| async move {
+            Ok(match operation {
+                _ if is_withheld(&operation) => None,
+                Operation::Renew(id) | Operation::Transfer { id, .. }
+                    if !self.suspension.exempts(id).await? =>
+                {
+                    Some(Err(Refused::Ended))
+                }
+                operation => self.execute(operation).await,
+            })
+        };
+        if operations.iter().all(is_withheld) {
+            return Err(Response::NotDone(suspension::WHY.to_owned()));
+        }
+        join_all(operations.into_iter().map(execute)).await.into_iter().collect()
+    }
+
     async fn execute(&self, operation: Operation) -> Answer {
         match operation {
+            Operation::Acquire(wanted) if wanted.name == RESERVED => {
+                Some(Err(Refused::Held { by: "Synod".to_owned(), within: MAX_TERM }))
+            }
             Operation::Renew(id) => self.renew(id, false).await,
             Operation::Acquire(wanted) if wanted.term < self.min_ttl => {
                 Some(Err(Refused::TooShort { least: self.min_ttl }))

@@ -13,13 +13,11 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::machine_ids::claim_number;
+use super::machine_ids::{MAX_WINDOW, claim_number};
 use super::{Lock, LockError, Locks};
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 
-/// How far the stored ceiling is ahead of the clock at most, and so how long ids don't need the cluster.
-const MAX_WINDOW: Duration = Duration::from_secs(10);
-/// How often it is raised within that time.
+/// How often the stored ceiling is raised within its window.
 const RAISES: u32 = 8;
 
 /// Makes Snowflake ids that are unique among all generators with the same name. Clones share a node number.

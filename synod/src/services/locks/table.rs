@@ -12,12 +12,14 @@ use tokio::sync::Notify;
 const MAX_CHANGED: usize = 1 << 16;
 /// For how many locks a value can be saved.
 const MAX_SAVED: usize = 1 << 20;
+/// The lock that stands for a [suspension](super::suspension). No client can claim it, and no list shows it.
+pub(super) const RESERVED: &str = "\0synod/suspension";
 
 /// Who has which lock: the application that the nodes of a lock service run. See [`Locks::open`](crate::Locks::open).
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct LockTable {
     pub(super) table: Table,
-    saved: SavedValues,
+    pub(super) saved: SavedValues,
     #[serde(skip)]
     pub(super) changes: Changes,
 }

@@ -1,0 +1,196 @@
+//! Leases that the lost cluster has granted, and that a restored or recovered one doesn't know.
+
+use std::path::Path;
+use std::time::Duration;
+
+use synod::service::Format;
+use synod::testing::MemoryNetwork;
+use synod::{App, Folder, LockError, LockTable, Locks, MemoryStorage, Node, Protocol, Replica, Start};
+use tokio::time::Instant;
+
+use super::{List, builder, in_memory, join, next_seed, restore, voters};
+
+const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
+const TTL: Duration = Duration::from_secs(600);
+
+/// Three hosts on one network.
+struct Hosts {
+    network: MemoryNetwork,
+    storages: [MemoryStorage; 3],
+    protocol: Protocol,
+}
+
+impl Hosts {
+    fn new(protocol: Protocol) -> Self {
+        let storages = std::array::from_fn(|_| MemoryStorage::new());
+        Self { network: MemoryNetwork::seeded(next_seed()), storages, protocol }
+    }
+
+    fn restored(protocol: Protocol, file: &Path) -> Self {
+        let hosts = Self::new(protocol);
+        synod::backup::restore(file, hosts.storages[0].clone(), |_, _| ()).unwrap();
+        hosts
+    }
+
+    async fn start<A: App + Default>(&self, at: usize, start: Start) -> Node<Replica<A>> {
+        let builder = Node::builder(self.storages[at].clone(), A::default()).network(self.network.host());
+        let builder = builder.listen(format!("127.0.0.1:{}", 7000 + at));
+        builder.options(|it| it.protocol = self.protocol).start(start).await.unwrap()
+    }
+}
+
+async fn assert_suspended(locks: Locks) {
+    let error = locks.try_lock("job").await.unwrap_err();
+    assert!(matches!(&error, LockError::Unavailable(why) if why.contains("resume-locks")), "{error}");
+}
+
+/// Asks until the lock is granted.
+async fn granted(locks: Locks) -> synod::Lock {
+    for _ in 0..100 {
+        match locks.try_lock("job").await {
+            Err(LockError::Unavailable(_)) => {}
+            lock => return lock.unwrap(),
+        }
+    }
+    panic!("grants never resume")
+}
+
+async fn a_lease_from_after_the_backup_is_outwaited<A: App + Default>(protocol: Protocol) {
+    let data = tempfile::tempdir().unwrap();
+    let file = data.path().join("backup");
+    let old = Hosts::new(protocol).start::<A>(0, Start::Found).await;
+    old.admin().backup(&file).await.unwrap();
+    let earlier = old.locks().with_term(TTL).lock("job").await.unwrap();
+    old.stop().await;
+
+    let node = Hosts::restored(protocol, &file).start::<A>(0, Start::Existing).await;
+    assert_suspended(node.locks()).await;
+    assert!(matches!(node.locks().lock("other").await, Err(LockError::Unavailable(_))));
+    assert_eq!(node.locks().list(None, 10).await.unwrap().locks, []);
+    node.admin().resume_locks(TTL).await.unwrap();
+    assert_suspended(node.locks()).await;
+    earlier.check(Duration::ZERO).unwrap();
+
+    // The holder stops, so the operator can shorten the wait.
+    let (token, told, wait) = (earlier.token(), Instant::now(), Duration::from_secs(15));
+    drop(earlier);
+    node.admin().resume_locks(wait).await.unwrap();
+    assert!(granted(node.locks()).await.token() > token);
+    assert!((wait..wait + Duration::from_secs(2)).contains(&told.elapsed()), "{:?}", told.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_application_grants_no_lock_until_earlier_leases_have_ended() {
+    for protocol in PROTOCOLS {
+        a_lease_from_after_the_backup_is_outwaited::<List>(protocol).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_lock_service_grants_no_lock_until_earlier_leases_have_ended() {
+    for protocol in PROTOCOLS {
+        a_lease_from_after_the_backup_is_outwaited::<LockTable>(protocol).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
+    for protocol in PROTOCOLS {
+        let old = Hosts::new(protocol);
+        let first = old.start::<List>(0, Start::Found).await;
+        let (_second, survivor) =
+            (old.start::<List>(1, join(&first)).await, old.start::<List>(2, join(&first)).await);
+        voters(&first, 3).await;
+        survivor.stop().await;
+        let _earlier = first.locks().with_term(TTL).lock("job").await.unwrap();
+        let mut hosts = Hosts::new(protocol);
+        hosts.storages[0] = old.storages[2].clone();
+        in_memory(&hosts.storages[0], protocol).recover().await.unwrap();
+
+        // The recovered node never sees a request for a lock while it leads.
+        let first = hosts.start::<List>(0, Start::Existing).await;
+        let mut nodes = vec![hosts.start::<List>(1, join(&first)).await, hosts.start(2, join(&first)).await];
+        voters(&first, 3).await;
+        nodes.insert(0, first);
+        let lead = async |node: &Node<_>| node.admin().transfer(Some(node.place().id.get())).await.unwrap();
+        let restart = async |nodes: &mut Vec<Node<Replica<List>>>| {
+            for (at, node) in nodes.iter_mut().enumerate() {
+                node.handle().snapshot().await.unwrap();
+                node.stop().await;
+                *node = hosts.start(at, Start::Existing).await;
+                node.call(&"back".to_owned()).await.unwrap();
+            }
+        };
+        lead(&nodes[1]).await;
+        assert_suspended(nodes[0].locks()).await;
+        restart(&mut nodes).await;
+        assert_suspended(nodes[1].locks()).await;
+
+        let (told, wait) = (Instant::now(), Duration::from_secs(20));
+        nodes[0].admin().resume_locks(wait).await.unwrap();
+        restart(&mut nodes).await;
+        lead(&nodes[2]).await;
+        granted(nodes[0].locks()).await.release().await;
+        assert!(told.elapsed() >= wait);
+
+        restart(&mut nodes).await;
+        nodes[0].admin().resume_locks(TTL).await.unwrap();
+        nodes[0].locks().try_lock("job").await.unwrap().release().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_restore_needs_a_decision_of_its_own() {
+    for protocol in PROTOCOLS {
+        let data = tempfile::tempdir().unwrap();
+        let mut node = Hosts::new(protocol).start::<List>(0, Start::Found).await;
+        node.admin().resume_locks(TTL).await.unwrap();
+        node.locks().try_lock("job").await.unwrap().release().await;
+        // The second backup is taken during a suspension, which ends early, and the third one after it.
+        for (name, after) in [("1", 5), ("2", 0), ("3", 0)] {
+            let file = data.path().join(name);
+            node.admin().backup(&file).await.unwrap();
+            node.stop().await;
+            node = Hosts::restored(protocol, &file).start(0, Start::Existing).await;
+            assert_suspended(node.locks()).await;
+            assert_suspended(node.locks()).await;
+            node.admin().resume_locks(Duration::from_secs(after)).await.unwrap();
+            if after == 0 {
+                node.locks().try_lock("job").await.unwrap().release().await;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_number_is_granted_and_renewed_during_a_suspension() {
+    for protocol in PROTOCOLS {
+        let hosts = Hosts::new(protocol);
+        hosts.start::<List>(0, Start::Found).await.stop().await;
+        in_memory(&hosts.storages[0], protocol).recover().await.unwrap();
+        let node = hosts.start::<List>(0, Start::Existing).await;
+        let _ids = node.snowflakes("jobs").await.unwrap();
+        let held = node.locks().list(None, 10).await.unwrap().locks;
+        for _ in 0..2 {
+            assert_suspended(node.locks()).await;
+        }
+        assert_eq!((held.len(), node.locks().list(None, 10).await.unwrap().locks), (1, held));
+    }
+}
+
+/// A bare `Replica` refuses a state with anything about locks.
+#[tokio::test]
+async fn a_restored_cluster_without_locks_stores_nothing_about_them() {
+    for format in [Format::Cbor, Format::Postcard] {
+        let data = tempfile::tempdir().unwrap();
+        let (file, directory) = (data.path().join("backup"), data.path().join("new"));
+        let old = builder(MemoryStorage::new(), List::default()).options(|it| it.format = format);
+        old.start(Start::Found).await.unwrap().admin().backup(&file).await.unwrap();
+        restore(&file, &directory).unwrap();
+        let node = super::start(&directory, Start::Existing).await;
+        node.call(&"text".to_owned()).await.unwrap();
+        node.stop().await;
+        let bare = Replica::new(List::default()).unwrap();
+        Folder::open(&directory).unwrap().recover(bare, node.address()).unwrap();
+    }
+}
