@@ -123,7 +123,7 @@ impl NodeSpec {
 
     async fn run(mut self, app: AnyApp, entry: Entry) -> Result<RunningNode, StartError> {
         let name = self.prepare().await?;
-        for kind in self.extras.groups.iter_mut().flat_map(|it| it.kinds.values_mut()) {
+        for kind in self.extras.kinds.values_mut() {
             Arc::make_mut(kind).skipped.clone_from(&self.skipped_in_groups);
         }
         if name.is_none() && !matches!(entry, Entry::Bootstrap(_)) {

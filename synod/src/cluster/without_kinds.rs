@@ -27,7 +27,7 @@ pub(super) fn check_recovered(node: &Launched, catalog: &Mirror) -> Result<(), S
 
 /// Fails if the node can know now that there are groups. Otherwise the node stops once it finds out.
 pub(super) async fn check(node: &Launched, catalog: Arc<Mirror>) -> Result<(), StartError> {
-    let (group, monitor) = (Arc::clone(&node.group), node.monitor.clone());
+    let (group, monitor) = (Arc::clone(&node.group), node.upkeep.monitor.clone());
     let has_hosted = node.environment.blocking(move || monitor.has_hosted_groups()).await;
     if has_hosted || catalog.read(|it| !it.groups.is_empty()) {
         let has_groups =
@@ -35,7 +35,7 @@ pub(super) async fn check(node: &Launched, catalog: Arc<Mirror>) -> Result<(), S
                 Ok(has_groups) => has_groups,
                 // Without a quorum, only the disk can tell.
                 Err(_) => {
-                    let monitor = node.monitor.clone();
+                    let monitor = node.upkeep.monitor.clone();
                     has_hosted && node.environment.blocking(move || monitor.has_replicas()).await?
                 }
             };

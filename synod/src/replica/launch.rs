@@ -221,7 +221,7 @@ impl Launch {
                 status: handle.watch(),
                 peers,
                 names,
-                guard: OnceLock::new(),
+                guard: Default::default(),
             },
             status: handle.watch(),
             handle,

@@ -111,3 +111,26 @@ async fn no_index_repeats_after_a_recovery_with_a_wrong_clock() {
         assert!(run(&survivor, protocol, None).await > highest);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn groups_continue_with_the_offset_of_their_cluster() {
+    for protocol in [Protocol::Raft, Protocol::Paxos] {
+        let (data, survivor) = (tempfile::tempdir().unwrap(), MemoryStorage::new());
+        let file = data.path().join("backup");
+        let host = |storage| in_memory(storage, protocol).group_kind("list", super::List::default);
+        let node = host(&survivor).start(Start::Found).await.unwrap();
+        node.groups()
+            .create("group", synod::groups::GroupSpec::new("list").protocol(protocol))
+            .await
+            .unwrap();
+        node.admin().backup(&file).await.unwrap();
+        node.stop().await;
+        host(&survivor).recovery_options(|it| it.clock_offset = MONTH).recover().await.unwrap();
+        let restored = restore(&file, false, MONTH).unwrap();
+        for storage in [&restored, &survivor] {
+            let node = host(storage).start(Start::Existing).await.unwrap();
+            let client = node.groups().open::<super::List>("group").await.unwrap();
+            assert!(client.call(&"new".to_owned()).await.unwrap() > micros(SystemTime::now() + MONTH - DAY));
+        }
+    }
+}

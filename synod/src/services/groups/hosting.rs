@@ -168,8 +168,9 @@ impl Hosting {
         if let Some(mut catalog) = opener.earlier_catalog().cloned() {
             let mut changes = backup::apply_tombstones(&opened.stores, &mut catalog);
             let (stores, kinds, inner) = (opened.stores.clone(), self.kinds.clone(), Arc::clone(opener));
+            let floor = default.0.group.status.borrow().commit_index;
             let recover =
-                move || recovery::run(&stores, &catalog, &kinds, &inner.monitor, &inner.environment);
+                move || recovery::run(&stores, &catalog, &kinds, floor, &inner.monitor, &inner.environment);
             let kept = opener.environment.blocking(recover).await?;
             changes.push(Change::Recover {
                 cluster: opener.place.cluster.0,

@@ -9,7 +9,6 @@ use synod_transport::ids::NodeId;
 
 use crate::net::rpc::Response;
 use crate::replica::connected::point_to;
-use crate::replica::requests::Serve as _;
 use crate::services::builtin::Command;
 use crate::services::groups::catalog::Change;
 use crate::services::shared_log::SharedLog;

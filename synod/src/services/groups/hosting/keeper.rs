@@ -26,6 +26,8 @@ use crate::services::redundancy::inventory::{Item, Membership};
 
 /// How many replicas are opened at a time.
 const BATCH: usize = 128;
+/// A recovered group skips at least this many indexes, so that it repeats none that only its lost replicas had, even if the clock is behind.
+const MAX_LAG: u64 = 1 << 36;
 
 /// Asks the keeper where the log of a replica ends. If that is at `recover_at`, the replica becomes the only voter.
 pub(super) struct Examination {
@@ -194,7 +196,13 @@ impl Keeper {
             let last = recovery::last(&factory.stores, key)?;
             if recover_at == Some(last) {
                 tracing::warn!("recovering the group {:?} from this node's replica", record.definition.name);
-                recovery::recover_replica(&factory.stores, key, &record, &factory.kinds)?;
+                recovery::recover_replica(
+                    &factory.stores,
+                    key,
+                    &record,
+                    &factory.kinds,
+                    last.index.plus(MAX_LAG),
+                )?;
             }
             Ok::<_, StartError>(last)
         };

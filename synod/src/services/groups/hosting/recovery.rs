@@ -19,11 +19,12 @@ use crate::services::groups::steps;
 use crate::storage::directory::apply_all;
 use crate::storage::{GroupStores, Monitor};
 
-/// Returns the replicas that continue, with everything in their logs.
+/// Returns the replicas that continue, with everything in their logs. `floor` is the default group's index, which includes any clock offset.
 pub(super) fn run(
     stores: &GroupStores,
     catalog: &Catalog,
     kinds: &Kinds,
+    floor: LogIndex,
     monitor: &Monitor,
     environment: &Environment,
 ) -> Result<Vec<Key>, StartError> {
@@ -58,7 +59,7 @@ pub(super) fn run(
     let recover = |&(_, key, record): &(Position, Key, &Record)| {
         let why =
             |error| failed(format_args!("cannot recover the group {:?}: {error}", record.definition.name));
-        recover_replica(stores, key, record, kinds).map(|()| key).map_err(why)
+        recover_replica(stores, key, record, kinds, floor).map(|()| key).map_err(why)
     };
     parallel::try_map(environment, &Vec::from_iter(best.into_values()), recover)
 }
@@ -77,10 +78,12 @@ pub(super) fn recover_replica(
     key: Key,
     record: &Record,
     kinds: &Kinds,
+    floor: LogIndex,
 ) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
     let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
-    let (last, next) = (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()));
+    let (last, next) =
+        (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()).max(floor));
     if next <= last.index {
         return Err(StartError::Clock { next, last: last.index });
     }
