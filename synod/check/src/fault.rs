@@ -11,7 +11,7 @@ synod_plant::faults! {
 
     /// Says that a proposal of a deposed leader had no effect.
     ProposalNotDone = "proposal-not-done" breaks "an error says whether a write may have happened"
-        edit("replica::group::propose", "Response::InDoubt(error.to_string())", "Response::NotDone(error.to_string())");
+        edit("replica::requests::propose", "Response::InDoubt(error.to_string())", "Response::NotDone(error.to_string())");
 
     /// Says that the requests on a broken connection had no effect.
     BrokenNotDone = "broken-not-done" breaks "an error says whether a write may have happened"
@@ -120,7 +120,7 @@ synod_plant::faults! {
 
     /// The purge keeps the newest entries, even if one of them is damaged.
     KeepDamagedEntries = "keep-damaged-entries" breaks "a running node replaces damaged files"
-        edit("replica::upkeep::compaction::compact", "self.stored.purge_through.fetch_max(through, Relaxed)", "()");
+        edit("replica::upkeep::compaction::compact", "self.stored.purge_through.fetch_max(through, Relaxed)", "0");
 
     /// Damage stays until somebody reads it.
     NoScrub = "no-scrub" breaks "a running node replaces damaged files"

@@ -90,9 +90,10 @@ pub(crate) async fn can_stop(options: &Options, nodes: &[String]) -> Result<()> 
         let members = Member::all(&admin.overview().await?);
         let mut ids = Vec::new();
         for node in nodes {
-            // A former self has the same name, and the node itself has the highest id.
-            let found = members.iter().rfind(|it| it.is_called(node));
-            ids.push(found.with_context(|| format!("{node} is not a member; see `members list`"))?.id);
+            // A former self has the same name, and the host may run either of them.
+            let found = Vec::from_iter(members.iter().filter(|it| it.is_called(node)).map(|it| it.id));
+            ensure!(!found.is_empty(), "{node} is not a member; see `members list`");
+            ids.extend(found);
         }
         anyhow::Ok(admin.can_stop(&ids).await?)
     };

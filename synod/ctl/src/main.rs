@@ -45,8 +45,8 @@ enum Command {
     /// Exit with 0 only if every group keeps its quorum and its data without these nodes. Ask before you stop or wipe one.
     CanStop {
         /// The id or the `host:port` of each.
-        #[arg(required = true)]
-        nodes: Vec<String>,
+        #[arg(required = true, value_name = "NODE")]
+        members: Vec<String>,
     },
     /// Transfer the leadership.
     Transfer {
@@ -130,7 +130,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
     match command {
         Command::Status(format) => online(status::show(&options, format)),
         Command::Members { command } => online(cluster::members(&options, command)),
-        Command::CanStop { nodes } => online(cluster::can_stop(&options, &nodes)),
+        Command::CanStop { members } => online(cluster::can_stop(&options, &members)),
         Command::Transfer { to } => online(cluster::transfer(&options, to)),
         Command::Group { command } => online(groups::run(&options, command)),
         Command::Drain { node } => online(groups::drain(&options, node)),

@@ -122,7 +122,7 @@ async fn ask_member(cluster: &Cluster, member: &Member, timeout: Duration) -> No
         return named;
     }
     let direct = ask(cluster, &member.address, timeout).await;
-    if direct.status.is_some() { direct } else { named }
+    if direct.status.as_ref().is_some_and(|it| it.id == member.id) { direct } else { named }
 }
 
 fn print_members(overview: &Overview, status: &Status) -> Result<()> {

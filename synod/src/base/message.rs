@@ -95,7 +95,7 @@ pub(crate) enum Request {
     CanStop { nodes: Vec<u64> },
     /// Like `Remove` or `Replace`, even if groups need the node.
     ForceRemove { id: u64, successor: Option<u64> },
-    /// Return the term and index at which the log of a replica ends. If that is `recover_at`, make the replica the only voter of its group.
+    /// Return the term and index at which the log of a replica ends, unless it is damaged. If that is `recover_at`, make the replica the only voter of its group.
     Examine { key: Key, recover_at: Option<(u64, u64)> },
     /// The caller's cluster can't reach a member at the receiver's address.
     Beacon(Box<Beacon>),
@@ -222,7 +222,7 @@ pub(crate) struct Charter {
 
 impl Response {
     /// A reply in CBOR, so that later versions can add fields.
-    pub(crate) fn cbor(reply: &impl Serialize) -> Self {
+    pub(crate) fn cbor(reply: impl Serialize) -> Self {
         match minicbor_serde::to_vec(reply) {
             Ok(reply) => Self::Done(reply.into()),
             Err(error) => Self::InDoubt(format!("the reply can't be encoded: {error}")),

@@ -152,6 +152,7 @@ async fn complete(
         until(node, migrate).await.map_err(StartError::Failed)?;
     }
     let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
+    group.is_joined.send_replace(plan.joining.is_none());
     let (kinds, catalog) = (extras.kinds, extras.catalog);
     let surveyor = Surveyor::install(node, Arc::clone(&catalog), &plan.former);
     let groups = match kinds.is_empty() {
@@ -178,7 +179,6 @@ async fn complete(
         feed: feed.clone(),
         environment: environment.clone(),
     };
-    group.is_joined.send_replace(plan.joining.is_none());
     let started = RunningNode {
         #[cfg(feature = "http")]
         hosts_groups,
@@ -188,10 +188,7 @@ async fn complete(
     lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
     lifecycle.spawn(count_sessions(log));
-    settle(node, &*started.link.rpc, plan).await?;
-    if !hosts_groups {
-        without_kinds::check(node, catalog).await?;
-    }
+    settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog)).await?;
     if let Some(registered) = registered {
         // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
         drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
@@ -226,7 +223,13 @@ fn is_alone(node: &Launched) -> bool {
 }
 
 /// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
-async fn settle(node: &Launched, cluster: &dyn Rpc, plan: Plan) -> Result<(), StartError> {
+/// `unhosted` is the catalog of a node that has no kinds of groups.
+async fn settle(
+    node: &Launched,
+    cluster: &dyn Rpc,
+    plan: Plan,
+    unhosted: Option<Arc<Mirror>>,
+) -> Result<(), StartError> {
     let Launched { group, lifecycle, options, ports, .. } = node;
     let (id, members) = (group.place.id, group.members());
     let contact = |wants_vote, unfinished| Contact {
@@ -252,6 +255,10 @@ async fn settle(node: &Launched, cluster: &dyn Rpc, plan: Plan) -> Result<(), St
         until(node, || async { group.require_leader().is_ok() }).await.map_err(StartError::Failed)?;
         until(node, is_current).await.map_err(StartError::Failed)?;
         until(node, || take_address(group)).await.map_err(StartError::Failed)?;
+    }
+    // Before it gets a vote, without which the cluster might be unable to remove it again.
+    if let Some(catalog) = unhosted {
+        without_kinds::check(node, catalog).await?;
     }
     let is_new = joining.is_some();
     if let Some(joining) = joining {

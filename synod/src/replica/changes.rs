@@ -149,7 +149,7 @@ impl Changes {
         for old in self.predecessors(&self.members(), id) {
             match self.remove(old, Removal::Automatic).await {
                 Err(OperationError::Needed(why)) => {
-                    tracing::warn!("node {old} stays a learner, because {why}")
+                    tracing::warn!("node {old} stays a learner, because {why}");
                 }
                 removed => removed?,
             }
@@ -165,6 +165,13 @@ impl Changes {
     }
 
     pub(crate) async fn remove(&self, id: NodeId, removal: Removal) -> Result<(), OperationError> {
+        // A former self loses its vote even if groups keep it a member.
+        let members = self.members();
+        if members.votes(id)
+            && members.iter().any(|(other, _)| self.predecessors(&members, other).contains(&id))
+        {
+            self.reach(&|members| goal(members, &[], &[id], None), removal).await?;
+        }
         self.reach(&|members| goal(members, &[], &[], Some(id)), removal).await
     }
 

@@ -7,10 +7,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synod_membership::configuration::{History, Member};
+use synod_membership::configuration::{History, Member, StoreId};
 use synod_node::{Handle, Service as _};
 use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
+use synod_transport::ids::Incarnation;
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _};
 use tokio::sync::watch;
@@ -40,7 +41,7 @@ use crate::net::rpc::Router;
 use crate::net::security::Security;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, Parts};
-use crate::storage::record::SharedRecord;
+use crate::storage::record::{Place, SharedRecord};
 use crate::storage::{Log, Monitor, Snapshots, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
@@ -189,17 +190,9 @@ impl Launch {
         ) = self.environment.blocking(open).await?;
         snapshots.max_bytes = self.options.max_snapshot_bytes;
 
-        let ports = self.endpoint.ports();
-        let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
-        // The own name may resolve to a stale address here, or to loopback. For a wildcard, peers take the source of the connection.
-        let mut announced = self.address;
-        if self.name.is_some() && ports.address.ip().is_unspecified() {
-            announced.set_ip(ports.address.ip());
-        }
-        (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
-        tcp.plaintext = Security::of(&self.options).for_transport();
-        tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
-        let network = TcpTransport::bind_on(ports.channel(Channel::Consensus), tcp.clone()).await?;
+        let tcp = self.tcp_options(place, (store, incarnation), &lineage);
+        let network =
+            TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
         let peers = network.peers();
 
         let seed = store.0 ^ incarnation.get();
@@ -241,6 +234,25 @@ impl Launch {
         };
         let record = SharedRecord::new(record, self.environment.clone());
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) })
+    }
+
+    fn tcp_options(
+        &self,
+        place: Place,
+        (store, incarnation): (StoreId, Incarnation),
+        lineage: &Lineage,
+    ) -> TcpOptions {
+        let ports = self.endpoint.ports();
+        let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
+        // The own name may resolve to a stale address here, or to loopback. For a wildcard, peers take the source of the connection.
+        let mut announced = self.address;
+        if self.name.is_some() && ports.address.ip().is_unspecified() {
+            announced.set_ip(ports.address.ip());
+        }
+        (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
+        tcp.plaintext = Security::of(&self.options).for_transport();
+        tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
+        tcp
     }
 
     /// Starts the one task that outlives all others of the node.

@@ -8,7 +8,9 @@ use synod_tcp::Network;
 use tokio::time::timeout;
 
 use super::redundancy::survey::Redundancy;
-use crate::net::rpc::{MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, until_final};
+use crate::net::rpc::{
+    MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, Target, until_final,
+};
 
 /// An operation gets this long in any case, so that a timeout of zero means a single attempt or a few.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -145,9 +147,11 @@ impl Admin {
     /// [`AdminError::Refused`] names a member that hasn't confirmed its version, or whose state doesn't work with CBOR. Nothing has changed then.
     pub async fn migrate(&self) -> Result<(), AdminError> {
         let members = Router::new(Arc::clone(&self.network), Vec::new(), None);
-        for MemberStatus { id, address, .. } in self.overview().await?.members {
+        for MemberStatus { id, address, name, .. } in self.overview().await?.members {
+            // The address of a member with a name may be a loopback address of its own host.
+            let member = Target::new(address, name.as_deref());
             // The member writes its whole state before it answers.
-            let response = timeout(self.timeout, members.request_at(address, Request::CanMigrate)).await;
+            let response = timeout(self.timeout, members.request_to(&member, Request::CanMigrate)).await;
             let why = match response
                 .map_err(|_| AdminError::Unavailable(format!("node {id} is still checking its state")))?
             {

@@ -73,7 +73,7 @@ impl Rpc for Services {
             }
             Request::Inventory { node, known } => Ok(self.surveyor.inventory(node, known)),
             Request::Redundancy => {
-                Box::pin(self.surveyor.survey()).await.map(|it| Response::cbor(&it.report()))
+                Box::pin(self.surveyor.survey()).await.map(|it| Response::cbor(it.report()))
             }
             Request::CanStop { nodes } => Box::pin(self.surveyor.can_stop(nodes)).await,
             Request::CanMigrate => {

@@ -139,7 +139,7 @@ impl Surveyor {
         if node != self.group.place.id.get() {
             return Response::NotDone(format!("this is node {}", self.group.place.id));
         }
-        Response::cbor(&Some(self.local.get()).filter(|it| Some(it.version) != known))
+        Response::cbor(Some(self.local.get()).filter(|it| Some(it.version) != known))
     }
 
     /// Answers [`Request::CanStop`]. The nodes may be wiped next, so this assumes that they never return.
@@ -218,7 +218,7 @@ fn require_unneeded(census: &Census, nodes: &[NodeId], doubt: Doubt) -> Result<(
     let subject = match groups.len() {
         0 => return Ok(()),
         1 => format!("the group {names} needs"),
-        ..=MAX_NAMED => format!("the groups {names} need"),
+        2..=MAX_NAMED => format!("the groups {names} need"),
         count => format!("the groups {names} and {} more need", count - MAX_NAMED),
     };
     Err(format!("{subject} {} for a quorum or for the last good copy", name_nodes(nodes)))

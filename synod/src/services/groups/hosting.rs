@@ -50,8 +50,8 @@ use crate::replica::launch::Launched;
 use crate::replica::probe::stay_introduced;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
-use crate::storage::Threads;
 use crate::storage::record::SharedRecord;
+use crate::storage::{GroupStores, Threads};
 use default::DefaultGroup;
 use disk::{Opened, Opener};
 use host::Host;
@@ -103,7 +103,6 @@ impl Hosting {
         let Opened { label, stores, threads } = self.open(&default, &opener).await?;
         self.surveyor.local.set_host(label.label.id);
         default.set_unready(Some(readiness::STARTING.to_owned()));
-        let inventory = Arc::clone(&self.surveyor.local);
         let host = Arc::new(Host {
             id: label.label.id,
             place: opener.place,
@@ -111,7 +110,7 @@ impl Hosting {
             catalog: self.catalog,
             surveyor: self.surveyor,
             has_autopilot: options.autopilot.is_some(),
-            mux: mux.clone(),
+            mux,
             router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
             options: options.groups.clone(),
             election_timeout: options.consensus.election_timeout.clamp(TIMEOUTS.0, TIMEOUTS.1),
@@ -124,22 +123,7 @@ impl Hosting {
             has_worked: false.into(),
             redirects: 0.into(),
         });
-        let factory = Factory {
-            kinds: self.kinds,
-            stores,
-            mux,
-            consensus: Config {
-                keep_bytes: options.consensus.keep_bytes.min(KEEP_BYTES),
-                ..options.consensus.clone()
-            },
-            driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
-            workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
-            environment: opener.environment.clone(),
-            any_step: Arc::default(),
-            inventory,
-            any_write: Arc::clone(&node.group.other_writes),
-            alarm: Arc::default(),
-        };
+        let factory = factory(node, &host, self.kinds, stores);
         let ((creations, requested), moving) = (mpsc::channel(CREATIONS), steering::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(Arc::clone(&host.surveyor).watch());
@@ -180,6 +164,26 @@ impl Hosting {
             default.change(changes).await.map_err(failed)?;
         }
         Ok(opened)
+    }
+}
+
+fn factory(node: &Launched, host: &Host, kinds: Kinds, stores: GroupStores) -> Factory {
+    let options = &node.options;
+    Factory {
+        kinds,
+        stores,
+        mux: host.mux.clone(),
+        consensus: Config {
+            keep_bytes: options.consensus.keep_bytes.min(KEEP_BYTES),
+            ..options.consensus.clone()
+        },
+        driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
+        workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
+        environment: node.environment.clone(),
+        any_step: Arc::default(),
+        inventory: Arc::clone(&host.surveyor.local),
+        any_write: Arc::clone(&node.group.other_writes),
+        alarm: Arc::default(),
     }
 }
 

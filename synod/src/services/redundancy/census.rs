@@ -42,7 +42,7 @@ pub(crate) type Voters = Vec<(NodeId, Fate)>;
 /// Whether a replica that hasn't shown its data still counts as a copy.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Doubt {
-    /// An operator decides, and can know that a silent node will return.
+    /// An operator decides, and can know that a silent node will return, unless another one has taken its name.
     Trust,
     /// Nobody knows whether a silent node still has its disk.
     Distrust,
@@ -111,7 +111,7 @@ impl Census {
         let needs_them = |(id, record): &(&u64, &Record)| {
             // A move that has begun may finish at any moment.
             let next = self.fates(**id, record, Assignment::stays);
-            self.voters(**id, record).iter().chain([&next]).any(|voters| needs(voters, nodes, doubt))
+            self.voters(**id, record).iter().chain([&next]).any(|voters| self.needs(voters, nodes, doubt))
         };
         self.catalog.groups.iter().filter(needs_them).map(|(_, it)| it.definition.name.as_str()).collect()
     }
@@ -124,7 +124,17 @@ impl Census {
             |set: NodeSet| set.slots().filter_map(|slot| self.members.ids().id(slot)).map(fate).collect();
         [self.members.incoming(), self.members.outgoing()]
             .into_iter()
-            .any(|set| needs(&voters(set), nodes, Doubt::Distrust))
+            .any(|set| self.needs(&voters(set), nodes, Doubt::Distrust))
+    }
+
+    fn needs(&self, voters: &Voters, nodes: &[NodeId], doubt: Doubt) -> bool {
+        let is_doubted =
+            |node| !nodes.contains(&node) && (doubt == Doubt::Distrust || self.is_superseded(node));
+        let judge = |&(node, fate): &(NodeId, Fate)| match fate {
+            Fate::Starting | Fate::Silent if is_doubted(node) => (node, Replica::Lost),
+            fate => (node, fate.replica()),
+        };
+        check(&Vec::from_iter(voters.iter().map(judge)), nodes).is_err()
     }
 
     pub(crate) fn fate(&self, group: u64, replica: &Assignment) -> (NodeId, Fate) {
@@ -175,14 +185,4 @@ pub(crate) fn worst_condition(sets: &[Voters], judge: impl Fn(NodeId, Fate) -> R
         condition(&Vec::from_iter(voters.iter().map(|&(node, fate)| (node, judge(node, fate)))))
     };
     sets.iter().map(each).min().unwrap_or(Condition::Lost)
-}
-
-fn needs(voters: &Voters, nodes: &[NodeId], doubt: Doubt) -> bool {
-    let judge = |&(node, fate): &(NodeId, Fate)| match fate {
-        Fate::Starting | Fate::Silent if doubt == Doubt::Distrust && !nodes.contains(&node) => {
-            (node, Replica::Lost)
-        }
-        fate => (node, fate.replica()),
-    };
-    check(&Vec::from_iter(voters.iter().map(judge)), nodes).is_err()
 }

@@ -55,9 +55,9 @@ pub(crate) struct Trouble {
     running: usize,
     /// Whether a replica that should join doesn't run.
     pub(crate) is_blocked: bool,
-    /// How far the group has moved, and when that has last changed.
+    /// How far the group has moved, and when that has last changed, if it is moving.
     progress: u64,
-    pub(crate) progressed_at: Instant,
+    pub(crate) moved_at: Option<Instant>,
 }
 
 impl Survey {
@@ -76,8 +76,8 @@ impl Survey {
             let earlier = earlier.filter(|it| (it.condition, it.progress) == (condition, progress));
             let joining = census.fates(id, record, |it| it.state == ReplicaState::Joining);
             let is_blocked = joining.iter().any(|(_, fate)| !matches!(fate, Fate::Serving | Fate::Starting));
-            let progressed_at = earlier.map_or(now, |it| it.progressed_at);
-            Some((id, Trouble { condition, running, is_blocked, progress, progressed_at }))
+            let moved_at = record.is_moving().then(|| earlier.and_then(|it| it.moved_at).unwrap_or(now));
+            Some((id, Trouble { condition, running, is_blocked, progress, moved_at }))
         };
         Self { troubled: census.catalog.groups.iter().filter_map(trouble).collect(), census }
     }

@@ -283,3 +283,30 @@ async fn an_old_copy_of_the_shared_log_never_votes() {
     nodes[1].stop().await;
     all_grow_to(&clients, length + 1).await;
 }
+
+#[tokio::test]
+async fn a_group_is_not_recovered_from_a_replica_with_hidden_damage() {
+    let (data, mut nodes) = (tempfile::tempdir().unwrap(), Vec::<ListNode>::new());
+    for at in 0..4 {
+        let start = nodes.first().map_or(Start::Found, |first| Start::join([first.address().to_string()]));
+        let node = in_directory(&data.path().join(at.to_string()), "127.0.0.1:0");
+        let node = node.options(|it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1));
+        nodes.push(soon(node.start(start)).await.unwrap());
+    }
+    let groups = nodes[0].groups();
+    groups.create(&name(0), GroupSpec::new("list").replicas(4)).await.unwrap();
+    let clients = open(&nodes[0], 1).await;
+    all_grow_to(&clients, 1).await;
+    all_grow_to(&open(&nodes[1], 1).await, 2).await;
+    let of_survivors =
+        || [0, 1].map(|at| snapshots(&data.path().join(format!("{at}/groups-snapshots")))).concat();
+    eventually(async || of_survivors().len() == 2).await;
+    for node in nodes.split_off(2) {
+        node.stop().await;
+        nodes[0].admin().forced().remove(node.place().id.get()).await.unwrap();
+    }
+    // Of two equal logs, that of the higher member would win.
+    flip_byte(of_survivors().iter().max_by_key(|path| path.file_name()).unwrap(), 50);
+    groups.recover(&name(0)).await.unwrap();
+    all_grow_to(&clients, 3).await;
+}

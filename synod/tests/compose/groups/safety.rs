@@ -184,10 +184,11 @@ async fn the_autopilot_keeps_dead_spares_that_groups_need() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_starts_without_its_volume_serves_and_keeps_its_former_self() {
     for &protocol in PROTOCOLS {
-        let mut cluster = cluster_with(3, protocol, |_| ()).await;
+        let mut cluster = cluster_with(3, protocol, |it| it.groups.max_moves = 1).await;
         let groups = cluster.remote().groups();
-        let (clients, at) = (create(&groups, 2).await, single_replica(&groups).await);
+        let (clients, at) = (create(&groups, 4).await, single_replica(&groups).await);
         let volume = cluster.storage(at).clone();
+        cluster.network(0).set_latency(Duration::from_millis(20));
         cluster.wipe(at);
         cluster.restart(at).await.unwrap();
         ready(cluster.node(at)).await;
@@ -348,12 +349,14 @@ async fn a_node_without_kinds_refuses_to_start_in_a_cluster_with_groups() {
             )
             .await
         };
+        eventually(async || cluster.node(0).admin().redundancy().await.unwrap().at_risk.is_empty()).await;
+        // With a vote, the new node would be missing for a quorum.
+        cluster.crash(2);
         let assert_refused = |started: Result<ListNode, synod::StartError>| {
             assert!(started.unwrap_err().to_string().contains("add their kinds"));
         };
         assert_refused(without_kinds(&cluster, &MemoryStorage::new(), "127.0.0.1:7004").await);
         assert_eq!(cluster.remote().admin().overview().await.unwrap().members.len(), 3);
-        cluster.crash(2);
         assert_refused(without_kinds(&cluster, cluster.storage(2), "127.0.0.1:7003").await);
         cluster.network(0).isolate();
         cluster.network(1).isolate();
@@ -422,4 +425,32 @@ async fn an_image_from_before_writes_that_the_default_group_has_not_seen_is_refu
         let started = node.listen(format!("127.0.0.1:{}", 7001 + at)).start(Start::Existing).await;
         assert!(matches!(started, Err(synod::StartError::EntriesLost)), "{started:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_does_not_count_on_a_node_that_was_replaced() {
+    let mut cluster = cluster_with(5, Protocol::Raft, |_| ()).await;
+    let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin());
+    let clients = create(&groups, 1).await;
+    let [wiped, down] = two_of_one_group(&cluster, |_| true).await;
+    cluster.crash(down);
+    cluster.wipe(wiped);
+    cluster.restart(wiped).await.unwrap();
+    assert!(refusal(admin.remove(down as u64 + 1).await).contains("\"group 0000\""));
+    cluster.restart(down).await.unwrap();
+    all_grow_to(&clients, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_without_a_vote_gets_ready_although_a_group_needs_its_former_self() {
+    let mut cluster = cluster_with(3, Protocol::Raft, |_| ()).await;
+    let at = single_replica(&cluster.remote().groups()).await;
+    cluster.wipe(at);
+    let node =
+        builder(MemoryStorage::new()).options(|it| it.votes = false).network(cluster.network(at).clone());
+    let node =
+        node.listen(format!("127.0.0.1:{}", 7001 + at)).start(Start::join(["127.0.0.1:7001,127.0.0.1:7002"]));
+    let node = soon(node).await.unwrap();
+    ready(&node).await;
+    assert_eq!((node.members().ids().len(), node.members().incoming().len()), (4, 2));
 }

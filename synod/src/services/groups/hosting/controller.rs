@@ -66,7 +66,7 @@ pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>
 }
 
 pub(super) fn is_overdue(host: &Host, trouble: &Trouble) -> bool {
-    trouble.progressed_at.elapsed() > host.election_timeout * STALL_TIMEOUTS
+    trouble.moved_at.is_some_and(|at| at.elapsed() > host.election_timeout * STALL_TIMEOUTS)
 }
 
 /// What the last survey says about the groups that are under-replicated or moving.
@@ -148,16 +148,17 @@ fn states(host: &Host) -> Vec<State> {
 
 fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -> State {
     let (node, is_draining) = (known.offer.node, known.is_draining);
-    let is_abandoned = || host.surveyor.latest().is_some_and(|it| it.census.is_abandoned(id));
+    // A node counts another's silence from its own start, so its former self would seem to be up.
+    if host.surveyor.latest().is_some_and(|it| it.census.is_abandoned(id)) {
+        return State::Lost;
+    }
     match host.silence(node).filter(|_| !members.is_retired(NodeId::new(node))) {
         Some(silence) if silence < host.election_timeout * DOWN_TIMEOUTS => match is_draining {
             true => State::Draining,
             false if known.offer.is_full => State::Full,
             false => State::Up,
         },
-        Some(silence) if silence < host.options.replace_after && !is_draining && !is_abandoned() => {
-            State::Down
-        }
+        Some(silence) if silence < host.options.replace_after && !is_draining => State::Down,
         _ => State::Lost,
     }
 }

@@ -41,6 +41,12 @@ impl DefaultGroup {
         self.0.group.catch_up().await
     }
 
+    /// Returns once the node has finished joining.
+    pub(super) async fn joined(&self) {
+        // The group owns the sender.
+        drop(self.0.group.is_joined.subscribe().wait_for(|is_joined| *is_joined).await);
+    }
+
     /// Says why the node isn't ready, if it isn't.
     pub(super) fn set_unready(&self, why: Option<String>) {
         self.0.group.unready.send_replace(why);

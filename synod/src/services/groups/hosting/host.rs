@@ -127,5 +127,5 @@ impl Host {
 
 /// The response to a request of the catalog.
 pub(super) fn reply<T: serde::Serialize>(reply: Result<T, GroupError>) -> Response {
-    Response::cbor(&reply)
+    Response::cbor(reply)
 }

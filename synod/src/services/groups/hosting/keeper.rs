@@ -17,7 +17,6 @@ use super::replica::{Factory, Failure, Replica};
 use super::steering::Moving;
 use super::upkeep::Upkeep;
 use super::{label, recovery};
-use crate::base::error::StartError;
 use crate::net::rpc::Response;
 use crate::services::groups::catalog::{Assignment, Catalog, Change, Key, Record};
 use crate::services::groups::info::ReplicaState;
@@ -26,14 +25,12 @@ use crate::services::redundancy::inventory::{Item, Membership};
 
 /// How many replicas are opened at a time.
 const BATCH: usize = 128;
-/// A recovered group skips at least this many indexes, so that it repeats none that only its lost replicas had, even if the clock is behind.
-const MAX_LAG: u64 = 1 << 36;
 
-/// Asks the keeper where the log of a replica ends. If that is at `recover_at`, the replica becomes the only voter.
+/// Asks the keeper where the log of a replica ends, unless it is damaged. If that is at `recover_at`, the replica becomes the only voter.
 pub(super) struct Examination {
     pub(super) key: Key,
     pub(super) recover_at: Option<Position>,
-    pub(super) done: oneshot::Sender<Result<Position, Response>>,
+    pub(super) done: oneshot::Sender<Result<Option<Position>, Response>>,
 }
 
 pub(super) struct Keeper {
@@ -192,20 +189,7 @@ impl Keeper {
         else {
             return;
         };
-        let examine = move || {
-            let last = recovery::last(&factory.stores, key)?;
-            if recover_at == Some(last) {
-                tracing::warn!("recovering the group {:?} from this node's replica", record.definition.name);
-                recovery::recover_replica(
-                    &factory.stores,
-                    key,
-                    &record,
-                    &factory.kinds,
-                    last.index.plus(MAX_LAG),
-                )?;
-            }
-            Ok::<_, StartError>(last)
-        };
+        let examine = move || recovery::examine(&factory.stores, key, &record, &factory.kinds, recover_at);
         let outcome = self.factory.environment.blocking(examine).await;
         self.failed.remove(&key);
         self.start(&catalog, vec![key]).await;

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use super::controller::{self, Outlook};
 use super::host::Host;
-use crate::services::groups::catalog::{Catalog, Record};
+use crate::services::groups::catalog::{Assignment, Catalog, Record};
+use crate::services::groups::info::ReplicaState;
 use crate::services::redundancy::census::{Fate, worst_condition};
 use crate::services::redundancy::survey::{Survey, Trouble};
 use crate::storage::record::SharedRecord;
@@ -26,6 +27,8 @@ pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), String
 pub(super) async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
     let stored = record.with(|record| record.get::<bool>(REBUILDING)).await;
     let is_rebuilding = stored.map_err(|error| error.to_string())?.is_some();
+    // Until then, it may not know its former self, and takes only the replicas of a learner.
+    host.default.joined().await;
     loop {
         if let Ok(survey) = host.surveyor.survey().await {
             let Some(why) = obstacle(host, &survey, is_rebuilding) else { break };
@@ -55,8 +58,11 @@ fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String>
     };
     let (mut moving, mut unplanned) = (0, Vec::new());
     for (id, trouble, record) in troubled(survey, catalog) {
-        let own = || record.replicas.iter().filter(|it| it.host == host.id).map(|it| census.fate(id, it).1);
-        if own().any(|fate| fate == Fate::Starting) {
+        let own =
+            || record.replicas.iter().filter(|it| it.host == host.id).map(|it| (it, census.fate(id, it).1));
+        // Placement doesn't know of damage before the catalog does.
+        let is_unreported = |it: &Assignment| it.stays() && it.state != ReplicaState::Damaged;
+        if own().any(|(it, fate)| fate == Fate::Starting || (fate == Fate::Lost && is_unreported(it))) {
             return Some(STARTING.to_owned());
         }
         let voters = census.voters(id, record);
@@ -65,7 +71,7 @@ fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String>
         let needs_repair = voters
             .iter()
             .any(|set| set.len() < record.definition.replicas.into() || set.iter().any(is_missing));
-        let is_concerned = is_rebuilding || own().any(|fate| fate == Fate::Lost);
+        let is_concerned = is_rebuilding || own().any(|(_, fate)| fate == Fate::Lost);
         if is_concerned && needs_repair && worst_condition(&voters, judge) == Condition::Available {
             // A move that lacks a quorum only waits for a node that is expected back.
             let is_active =

@@ -1,4 +1,4 @@
-//! Makes each replica on the disk of a recovered or restored node the only member of its group. All functions block, and can be repeated.
+//! Makes each replica on the disk of a recovered or restored node the only member of its group, or a single survivor. All functions block, and can be repeated.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,9 @@ use crate::services::groups::catalog::{Catalog, Key, Record};
 use crate::services::groups::steps;
 use crate::storage::directory::apply_all;
 use crate::storage::{GroupStores, Monitor};
+
+/// A recovered group skips at least this many indexes, so that it repeats none that only its lost replicas had, even if the clock is behind.
+const MAX_LAG: u64 = 1 << 36;
 
 /// Returns the replicas that continue, with everything in their logs. `floor` is the default group's index, which includes any clock offset.
 pub(super) fn run(
@@ -64,7 +67,37 @@ pub(super) fn run(
     parallel::try_map(environment, &Vec::from_iter(best.into_values()), recover)
 }
 
-pub(super) fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
+/// Where the log of a replica ends, or `None` if it is damaged. If that is at `recover_at`, the replica becomes the only member of its group.
+pub(super) fn examine(
+    stores: &GroupStores,
+    key: Key,
+    record: &Record,
+    kinds: &Kinds,
+    recover_at: Option<Position>,
+) -> Result<Option<Position>, StartError> {
+    let examined = last(stores, key).and_then(|last| {
+        if recover_at == Some(last) {
+            tracing::warn!("recovering the group {:?} from this node's replica", record.definition.name);
+            return recover_replica(stores, key, record, kinds, last.index.plus(MAX_LAG)).map(|()| last);
+        }
+        // The other survivors are given up for this one, so all of it must be readable.
+        let (log, snapshots) = stores.open(key.0)?;
+        let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
+        apply_all(&log, &snapshots, &mut application).map(|_| last)
+    });
+    match examined {
+        Err(error) if is_damage(&error) => {
+            tracing::error!(
+                "a replica of the group {:?} can't be recovered: {error}",
+                record.definition.name
+            );
+            Ok(None)
+        }
+        examined => examined.map(Some),
+    }
+}
+
+fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
     let (log, snapshots) = stores.open(key.0)?;
     let (log, end) = (log.summary(), snapshots.newest()?.map_or(Position::ZERO, |it| it.at));
     if log.base.index > end.index {
@@ -73,7 +106,7 @@ pub(super) fn last(stores: &GroupStores, key: Key) -> Result<Position, StartErro
     Ok(log.last().max(end))
 }
 
-pub(super) fn recover_replica(
+fn recover_replica(
     stores: &GroupStores,
     key: Key,
     record: &Record,

@@ -2,7 +2,7 @@
 //!
 //! | Step, on the leader of the default group | If it is interrupted after this step |
 //! |---|---|
-//! | check that the quorum is lost for good, and ask each survivor where its log ends | Nothing has changed |
+//! | check that the quorum is lost for good, and let each survivor verify its data and say where its log ends | Nothing has changed |
 //! | mark all replicas but the best as damaged | No other replica can be chosen any more, so the next attempt continues with this one |
 //! | let its node make it the only voter, if its log still ends there | The group serves, and placement replaces the other replicas |
 
@@ -51,7 +51,7 @@ impl GroupServer {
             record.replicas.iter().zip(&fates).filter(|(_, (_, fate))| *fate != Fate::Lost)
         {
             let key = Key::new(group, replica.member);
-            let last = self.examine_on(*node, key, None).await?;
+            let Some(last) = self.examine_on(*node, key, None).await? else { continue };
             survivors.extend(
                 (last > Position::ZERO || replica.member <= record.founders).then_some((last, key, *node)),
             );
@@ -71,10 +71,14 @@ impl GroupServer {
         key: Key,
         recover_at: Option<(u64, u64)>,
     ) -> Result<Response, Response> {
-        Ok(Response::cbor(&to_wire(self.examine_here(key, recover_at.map(from_wire)).await?)))
+        Ok(Response::cbor(self.examine_here(key, recover_at.map(from_wire)).await?.map(to_wire)))
     }
 
-    async fn examine_here(&self, key: Key, recover_at: Option<Position>) -> Result<Position, Response> {
+    async fn examine_here(
+        &self,
+        key: Key,
+        recover_at: Option<Position>,
+    ) -> Result<Option<Position>, Response> {
         // The recovery retires all member ids that the catalog has given out.
         self.host.default.catch_up().await.map_err(|why| Response::NotDone(why.to_string()))?;
         let ((done, outcome), stopped) =
@@ -88,7 +92,7 @@ impl GroupServer {
         node: NodeId,
         key: Key,
         recover_at: Option<Position>,
-    ) -> Result<Position, Response> {
+    ) -> Result<Option<Position>, Response> {
         let Host { place, default, router, .. } = &*self.host;
         if node == place.id {
             return self.examine_here(key, recover_at).await;
@@ -97,7 +101,9 @@ impl GroupServer {
             default.locate(node.get()).ok_or_else(|| Response::NotDone(format!("node {node} has left")))?;
         let request = Request::Examine { key, recover_at: recover_at.map(to_wire) };
         match router.request_to(&Target::new(address, name.as_deref()), request).await {
-            Response::Done(reply) => minicbor_serde::from_slice(&reply).map(from_wire).map_err(refused),
+            Response::Done(reply) => minicbor_serde::from_slice::<Option<_>>(&reply)
+                .map(|last| last.map(from_wire))
+                .map_err(refused),
             failure => Err(failure),
         }
     }
@@ -111,6 +117,6 @@ fn from_wire((term, index): (u64, u64)) -> Position {
     Position::new(term, index)
 }
 
-fn refused(why: impl ToString) -> Response {
+fn refused(why: impl std::fmt::Display) -> Response {
     Response::Refused(why.to_string())
 }
