@@ -35,7 +35,19 @@ pub(super) fn keep(directory: &Path, damage: &Damage) {
     if !damage.file.exists() {
         return;
     }
-    match link(directory, std::slice::from_ref(&damage.file)) {
+    let attempt = || match incidents(directory)?.len() {
+        // One accident can damage thousands of these, and a repair at the start needs an incident of its own.
+        count
+            if count >= MAX_INCIDENTS / 2 && damage.file.starts_with(directory.join("groups-snapshots")) =>
+        {
+            Err(io::Error::other(format!("`{QUARANTINE}` has no more room for snapshots of groups")))
+        }
+        _ => link(directory, std::slice::from_ref(&damage.file)),
+    };
+    // Another thread may take the same number.
+    let is_collision =
+        |it: &io::Result<_>| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
+    match (1..MAX_INCIDENTS).map(|_| attempt()).find(|it| !is_collision(it)).unwrap_or_else(attempt) {
         Ok(incident) => tracing::warn!("{} is kept in {}", damage.file.display(), incident.display()),
         Err(error) => tracing::error!(%error, "cannot keep a copy of {}", damage.file.display()),
     }
@@ -108,6 +120,19 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn snapshots_of_groups_are_kept_at_once_and_leave_room_for_a_repair() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("groups-snapshots/1.snapshot");
+        fs::create_dir(file.parent().unwrap()).and_then(|()| fs::write(&file, "data")).unwrap();
+        let keep =
+            || keep(directory.path(), &Damage { file: file.clone(), from: 0, to: 0, reason: "a test" });
+        std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(keep))));
+        assert_eq!(incidents(directory.path()).unwrap().len(), 4);
+        (0..MAX_INCIDENTS).for_each(|_| keep());
+        assert_eq!(incidents(directory.path()).unwrap().len(), MAX_INCIDENTS / 2);
+    }
 
     #[test]
     fn a_failed_attempt_leaves_no_incident() {

@@ -7,7 +7,6 @@
 
 mod fingerprint;
 
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(crate) use fingerprint::{Fingerprint, FrozenFingerprint, MAX_LAYOUTS};
@@ -16,6 +15,8 @@ use crate::codec::large_stack;
 
 /// The bits of [`App::VERSION`](crate::App::VERSION) that a digest contains.
 pub(crate) const VERSION_MASK: u32 = 0xff;
+/// How many checksums of one replica are computed at a time.
+const MAX_THREADS: usize = 2;
 
 /// The checksum of a state, and the entry after which it was computed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -52,14 +53,22 @@ struct Known {
 }
 
 impl Digests {
-    /// Computes the checksum of a state after this entry.
-    pub(crate) fn compute(&self, index: u64, version: u32, state: FrozenFingerprint) -> io::Result<()> {
+    /// Whether another checksum has to be skipped. A log that is replayed can ask for many at once.
+    pub(crate) fn is_busy(&self) -> bool {
+        // Each thread has a clone.
+        Arc::strong_count(&self.0) > MAX_THREADS
+    }
+
+    /// Computes the checksum of a state after this entry, if there is a thread for that.
+    pub(crate) fn compute(&self, index: u64, version: u32, state: FrozenFingerprint) {
         let (this, version) = (self.clone(), Some(version & VERSION_MASK));
         let work = move || match state() {
             Ok(state) => this.lock().newest = Some(Digest { index, version, state }),
             Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
         };
-        large_stack().spawn(work).map(drop)
+        if let Err(error) = large_stack().spawn(work) {
+            tracing::warn!(%error, "can't start a thread to compare the state with that of other nodes");
+        }
     }
 
     /// The newest checksum that is ready.

@@ -274,7 +274,9 @@ impl<A: App> Replica<A> {
                 self.digests.compare(&leader);
                 // Only what is committed is in a snapshot of a database.
                 self.commit_changes()?;
-                self.digests.compute(index, A::VERSION, self.app.freeze_fingerprint()?)?;
+                if !self.digests.is_busy() {
+                    self.digests.compute(index, A::VERSION, self.app.freeze_fingerprint()?);
+                }
                 Ok(Reply::Checked)
             }
             Request::Switch(version) => {

@@ -72,7 +72,7 @@ impl Maintained {
     }
 
     /// Takes a snapshot. With `purges_all`, no entry that is applied by now stays in the log for slow followers.
-    pub(super) async fn compact(&self, purges_all: bool) -> Result<(), SnapshotError> {
+    pub(crate) async fn compact(&self, purges_all: bool) -> Result<(), SnapshotError> {
         let through = if purges_all { self.handle.status().applied_index.get() } else { 0 };
         self.stored.purge_through.fetch_max(through, Relaxed);
         self.handle.snapshot().await?;

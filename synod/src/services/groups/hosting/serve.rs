@@ -103,7 +103,7 @@ impl Host {
         })
     }
 
-    /// Lets the groups whose states have changed compare them, one after the other. Idle groups sleep on.
+    /// Lets the groups whose states have changed since the last round compare them, spread over the round. Idle groups sleep on.
     pub(super) async fn compare_states(self: Arc<Self>, every: Duration) {
         // For each replica: its applied index unless it changes again, the checks that remain, and whether it has diverged.
         let mut known = BTreeMap::<Key, (u64, u8, bool)>::new();
@@ -111,10 +111,12 @@ impl Host {
             sleep(every).await;
             known.retain(|key, _| self.replicas().contains_key(key));
             let keys: Vec<_> = self.replicas().keys().copied().collect();
+            let pause =
+                (every / u32::try_from(keys.len()).unwrap_or(u32::MAX).max(1)).min(self.election_timeout);
             for key in keys {
                 let Some(replica) = self.replicas().get(&key).cloned() else { continue };
-                let (expected, checks, has_diverged) = known.entry(key).or_default();
                 let applied = replica.handle.status().applied_index.get();
+                let (expected, checks, has_diverged) = known.entry(key).or_insert((applied, 0, false));
                 *checks = if applied == *expected { checks.saturating_sub(1) } else { CHECKS };
                 if *checks == 0 {
                     continue;
@@ -126,6 +128,8 @@ impl Host {
                     tracing::error!(node = %self.place.id, group = key.group(), "{diverged}");
                     *has_diverged = true;
                 }
+                // Each checksum takes a thread and a copy of the state on every replica.
+                sleep(pause).await;
             }
             let diverged = known.values().filter(|(.., has_diverged)| *has_diverged).count();
             gauge!(GROUPS_DIVERGED, "node" => self.place.id.get().to_string()).set(diverged as f64);

@@ -2,12 +2,12 @@
 //!
 //! | Step, on the leader of the default group | If it is interrupted after this step |
 //! |---|---|
-//! | check that the quorum is lost for good, and let each survivor verify its data and say where its log ends | Nothing has changed |
+//! | check that the quorum is lost for good, and let each survivor save and verify its data and say where its log ends | Nothing has changed |
 //! | mark all replicas but the best as damaged | No other replica can be chosen any more, so the next attempt continues with this one |
 //! | let its node make it the only voter, if its log still ends there | The group serves, and placement replaces the other replicas |
 
 use synod_membership::redundancy::Condition;
-use synod_transport::ids::{NodeId, Position};
+use synod_transport::ids::{LogIndex, NodeId, Position};
 use tokio::sync::oneshot;
 
 use super::host::Host;
@@ -81,10 +81,29 @@ impl GroupServer {
     ) -> Result<Option<Position>, Response> {
         // The recovery retires all member ids that the catalog has given out.
         self.host.default.catch_up().await.map_err(|why| Response::NotDone(why.to_string()))?;
+        if recover_at.is_none() {
+            self.save_state(key).await?;
+        }
         let ((done, outcome), stopped) =
             (oneshot::channel(), || Response::NotDone("the replica has stopped".to_owned()));
         self.examinations.send(Examination { key, recover_at, done }).await.map_err(|_| stopped())?;
         outcome.await.map_err(|_| stopped())?
+    }
+
+    /// An examination stops the replica, whose memory may have the only intact copy of its state.
+    async fn save_state(&self, key: Key) -> Result<(), Response> {
+        let Some(replica) = self.host.replicas().get(&key).map(|it| it.maintained()) else { return Ok(()) };
+        if replica.handle.status().applied_index == LogIndex::ZERO {
+            return Ok(());
+        }
+        // At an unchanged index, the first attempt only finds out that the stored snapshot is damaged.
+        let saved = match replica.compact(true).await {
+            Ok(()) => Ok(()),
+            Err(_) => replica.compact(true).await,
+        };
+        saved.map_err(|error| {
+            Response::NotDone(format!("node {} can't save its replica: {error}", self.host.place.id))
+        })
     }
 
     async fn examine_on(
