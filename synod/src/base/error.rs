@@ -111,7 +111,7 @@ pub enum StartError {
     )]
     Copy(SocketAddr),
     /// This node would be the only member of its cluster, but the peer with this `host:port` runs another cluster or is about to. For example,
-    /// a backup was restored on several hosts, or the old cluster still runs. Nothing was changed.
+    /// a backup was restored on several hosts, or the old cluster still runs. Its data is unchanged.
     #[error(
         "this node would be a cluster on its own, but its peer {0} belongs to another cluster; to join that one, empty this node's data directory; to keep this node's data instead, stop the nodes of that cluster and empty theirs"
     )]

@@ -189,12 +189,19 @@ pub(crate) struct Beacon {
     pub(crate) member: String,
     /// Those of the other members, the sender's first.
     pub(crate) others: Vec<String>,
+    /// Whether the sender knows a leader. What is left of a discarded cluster doesn't.
+    pub(crate) has_leader: bool,
 }
 
 impl Beacon {
     /// A stale record can lead it to any node.
     pub(crate) fn is_for(&self, name: Option<&str>, address: SocketAddr) -> bool {
         name == Some(&self.member) || self.member.parse() == Ok(address)
+    }
+
+    /// Whether the cluster has all these peers. Otherwise they may be a new deployment that only reuses an address.
+    pub(crate) fn covers(&self, peers: &[String]) -> bool {
+        peers.len() == 1 || peers.iter().all(|peer| *peer == self.member || self.others.contains(peer))
     }
 }
 

@@ -91,6 +91,7 @@ pub(super) async fn enter(
         }
         Entry::Bootstrap(peers) => peers,
     };
+    launch.list.clone_from(&peers);
     let (stored, store) = (stored?, directory.record.store().0);
     let search = Search::new(launch, &lobby, store, &peers)?;
     if directory.record.place.is_some() || stored.is_some() {
@@ -131,8 +132,20 @@ async fn exclude_rivals(
     let read = move || Rivals::of(&mut directory, list, seeds).map(|rivals| (directory, rivals));
     let (mut directory, rivals) = launch.environment.blocking(read).await?;
     let Some(rivals) = rivals else { return Ok(directory) };
-    rivals.exclude(launch, lobby).await?;
-    Ok(launch.environment.blocking(move || directory.record.set_rivals(&[]).map(|()| directory)).await?)
+    let excluded = rivals.exclude(launch, lobby).await;
+    // A supervisor starts a refused node again, perhaps just while its rival restarts.
+    let store = move || match excluded {
+        Ok(()) => directory.record.set_rivals(&[]).map(|()| directory).map_err(StartError::from),
+        Err(StartError::OtherCluster(peer)) => {
+            let mut known = directory.record.rivals()?;
+            known.retain(|it| *it != peer);
+            known.push(peer.clone());
+            directory.record.set_rivals(&known)?;
+            Err(StartError::OtherCluster(peer))
+        }
+        Err(error) => Err(error),
+    };
+    launch.environment.blocking(store).await
 }
 
 /// Creates or joins a cluster, unless that has happened.

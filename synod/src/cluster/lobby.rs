@@ -98,8 +98,8 @@ impl Rpc for Answers {
         let mut state = self.lock();
         let (caller, is_confirming) = match (request, &state.stage) {
             (Request::Describe { store, is_confirming, .. }, _) => (store, is_confirming),
-            (Request::Beacon(it), Stage::Empty { address, .. })
-                if it.is_for(state.name.as_deref(), *address) =>
+            (Request::Beacon(it), Stage::Empty { address, peers })
+                if it.is_for(state.name.as_deref(), *address) && it.covers(peers) =>
             {
                 state.members = it.others;
                 return Response::Done(Bytes::new());

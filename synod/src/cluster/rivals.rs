@@ -40,6 +40,8 @@ pub(super) struct Rivals {
     peers: Vec<String>,
     /// Whether the node waits for a silent peer. It does so only at its first start, and only for a list that the operator can change.
     needs_all: bool,
+    /// The listed peers that have run another cluster before. At its first start, the node waits until they answer.
+    known: Vec<String>,
 }
 
 /// What a probe finds.
@@ -79,9 +81,12 @@ impl Rivals {
             }
             None => Vec::new(),
         };
-        peers.extend(record.rivals()?);
+        let mut known = record.rivals()?;
+        // Leaving a peer out of the list is how an operator says that it is gone.
+        known.retain(|it| !needs_all || peers.contains(it));
+        peers.extend(known.iter().cloned());
         let contender = if is_first { Contender::Restored } else { Contender::Restarting };
-        Ok(Some(Self { clusters, rank: (contender, record.store().0), peers, needs_all }))
+        Ok(Some(Self { clusters, rank: (contender, record.store().0), peers, needs_all, known }))
     }
 
     /// Returns once the node may start. Once the lobby is dropped, it must close connections or answer as a member.
@@ -135,6 +140,9 @@ impl Rivals {
             Ok(response) => Found::Silence(format!("{peer}: {response}")),
             Err(unsent) => match unsent.kind {
                 Probe::OTHER_CLUSTER => Found::Rival,
+                ConnectionRefused if self.known.iter().any(|it| it == peer) => {
+                    Found::Silence(format!("{peer} has run another cluster, and is down"))
+                }
                 ConnectionRefused => Found::Nothing,
                 BrokenPipe | ConnectionReset | NotConnected | UnexpectedEof => Found::Starting(unsent.why),
                 _ => Found::Silence(unsent.why),

@@ -10,43 +10,69 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_membership::configuration::Member;
 use synod_tcp::Network;
+use synod_transport::ids::NodeId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::group::Group;
 use crate::base::error::StartError;
 use crate::net::rpc::{Beacon, Probe, Request, Target};
 use crate::storage::record::SharedRecord;
+use crate::storage::recovery::is_recovered;
 
 const INTERVAL: Duration = Duration::from_millis(250);
+/// After this many beacons without a response, the connection is opened again.
+const MAX_SILENT: u32 = 8;
 /// How long an empty node waits for a beacon: two intervals, and some time to connect.
 pub(crate) const QUIET: Duration = Duration::from_millis(600);
 
-/// Sends beacons to the members to which this node has no connection.
-pub(super) async fn send(group: Arc<Group>, network: Arc<dyn Network>) {
-    let (mut probes, mut ticks) = (BTreeMap::<String, Probe>::new(), interval(INTERVAL));
+/// Sends beacons to the peers that may be empty. `list` is this node's own for `bootstrap`.
+pub(super) async fn send(group: Arc<Group>, network: Arc<dyn Network>, list: Vec<String>) {
+    let (mut probes, mut ticks) = (BTreeMap::<String, (Probe, u32)>::new(), interval(INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let advertised = |it: &Member| group.changes.names.of(it.store).unwrap_or_else(|| it.address.to_string());
     loop {
         ticks.tick().await;
-        let (members, own) = (group.members(), group.place.id);
-        let missing =
-            members.iter().filter(|(id, _)| *id != own && group.changes.peers.reached(*id).is_none());
+        let (receivers, all) = receivers(&group, &list);
         let probe = |member: String| {
-            let new = || Some(Probe::new(&network, Target::parse(&member).ok()?));
-            let probe = probes.remove(&member).or_else(new)?;
+            let new = || Some((Probe::new(&network, Target::parse(&member).ok()?), 0));
+            let probe = probes.remove(&member).filter(|(_, silent)| *silent < MAX_SILENT).or_else(new)?;
             Some((member, probe))
         };
-        probes = missing.map(|(_, it)| advertised(it)).filter_map(probe).collect();
-        join_all(probes.iter_mut().map(async |(member, probe)| {
-            let others = members.iter().filter(|(id, _)| *id != own).map(|(_, it)| it);
-            let others = members.get(own).into_iter().chain(others).map(advertised).filter(|it| it != member);
+        probes = receivers.into_iter().filter_map(probe).collect();
+        let has_leader = group.status.borrow().leader.is_some();
+        join_all(probes.iter_mut().map(async |(member, (probe, silent))| {
+            let others = all.iter().filter(|it| *it != member).cloned().collect();
             let beacon =
-                Beacon { cluster: group.place.cluster.0, member: member.clone(), others: others.collect() };
+                Beacon { cluster: group.place.cluster.0, member: member.clone(), others, has_leader };
             // Most beacons reach nobody, and `watch_peers` warns of that. A slow connection is ready for the next one.
-            drop(timeout(INTERVAL, probe.request(Request::Beacon(Box::new(beacon)))).await);
+            let sent = timeout(INTERVAL, probe.request(Request::Beacon(Box::new(beacon)))).await;
+            *silent = if sent.is_ok() { 0 } else { *silent + 1 };
         }))
         .await;
     }
+}
+
+/// Who gets a beacon, and all nodes of the cluster with this one first.
+fn receivers(group: &Group, list: &[String]) -> (Vec<String>, Vec<String>) {
+    let (members, own) = (group.members(), group.place.id);
+    let advertised = |it: &Member| group.changes.names.of(it.store).unwrap_or_else(|| it.address.to_string());
+    let others = || members.iter().filter(|(id, _)| *id != own);
+    let mut all =
+        Vec::from_iter(members.get(own).into_iter().chain(others().map(|(_, it)| it)).map(advertised));
+    // A restored or recovered node has no members yet, and may be missing from the lists of its peers.
+    if others().next().is_none() && members.votes(own) && is_recovered(group.place.cluster) {
+        let peers = Vec::from_iter(list.iter().filter(|it| !all.contains(it)).cloned());
+        all.extend(peers.iter().cloned());
+        return (peers, all);
+    }
+    // Idle connections outlive a host that has lost power, so a sole founder gets beacons even while it seems to be connected.
+    let founder = match group.charter.as_ref().map(|it| it.founders.as_slice()) {
+        Some([(_, address, name)]) => Some(name.clone().unwrap_or_else(|| address.to_string())),
+        _ => None,
+    };
+    let may_be_empty = |(id, it): &(NodeId, &Member)| {
+        group.changes.peers.reached(*id).is_none() || founder == Some(advertised(it))
+    };
+    (others().filter(may_be_empty).map(|(_, it)| advertised(it)).collect(), all)
 }
 
 /// Stops a node that has created a cluster from a list of only itself, and is still alone in it, if a beacon shows that there was a cluster
@@ -59,6 +85,7 @@ pub(super) async fn stop_if_second(group: Arc<Group>, record: SharedRecord) {
     let name = group.changes.names.of(group.store);
     let is_proof = |it: &Beacon| {
         it.cluster != group.place.cluster.0
+            && it.has_leader
             && it.is_for(name.as_deref(), group.address)
             && group.members().ids().ids() == [group.place.id]
     };

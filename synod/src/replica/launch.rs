@@ -77,6 +77,8 @@ pub(crate) struct Launch {
     pub(crate) name: Option<String>,
     /// What that name resolved to at the last start.
     pub(crate) last_address: Option<SocketAddr>,
+    /// Its list for `bootstrap`, if it has one.
+    pub(crate) list: Vec<String>,
     pub(crate) engine: Engine,
     pub(crate) options: NodeOptions,
     pub(crate) environment: Environment,
@@ -146,6 +148,7 @@ impl Launch {
             address: options.advertise.unwrap_or(endpoint.ports().address),
             name: None,
             last_address: None,
+            list: Vec::new(),
             endpoint,
             engine,
             options,
@@ -257,7 +260,7 @@ impl Launch {
 
     /// Starts the one task that outlives all others of the node.
     fn supervise(self, assembled: Assembled) -> Launched {
-        let Self { endpoint, options, environment, .. } = self;
+        let Self { endpoint, list, options, environment, .. } = self;
         let Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
@@ -280,7 +283,7 @@ impl Launch {
         lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
-        lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network)));
+        lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network), list));
         lifecycle.spawn(beacon::stop_if_second(Arc::clone(&group), record.clone()));
         let upkeep = Upkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
         let launched = Launched {

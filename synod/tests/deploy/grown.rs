@@ -92,3 +92,28 @@ async fn a_stale_record_draws_no_unrelated_node_into_a_cluster() {
         assert_eq!(stranger.ask(&Total).await, Ok(0));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_first_node_that_has_heard_of_no_cluster_joins_a_recovered_survivor() {
+    for protocol in PROTOCOLS {
+        let (mut hosts, _old, list) = grown(protocol, 2, true).await;
+        hosts[1].crash();
+        hosts[0].wipe();
+        let survivor = || hosts[1].builder().advertise("db-1:7000");
+        survivor().recover().await.unwrap();
+        let survivor = soon(survivor().bootstrap(list)).await.unwrap();
+        assert_formed(&[soon(hosts[0].builder().bootstrap(list)).await.unwrap(), survivor]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_cluster_that_reuses_one_name_of_another_stays_apart() {
+    let mut hosts = hosts_with(Protocol::Raft, 4);
+    let old = running(hosts[..3].iter().map(Host::bootstrap)).await;
+    old[0].call(&5).await.unwrap();
+    hosts[2].wipe();
+    let new =
+        running(hosts[2..].iter().map(|it| tokio::spawn(it.builder().bootstrap(["db-2:7000", "db-3:7000"]))))
+            .await;
+    assert_eq!(new[0].ask(&Total).await, Ok(0));
+}

@@ -115,11 +115,12 @@ async fn a_restored_node_does_not_start_next_to_the_old_cluster() {
         restore(&mut hosts[..1], &directory).await;
         assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
         assert_eq!(old[1].ask(&Total).await, Ok(5));
-        // As in the manual: the restored node first, and then the empty ones.
+        // It can't know that the old nodes were emptied until they say so.
         hosts[1..].iter_mut().for_each(Host::wipe);
-        let mut nodes = running([hosts[0].bootstrap()]).await;
-        nodes.extend(running(hosts[1..].iter().map(Host::bootstrap)).await);
-        assert_formed(&nodes).await;
+        let mut restored = [hosts[0].bootstrap()];
+        assert_waiting(&mut restored).await;
+        assert_formed(&running(restored.into_iter().chain(hosts[1..].iter().map(Host::bootstrap))).await)
+            .await;
     }
 }
 
@@ -174,5 +175,20 @@ async fn one_backup_in_three_directories_gives_one_cluster_on_real_sockets() {
         let (nodes, refused): (Vec<_>, Vec<_>) = started.partition(Result::is_ok);
         assert_eq!(nodes.len(), 1);
         refused.into_iter().for_each(assert_refused);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_copy_that_was_refused_does_not_start_while_the_winner_is_down() {
+    for protocol in PROTOCOLS {
+        let (mut hosts, _old, directory) = backed_up(protocol).await;
+        restore(&mut hosts, &directory).await;
+        let _winner = running([hosts[0].bootstrap()]).await;
+        assert_refused(soon(hosts[1].bootstrap()).await.unwrap());
+        hosts[0].crash();
+        let mut again = [hosts[1].bootstrap()];
+        assert_waiting(&mut again).await;
+        let _winner = running([hosts[0].bootstrap()]).await;
+        assert_refused(soon(join_all(again)).await.remove(0).unwrap());
     }
 }

@@ -94,6 +94,8 @@ pub(super) async fn dial(
     for address in addresses {
         match attempt(address).await {
             Ok(dialled) => return Ok(dialled),
+            // A probe has found another cluster.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => failure = Some(error),
             // That nobody listens at a further address says least.
             Err(error) => {
                 failure = failure.filter(|it| it.kind() != io::ErrorKind::ConnectionRefused).or(Some(error));
