@@ -27,7 +27,8 @@ impl Accrual {
     /// Creates a detector for heartbeats that are sent once per `interval`.
     pub fn new(threshold: f64, interval: Duration) -> Self {
         let mean = interval.as_secs_f64();
-        let least_deviation = mean / 10.0;
+        // Never zero, because `phi` divides by it.
+        let least_deviation = (mean / 10.0).max(1e-9);
         let deviations = deviations(threshold.clamp(0.1, 300.0));
         // Begins with a large deviation, because nothing is known yet.
         Self { deviations, least_deviation, mean, variance: (mean / 4.0).powi(2), last: None }

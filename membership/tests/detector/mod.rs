@@ -52,6 +52,13 @@ fn phi_8_is_reached_at_the_deadline() {
     assert!((7.99..8.01).contains(&phi), "{phi}");
 }
 
+#[test]
+fn an_interval_of_zero_gives_a_level_of_suspicion() {
+    let mut detector = Accrual::new(8.0, Duration::ZERO);
+    detector.heard(Instant::ZERO);
+    assert!(detector.phi(Instant::ZERO) < 1.0 && detector.phi(Instant::from_millis(1)) > 8.0);
+}
+
 proptest! {
     // Go's memberlist spread a NaN to a whole cluster.
     #[test]
