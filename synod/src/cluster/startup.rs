@@ -163,6 +163,9 @@ async fn complete(
         }
     };
     let hosts_groups = groups.is_some();
+    if !hosts_groups {
+        lifecycle.spawn(Arc::clone(&surveyor).watch());
+    }
     let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
     let registered = registered.map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());

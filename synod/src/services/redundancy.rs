@@ -73,16 +73,16 @@ impl Surveyor {
             latest: watch::Sender::new(None),
         });
         node.group.changes.guard.get_or_init(|| Arc::<Self>::downgrade(&surveyor));
-        surveyor.set_gauges(None);
         surveyor
     }
 
-    /// Surveys the groups while this node leads, for the next plan and for the metrics.
+    /// Surveys the groups while this node leads, for the next plan and for the metrics. Any other node only keeps the gauges
+    /// without a value, because a recorder may be installed after the start.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
             let survey = match self.group.require_leader() {
-                Ok(_) => self.survey().await.ok(),
-                Err(_) => None,
+                Ok(_) if self.local.get().host.is_some() => self.survey().await.ok(),
+                _ => None,
             };
             self.set_gauges(survey.as_deref());
             let is_well = survey.is_some_and(|it| it.troubled.is_empty());
