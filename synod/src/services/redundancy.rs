@@ -8,7 +8,7 @@ pub(crate) mod census;
 pub(crate) mod inventory;
 pub(crate) mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -54,7 +54,7 @@ struct Sources {
     /// Of the catalog and of the members.
     versions: Option<(u64, Position)>,
     answers: BTreeMap<u64, Option<Inventory>>,
-    superseded: Vec<u64>,
+    superseded: BTreeSet<u64>,
 }
 
 impl Surveyor {
@@ -120,12 +120,7 @@ impl Surveyor {
         if let Some(before) = before.clone().filter(|_| sources.is_same_as(&known)) {
             return Ok(before);
         }
-        let census = Census::new(
-            catalog,
-            members,
-            sources.answers.clone(),
-            sources.superseded.iter().copied().collect(),
-        );
+        let census = Census::new(catalog, members, sources.answers.clone(), sources.superseded.clone());
         let now = Instant::now();
         let survey =
             Arc::new(self.environment.blocking(move || Survey::new(census, before.as_deref(), now)).await);

@@ -1,8 +1,9 @@
 //! An operator who knows only `docs/operations.md`. It follows the written steps, and sees what the probes and `synodctl` show: whether a node
-//! is ready, why one has stopped, and the answers of `Admin` and `Groups`.
+//! is ready or has stopped, and the answers of `Admin` and `Groups`.
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, MAX_HOSTS};
@@ -123,7 +124,7 @@ async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, mut faults: usiz
         if Instant::now() >= heals_at {
             cluster.heal();
         }
-        replace_removed(cluster);
+        replace_removed(cluster).await;
         match look(cluster, at, signal).await {
             Ok(()) => return Ok(()),
             Err(why) if Instant::now() > deadline => {
@@ -146,13 +147,13 @@ async fn look(cluster: &mut Cluster, at: usize, signal: Signal) -> Result<(), St
     }
 }
 
-/// A node that was removed says so when it stops, and that it needs an empty data directory.
-fn replace_removed(cluster: &mut Cluster) {
-    use futures_util::FutureExt as _;
-
+/// A node that has stopped and is no member any more needs an empty data directory.
+async fn replace_removed(cluster: &mut Cluster) {
     for at in 0..cluster.size {
-        let reason = cluster.host(at).process.node().and_then(|node| node.stopped().now_or_never()).flatten();
-        if reason.is_some_and(|why| why.contains("was removed from the cluster")) {
+        let stopped = cluster.host(at).process.node().filter(|node| node.stopped().now_or_never().is_some());
+        let Some(id) = stopped.map(|node| node.place().id.get()) else { continue };
+        let overview = cluster.operator.admin().with_timeout(ELECTION_TIMEOUT).overview().await;
+        if overview.is_ok_and(|it| it.members.iter().all(|member| member.id != id)) {
             cluster.history.lock().count("removed nodes that joined again");
             cluster.wipe(at);
             cluster.restart(at);

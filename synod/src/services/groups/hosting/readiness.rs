@@ -1,6 +1,6 @@
 //! Decides when a node that has started holds its share of the groups. From then on it stays ready, whatever happens to other nodes.
 
-use synod_membership::placement::{Placement, State, Step};
+use synod_membership::placement::{Placement, State};
 use synod_membership::redundancy::{Condition, Replica};
 use synod_transport::ids::NodeId;
 use tokio::time::sleep;
@@ -84,8 +84,7 @@ fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String>
     nodes.iter_mut().filter(|it| it.state == State::Down).for_each(|it| it.state = State::Up);
     let groups = controller::describe_all(unplanned, &nodes);
     let max_moves = if host.options.max_moves == 0 { 0 } else { usize::MAX };
-    let steps = Placement::new(nodes).plan(&groups, max_moves, 0);
-    let count = moving + steps.iter().filter(|step| !matches!(step, Step::Lead { .. })).count();
+    let count = moving + Placement::new(nodes).plan(&groups, max_moves, 0).len();
     (count > 0).then(|| format!("groups that still wait for a new replica: {count}"))
 }
 
