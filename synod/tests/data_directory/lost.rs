@@ -161,11 +161,9 @@ async fn a_wiped_node_of_registers_stays_out_when_its_witness_is_gone() {
 async fn a_wiped_node_of_registers_stops_for_good_when_its_witness_returns() {
     let cluster = Cluster::new(Protocol::Raft);
     let (one, two) = tokio::join!(cluster.registers(1, "1"), cluster.registers(2, "2"));
-    let one = one.unwrap();
-    // Every change of the members makes a node store whom it has met.
-    one.cancel_node_change().await.unwrap();
+    // However short its run, a node that stops has stored whom it has met.
+    one.unwrap().stop().await;
     two.unwrap().stop().await;
-    one.stop().await;
     let (two, three) = tokio::join!(cluster.registers(2, "wiped"), cluster.registers(3, "3"));
     let (two, one) = (two.unwrap(), cluster.registers(1, "1").await.unwrap());
     soon(async {
@@ -185,10 +183,7 @@ async fn intact_registers_survive_a_start_on_empty_directories() {
     let cluster = Cluster::new(Protocol::Raft);
     let start_both = async |one, two| {
         let (one, two) = tokio::join!(cluster.registers(1, one), cluster.registers(2, two));
-        let (one, two) = (one.unwrap(), two.unwrap());
-        // Every change of the members makes a node store whom it has met.
-        one.cancel_node_change().await.unwrap();
-        (one, two)
+        (one.unwrap(), two.unwrap())
     };
     let (one, two) = start_both("1", "2").await;
     one.set("key", "value").await.unwrap();

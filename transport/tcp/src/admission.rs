@@ -68,6 +68,8 @@ struct State<C, S> {
     /// Whether a connection was accepted or a peer removed since the receiver last looked.
     changed: bool,
     closed: bool,
+    /// The data folders that were known at closing, which a node that stops may have yet to store.
+    last_stores: BTreeMap<NodeId, u64>,
     /// To be dropped after unlocking, because that wakes other tasks.
     ended: Vec<S>,
 }
@@ -86,6 +88,13 @@ struct Peer<S> {
     sender: Option<S>,
     /// The route that `sender` uses.
     route: Option<Arc<Route>>,
+}
+
+impl<C, S> State<C, S> {
+    fn stores(&self) -> BTreeMap<NodeId, u64> {
+        let current = self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.store.or(peer.seen)?)));
+        current.chain(self.last_stores.clone()).collect()
+    }
 }
 
 impl<S> Peer<S> {
@@ -119,6 +128,7 @@ impl<C: Connection, S> Admission<C, S> {
             receiver: None,
             changed: false,
             closed: false,
+            last_stores: BTreeMap::new(),
             ended: Vec::new(),
         };
         Self { status, start, state: Mutex::new(state) }
@@ -205,7 +215,7 @@ impl<C: Connection, S> Admission<C, S> {
 
     /// The data folders of the peers that are expected or have connected.
     pub(crate) fn stores(&self) -> BTreeMap<NodeId, u64> {
-        self.lock().peers.iter().filter_map(|(id, peer)| Some((*id, peer.store.or(peer.seen)?))).collect()
+        self.lock().stores()
     }
 
     /// Uses what sends frames to this peer. Returns `None` if the peer is unknown.
@@ -237,6 +247,7 @@ impl<C: Connection, S> Admission<C, S> {
         let mut state = self.lock();
         (state.closed, state.max_learned, state.changed) = (true, 0, true);
         state.accepted.clear();
+        state.last_stores = state.stores();
         let peers = core::mem::take(&mut state.peers);
         self.unlock(state);
         peers.into_values().filter_map(|peer| peer.sender).collect()

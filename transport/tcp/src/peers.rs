@@ -68,7 +68,8 @@ impl Peers {
         self.admission.pin_stores();
     }
 
-    /// The data folder of each peer, if it is known: the expected one, or else the one with which the peer has connected.
+    /// The data folder of each peer, if it is known: the expected one, or else the one with which the peer has connected. After the transport has
+    /// closed, these are the last ones.
     pub fn stores(&self) -> BTreeMap<NodeId, u64> {
         self.admission.stores()
     }

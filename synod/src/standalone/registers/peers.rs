@@ -100,7 +100,8 @@ pub(super) async fn follow(
         if let Some(refused @ (Refused::AsLost | Refused::AsCopy(_))) = Refused::by(&peers, &folder) {
             return Some(refused.record(folder).await);
         }
-        let update = tracker.begin(&peers, &status.borrow(), matches!(next, Ok(Err(RecvError::Closed))));
+        let has_stopped = matches!(next, Ok(Err(RecvError::Closed)));
+        let update = tracker.begin(&peers, &status.borrow(), has_stopped);
         if let Some(update) = update {
             let saved;
             (folder, saved) = folder.save_lineage(update.lineage.clone()).await?;
@@ -130,7 +131,6 @@ pub(super) async fn follow(
                 (removed, changed_at) =
                     (peers.list().into_keys().filter(is_removed).collect(), Instant::now());
             }
-            Ok(Err(RecvError::Closed)) => return None,
             _ if changed_at.elapsed() >= GRACE => removed.drain(..).for_each(|id| peers.remove(id)),
             _ => {}
         }
@@ -142,6 +142,9 @@ pub(super) async fn follow(
             if let Err(error) = result {
                 tracing::warn!(%error, "cannot remember a peer");
             }
+        }
+        if has_stopped {
+            return None;
         }
     }
 }
