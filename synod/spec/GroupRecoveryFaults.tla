@@ -1,0 +1,11 @@
+------------------------- MODULE GroupRecoveryFaults --------------------------
+(* Wrong versions of the rules of GroupRecovery. A cfg puts one in place of the right one. *)
+EXTENDS GroupRecovery
+
+Always == TRUE
+GivesUpNobody(best) == {}
+AnyTerm(choice) == TRUE
+NoneAnswers == Answering = {}
+(* As for a new group, whose first replicas start at once. *)
+CreatedWithFounder == "Empty"
+===============================================================================
