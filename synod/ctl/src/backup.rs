@@ -9,6 +9,7 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use synod::RecoveryOptions;
 use synod::backup::{self, BackupInfo, DirectoryInfo, Inspection};
+use synod::groups::Groups;
 use synod::membership::configuration::Member;
 use synod::transport::ids::{NodeId, Position};
 
@@ -73,6 +74,22 @@ pub(crate) async fn restore(file: &Path, directory: &Path, clock: Clock) -> Resu
     )
 }
 
+pub(crate) async fn restore_group(groups: Groups, name: String, file: &Path) -> Result<()> {
+    let restore = async |file: &Path| {
+        let progress = Progress::new("restoring")?;
+        Ok(groups.restore(&name, file, |done, total| progress.set(done, total)).await?)
+    };
+    let from_stream = async { restore(&stream::Spooled::from(file).await?.path).await };
+    let group = match stream::is_stream(file) {
+        true => stream::until_signal("the restore", from_stream).await?,
+        false => restore(file).await?,
+    };
+    output::line(&format!(
+        "group \"{name}\" is restored with id {}; its clients must open it again",
+        group.id
+    ))
+}
+
 pub(crate) async fn resume_locks(options: &Options, after: Duration) -> Result<()> {
     Progress::during("asking the leader", options.admin()?.resume_locks(after)).await?;
     output::line(&format!(
@@ -120,7 +137,12 @@ async fn with_input<T: Send + 'static>(
     if !stream::is_stream(path) {
         return read(path);
     }
-    stream::until_signal("reading the backup", stream::through_file(path.to_owned(), read)).await
+    let from_stream = async {
+        let copy = stream::Spooled::from(path).await?;
+        let path = copy.path.clone();
+        tokio::task::spawn_blocking(move || read(&path)).await?
+    };
+    stream::until_signal("reading the backup", from_stream).await
 }
 
 fn require_intact(path: &Path, found: &Inspection) -> Result<()> {

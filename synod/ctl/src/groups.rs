@@ -1,6 +1,7 @@
 //! The groups besides the default one, and the nodes that host them.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,6 +12,7 @@ use synod::groups::{
 };
 use synod::{AdminError, Protocol, Remote};
 
+use crate::backup;
 use crate::connect::Options;
 use crate::output::{self, Format, Progress, printable};
 
@@ -57,6 +59,13 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Restore one group from a backup, while the others serve. It must not exist, or have no copy left.
+    Restore {
+        /// Its name.
+        name: String,
+        /// The backup, or `-` for the standard input.
+        file: PathBuf,
+    },
     /// List the nodes that take replicas, with their zones and loads.
     Nodes(Format),
 }
@@ -98,6 +107,7 @@ pub(crate) async fn run(options: &Options, command: Option<Command>) -> Result<(
             Progress::during("recovering", groups.recover(&name)).await?;
             output::line(&format!("group \"{name}\" has a quorum"))
         }
+        Command::Restore { name, file } => backup::restore_group(groups, name, &file).await,
         Command::Nodes(format) => nodes(&groups, format).await,
     }
 }

@@ -53,7 +53,7 @@ enum Command {
         /// The id of the next leader [default: the voter with the longest log].
         to: Option<u64>,
     },
-    /// List, show, create, recover or delete groups.
+    /// List, show, create, recover, restore or delete groups.
     #[command(alias = "groups")]
     Group {
         #[command(subcommand)]

@@ -66,28 +66,34 @@ pub(crate) async fn to_stdout<T>(write: impl AsyncFnOnce(&Path) -> Result<T>) ->
     }
 }
 
-/// Copies a [stream](is_stream) to a file, and passes that to `read`.
-pub(crate) async fn through_file<T: Send + 'static>(
-    stream: PathBuf,
-    read: impl FnOnce(&Path) -> Result<T> + Send + 'static,
-) -> Result<T> {
-    ensure!(
-        !(is_standard(&stream) && io::stdin().is_terminal()),
-        "a backup isn't read from a terminal; redirect the standard input, or name a file"
-    );
-    let directory = private_directory()?;
-    let path = directory.path().join("piped-input");
-    let mut file = File::create_new(&path).with_context(|| format!("creating {}", path.display()))?;
-    let work = move || {
-        let mut input: Box<dyn Read> = match is_standard(&stream) {
-            true => Box::new(io::stdin()),
-            false => Box::new(File::open(&stream).with_context(|| format!("opening {}", stream.display()))?),
+/// A temporary copy of a [stream](is_stream).
+pub(crate) struct Spooled {
+    pub(crate) path: PathBuf,
+    _directory: TempDir,
+}
+
+impl Spooled {
+    pub(crate) async fn from(stream: &Path) -> Result<Self> {
+        ensure!(
+            !(is_standard(stream) && io::stdin().is_terminal()),
+            "a backup isn't read from a terminal; redirect the standard input, or name a file"
+        );
+        let (directory, stream) = (private_directory()?, stream.to_owned());
+        let path = directory.path().join("piped-input");
+        let mut file = File::create_new(&path).with_context(|| format!("creating {}", path.display()))?;
+        let copy = move || {
+            let mut input: Box<dyn Read> = match is_standard(&stream) {
+                true => Box::new(io::stdin()),
+                false => {
+                    Box::new(File::open(&stream).with_context(|| format!("opening {}", stream.display()))?)
+                }
+            };
+            io::copy(&mut input, &mut file)
+                .with_context(|| format!("copying the backup to {}", path.display()))?;
+            anyhow::Ok(path)
         };
-        io::copy(&mut input, &mut file)
-            .with_context(|| format!("copying the backup to {}", path.display()))?;
-        read(&path)
-    };
-    spawn_blocking(work).await?
+        Ok(Self { path: spawn_blocking(copy).await??, _directory: directory })
+    }
 }
 
 fn private_directory() -> Result<TempDir> {

@@ -5,6 +5,7 @@ pub(crate) mod error;
 pub(crate) mod file;
 mod groups;
 pub(crate) mod inspect;
+mod one_group;
 pub(crate) mod parallel;
 pub(crate) mod restore;
 pub(crate) mod server;

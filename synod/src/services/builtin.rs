@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_service::internal::{Extension, stream_own};
+use synod_service::internal::{Extension, extension_section, stream_own};
 use synod_service::{App as _, CowMap, Frozen, StoreError};
 
 use super::groups::catalog::{Catalog, Change};
@@ -133,6 +133,13 @@ impl Extension for Builtins {
     fn as_any(&self) -> &dyn Any {
         self
     }
+}
+
+/// The catalog in a snapshot of the default group, whatever its application.
+pub(crate) fn read_catalog(snapshot: &mut dyn Read) -> Result<Catalog, StoreError> {
+    let state = extension_section(snapshot)?.as_deref().map(decode_state).transpose();
+    let state = state.map_err(|why| StoreError::Fatal(format!("the catalog of groups {why}")))?;
+    Ok(state.map(|(_, catalog)| catalog).unwrap_or_default())
 }
 
 fn decode_state(bytes: &[u8]) -> Result<(Builtins, Catalog), String> {

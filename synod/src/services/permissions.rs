@@ -51,9 +51,10 @@ fn required_role(request: &Request) -> Role {
                 Role::ReadOnly
             }
             CatalogRequest::Create { .. } => Role::Client,
-            CatalogRequest::Delete { .. } | CatalogRequest::Drain { .. } | CatalogRequest::Recover { .. } => {
-                Role::Admin
-            }
+            CatalogRequest::Delete { .. }
+            | CatalogRequest::Drain { .. }
+            | CatalogRequest::Recover { .. }
+            | CatalogRequest::Restore(_) => Role::Admin,
             CatalogRequest::Report(_) => Role::Peer,
         },
         Request::Promote { .. }

@@ -4,6 +4,7 @@ mod disks;
 mod faults;
 mod life;
 mod moves;
+mod restore;
 mod safety;
 
 use std::time::Duration;

@@ -46,6 +46,7 @@ pub mod internal {
     pub use crate::error::DISK_FULL;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
+    pub use crate::replica::extension_section;
     pub use crate::reply::extension_reply;
     pub use crate::request::{extension_request, owned_request};
 }

@@ -13,7 +13,7 @@ use synod_transport::store::StoreError;
 use crate::app::App;
 use crate::codec::{Format, Limits, VERSION, decode_own, encode_own, with_large_stack};
 use crate::digest::{Digests, Diverged, Fingerprint};
-use crate::extension::{Extension, Hosted};
+use crate::extension::{Extension, Hosted, SECTION_NOTE};
 use crate::feed::Feed;
 use crate::panics::catch;
 use crate::query::Queries;
@@ -510,6 +510,15 @@ fn read_head(snapshot: &mut dyn Read) -> Result<(u32, u64, Vec<Note>), StoreErro
     snapshot.take(u64::from_le_bytes(len)).read_to_end(&mut head)?;
     let unreadable = |error| StoreError::Fatal(format!("this version can't read the snapshot: {error}"));
     decode_own(&head).map_err(unreadable)
+}
+
+/// The state of the extension in a snapshot of any application, if it has one.
+///
+/// # Errors
+/// If the head of the snapshot can't be read.
+pub fn extension_section(snapshot: &mut dyn Read) -> Result<Option<Vec<u8>>, StoreError> {
+    let (.., notes) = read_head(snapshot)?;
+    Ok(notes.into_iter().find(|(key, _)| *key == SECTION_NOTE).and_then(|(_, section)| section))
 }
 
 /// Postcard has none, so that format version 2 can read everything.

@@ -158,11 +158,13 @@ async fn groups_are_created_shown_drained_and_deleted() {
 }
 
 #[tokio::test]
-async fn a_node_that_a_group_needs_is_named_and_removed_only_by_force() {
+async fn a_node_that_a_group_needs_is_removed_only_by_force_and_a_backup_brings_the_group_back() {
     let mut shell = Shell::new();
     let nodes = hosts(&mut shell, 3).await;
     let group = nodes[0].groups().create("alone", GroupSpec::new("text").replicas(1)).await.unwrap();
-    grow(&nodes[0].groups(), "alone", 1).await;
+    grow(&nodes[0].groups(), "alone", LARGE).await;
+    shell.ok("backup monday").await;
+    shell.fails("group restore alone monday", "has a replica of it").await;
     let id = group.replicas[0].node.unwrap();
     let (needed, other) = (&nodes[usize::try_from(id).unwrap() - 1], id % 3 + 1);
     shell.fails(&format!("can-stop {}", needed.address()), "the group \"alone\" needs node").await;
@@ -178,6 +180,14 @@ async fn a_node_that_a_group_needs_is_named_and_removed_only_by_force() {
     assert_eq!(cells(&shell.ok("status").await, 5), ["alone", "0/1", "lost"]);
     shell.fails("group recover alone", "--yes").await;
     shell.fails("group recover alone --yes", "no copy of the group is left").await;
+
+    shell.fails("group restore other monday", "has no group \"other\"").await;
+    let piped =
+        shell.command("group restore alone -").stdin(File::open(shell.path("monday")).unwrap()).output();
+    let piped = piped.await.unwrap();
+    assert!(piped.status.success(), "{piped:?}");
+    let survivor = &nodes[usize::try_from(other).unwrap() - 1];
+    assert_eq!(lengths(&survivor.groups()).await, named([("alone", LARGE)]));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::catalog_change::{Change, Definition};
@@ -42,6 +43,18 @@ pub(crate) enum CatalogRequest {
     Recover {
         id: u64,
     },
+    Restore(RestoreRequest),
+}
+
+/// A step in restoring one group from a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum RestoreRequest {
+    /// Announces a state that was frozen at this term and index. Returns the id of a new group without replicas, and how long a chunk may be.
+    Begin { name: String, spec: GroupSpec, term: u64, index: u64, len: u64, checksum: u32 },
+    /// The next chunk of its state.
+    Write { id: u64, offset: u64, chunk: Bytes },
+    /// It is done once the group has a replica.
+    Finish { id: u64 },
 }
 
 /// What a new group is like. A `&str` converts to one with that kind and the defaults.
@@ -69,6 +82,15 @@ impl GroupSpec {
     #[must_use]
     pub fn protocol(self, protocol: Protocol) -> Self {
         Self { protocol: Some(protocol.to_string()), ..self }
+    }
+
+    /// For a group like this one.
+    pub(crate) fn like(definition: Definition) -> Self {
+        Self {
+            kind: definition.kind,
+            protocol: Some(definition.protocol),
+            replicas: Some(definition.replicas),
+        }
     }
 
     /// Also returns how many replicas the group may begin with in a cluster of this size.

@@ -6,6 +6,7 @@ use synod_transport::store::StoreError;
 use synod_wal::WalError;
 
 use crate::base::error::StartError;
+use crate::base::error::groups::GroupError;
 use crate::services::admin::AdminError;
 
 /// Why a backup, a restore or an inspection has failed.
@@ -58,6 +59,12 @@ pub enum BackupError {
     /// A store has failed. A restore can be repeated, and no node starts on what it has left.
     #[error(transparent)]
     Store(#[from] StartError),
+    /// The backup has no state of a group with this name. Nothing was changed.
+    #[error("the backup {0} has no group {1:?}")]
+    NoSuchGroup(PathBuf, String),
+    /// The cluster hasn't restored the group with this name. You can repeat it.
+    #[error("cannot restore the group {0:?}: {1}")]
+    Restore(String, GroupError),
 }
 
 impl BackupError {

@@ -25,7 +25,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -38,7 +38,8 @@ use synod_wal::private;
 use super::error::BackupError;
 use crate::base::message::backup::Origin;
 use crate::base::os;
-use crate::services::groups::catalog::Key;
+use crate::services::builtin::read_catalog;
+use crate::services::groups::catalog::{Definition, Key};
 
 const MAGIC: [u8; 8] = *b"synodbak";
 const VERSION: u32 = 1;
@@ -85,6 +86,7 @@ pub(crate) struct BackupFile {
 }
 
 /// One state in a backup.
+#[derive(Clone, Copy)]
 pub(crate) struct Section {
     /// `None` for the default group.
     group: Option<u64>,
@@ -146,11 +148,9 @@ impl BackupFile {
         section: &Section,
         mut each: impl FnMut(u64, &[u8]) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
-        let (mut chunk, mut done, mut checksum) = (Vec::new(), 0, 0);
+        let (mut done, mut checksum) = (0, 0);
         while done < section.len {
-            chunk.resize(usize::try_from(section.len - done).unwrap_or(READ_BYTES).min(READ_BYTES), 0);
-            os::read_exact_at(&self.file, &mut chunk, section.offset + done)
-                .map_err(BackupError::io(&self.path))?;
+            let chunk = self.chunk(section, done, READ_BYTES)?;
             each(done, &chunk)?;
             (done, checksum) = (done + chunk.len() as u64, crc32c(checksum, &chunk));
         }
@@ -159,6 +159,33 @@ impl BackupFile {
             None => Err(self.damaged("the state's checksum is wrong")),
             Some(id) => Err(self.damaged(&format!("the checksum of group {id} is wrong"))),
         }
+    }
+
+    /// Part of a state, without a check.
+    pub(super) fn chunk(
+        &self,
+        section: &Section,
+        offset: u64,
+        max_bytes: usize,
+    ) -> Result<Vec<u8>, BackupError> {
+        let left = usize::try_from(section.len.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let mut chunk = vec![0; left.min(max_bytes)];
+        os::read_exact_at(&self.file, &mut chunk, section.offset + offset)
+            .map_err(BackupError::io(&self.path))?;
+        Ok(chunk)
+    }
+
+    /// The definition and the state of the group with this name. It verifies only that state and the default one, which has the catalog.
+    pub(super) fn find_group(&self, name: &str) -> Result<(Definition, Section), BackupError> {
+        self.read(&self.state, |_, _| Ok(()))?;
+        (&self.file).seek(SeekFrom::Start(self.state.offset)).map_err(BackupError::io(&self.path))?;
+        let catalog = read_catalog(&mut (&self.file).take(self.state.len))?;
+        let found = catalog.by_name(name).and_then(|(id, record)| Some((record, *self.groups.get(&id)?)));
+        let (record, section) = found
+            .filter(|(_, section)| !section.is_tombstone())
+            .ok_or_else(|| BackupError::NoSuchGroup(self.path.clone(), name.to_owned()))?;
+        self.read(&section, |_, _| Ok(()))?;
+        Ok((record.definition.clone(), section))
     }
 
     /// Reads the headers of the groups, in a file of this length.

@@ -106,7 +106,7 @@ impl Groups {
     /// **Acknowledged writes that only the lost replicas had are gone**, and writes whose outcome was unknown may take effect.
     ///
     /// # Errors
-    /// [`GroupError::Refused`] if no copy is left, or while a node with a replica is down: start that node, or [force](crate::Admin::forced) its removal.
+    /// [`GroupError::Refused`] if no copy is left, so that only [`restore`](Self::restore) helps, or while a node with a replica is down: start that node, or [force](crate::Admin::forced) its removal.
     pub async fn recover(&self, name: &str) -> Result<(), GroupError> {
         self.ask(CatalogRequest::Recover { id: self.get(name).await?.id }).await
     }
@@ -148,7 +148,7 @@ impl Groups {
         Arc::new(Route::new(Arc::clone(&self.link.rpc), group))
     }
 
-    async fn ask<T: DeserializeOwned>(&self, request: CatalogRequest) -> Result<T, GroupError> {
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, request: CatalogRequest) -> Result<T, GroupError> {
         decode(&self.send(&*self.link.rpc, &Request::Catalog(Box::new(request))).await?)
     }
 

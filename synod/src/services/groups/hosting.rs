@@ -22,6 +22,7 @@ mod recovery;
 mod registration;
 mod replica;
 mod requests;
+mod restoring;
 mod serve;
 mod steering;
 mod survivor;
@@ -123,12 +124,14 @@ impl Hosting {
             has_worked: false.into(),
             redirects: 0.into(),
         });
-        let factory = factory(node, &host, self.kinds, stores);
+        let factory = Arc::new(factory(node, &host, self.kinds, stores));
         let ((creations, requested), moving) = (mpsc::channel(CREATIONS), steering::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(Arc::clone(&host.surveyor).watch());
         tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
         tasks.spawn(Arc::clone(&host).compare_states(options.compare_every));
+        let (restores, steps) = mpsc::channel(1);
+        tasks.spawn(restoring::run(Arc::clone(&host), Arc::clone(&factory), steps));
         node.upkeep.protect(lifecycle, upkeep::replica_set(&host, &factory));
         let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
@@ -137,7 +140,7 @@ impl Hosting {
             keep(&kept, (keeper, examined), label, &record, tasks, &shutdown).await;
             environment.blocking(move || drop(Threads(threads))).await;
         });
-        Ok(GroupServer { host, creations, examinations })
+        Ok(GroupServer { host, creations, examinations, restores })
     }
 
     async fn open(&self, default: &DefaultGroup, opener: &Arc<Opener>) -> Result<Opened, StartError> {

@@ -57,6 +57,14 @@ impl DefaultGroup {
         self.0.propose(&Command::Catalog(changes)).await.map(drop)
     }
 
+    /// For changes that were decided in this term. In a later one, another leader may have decided otherwise meanwhile.
+    pub(super) async fn change_in(&self, term: u64, changes: Vec<Change>) -> Result<(), Response> {
+        if self.require_leader()? != term {
+            return Err(Response::NotDone("the leader has changed".to_owned()));
+        }
+        self.change(changes).await
+    }
+
     /// Stops the node.
     pub(super) async fn end(&self, reason: String) {
         self.0.group.end(reason).await;

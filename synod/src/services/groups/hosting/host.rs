@@ -81,6 +81,21 @@ impl Host {
         members.ids().len().min((2 * required).saturating_sub(1))
     }
 
+    /// During a rolling upgrade, some nodes can't run the group yet. One without any kinds must not lead a cluster that has groups.
+    pub(super) fn check_nodes(&self, kind: &String) -> Result<(), Response> {
+        let members = self.default.members();
+        let lacking = self.catalog.read(|catalog| {
+            let lacks = |node: &u64| match catalog.host_of(*node) {
+                Some((_, known)) => !known.offer.kinds.contains(kind) && self.is_up(*node),
+                None => catalog.last_id == 0,
+            };
+            members.iter().map(|(id, _)| id.get()).find(lacks)
+        });
+        lacking.map_or(Ok(()), |node| {
+            Err(Response::NotDone(format!("node {node} has no kind of group {kind:?} yet")))
+        })
+    }
+
     /// Makes one attempt to change the catalog, from any node. A report that gets lost is due again later.
     pub(super) async fn report(&self, changes: Vec<Change>) {
         let response = match self.default.require_leader() {

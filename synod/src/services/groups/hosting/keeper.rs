@@ -49,9 +49,9 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    pub(super) fn new(host: Arc<Host>, factory: Factory, moving: Moving) -> Self {
+    pub(super) fn new(host: Arc<Host>, factory: Arc<Factory>, moving: Moving) -> Self {
         let (assigned, failed, unused, examined) = Default::default();
-        let (upkeep, factory) = (Upkeep::new(Arc::clone(&host)), Arc::new(factory));
+        let upkeep = Upkeep::new(Arc::clone(&host));
         Self { host, factory, moving, upkeep, tasks: JoinSet::new(), assigned, failed, unused, examined }
     }
 

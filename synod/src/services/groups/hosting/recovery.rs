@@ -34,7 +34,9 @@ pub(super) fn run(
     // A node can have several replicas of a group: one that leaves, and one that takes its place.
     let (mut best, mut has_damage) = (BTreeMap::<u64, (Position, Key, &Record)>::new(), false);
     for key in stores.keys().into_iter().map(Key) {
-        let Some(record) = catalog.groups.get(&key.group()) else { continue };
+        // An interrupted restore leaves the data of a replica that the catalog has never had.
+        let record = catalog.groups.get(&key.group()).filter(|it| key.member() <= it.last_member);
+        let Some(record) = record else { continue };
         match last(stores, key) {
             Ok(last) if last > best.get(&key.group()).map_or(Position::ZERO, |(most, ..)| *most) => {
                 best.insert(key.group(), (last, key, record));

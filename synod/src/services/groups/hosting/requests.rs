@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::controller::Creation;
 use super::host::{Host, reply};
 use super::keeper::Examination;
+use super::restoring::Step;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::message::catalog::GroupSpec;
@@ -25,6 +26,7 @@ pub(crate) struct GroupServer {
     pub(super) host: Arc<Host>,
     pub(super) creations: mpsc::Sender<Creation>,
     pub(super) examinations: mpsc::Sender<Examination>,
+    pub(super) restores: mpsc::Sender<Step>,
 }
 
 impl GroupServer {
@@ -54,6 +56,11 @@ impl GroupServer {
             CatalogRequest::Nodes => reply(Ok(self.nodes())),
             CatalogRequest::Drain { node, is_draining } => reply(self.drain(node, is_draining).await?),
             CatalogRequest::Recover { id } => reply(Ok(self.recover(id).await?)),
+            CatalogRequest::Restore(request) => {
+                let (done, outcome) = oneshot::channel();
+                self.restores.send(Step { request, done }).await.map_err(stopped)?;
+                outcome.await.map_err(stopped)?
+            }
             CatalogRequest::Report(changes) => reply(Ok(host.accept(changes).await?)),
         })
     }
@@ -96,31 +103,15 @@ impl GroupServer {
         if let Some(found) = find() {
             return Ok(found);
         }
-        self.check_nodes(&definition.kind)?;
-        let ((done, outcome), stopped) =
-            (oneshot::channel(), || Response::InDoubt("the node has stopped".to_owned()));
+        host.check_nodes(&definition.kind)?;
+        let (done, outcome) = oneshot::channel();
         let creation = Creation { definition: definition.clone(), founders, done };
-        self.creations.send(creation).await.map_err(|_| stopped())?;
-        match (outcome.await.map_err(|_| stopped())??, find()) {
+        self.creations.send(creation).await.map_err(stopped)?;
+        match (outcome.await.map_err(stopped)??, find()) {
             (_, Some(found)) => Ok(found),
             (Err(error), None) => Ok(Err(error)),
             (Ok(()), None) => Err(Response::NotDone("the group was deleted at once".to_owned())),
         }
-    }
-
-    /// During a rolling upgrade, some nodes can't run the group yet. One without any kinds must not lead a cluster that has groups.
-    fn check_nodes(&self, kind: &String) -> Result<(), Response> {
-        let (host, members) = (&self.host, self.host.default.members());
-        let lacking = host.catalog.read(|catalog| {
-            let lacks = |node: &u64| match catalog.host_of(*node) {
-                Some((_, known)) => !known.offer.kinds.contains(kind) && host.is_up(*node),
-                None => catalog.last_id == 0,
-            };
-            members.iter().map(|(id, _)| id.get()).find(lacks)
-        });
-        lacking.map_or(Ok(()), |node| {
-            Err(Response::NotDone(format!("node {node} has no kind of group {kind:?} yet")))
-        })
     }
 
     async fn drain(&self, node: u64, is_draining: bool) -> Result<Result<(), GroupError>, Response> {
@@ -152,6 +143,10 @@ impl GroupServer {
         nodes.sort_by_key(|node| node.id);
         nodes
     }
+}
+
+fn stopped<E>(_: E) -> Response {
+    Response::InDoubt("the node has stopped".to_owned())
 }
 
 fn info(catalog: &Catalog, id: u64, record: &Record) -> GroupInfo {

@@ -1,4 +1,4 @@
-//! Gives a group that has lost its quorum a new one, from its best surviving replica. The other groups don't notice.
+//! Gives a group that has lost its quorum a new one, from its best surviving replica. The other groups don't notice. `synod/spec/GroupRecovery.tla` specifies it.
 //!
 //! | Step, on the leader of the default group | If it is interrupted after this step |
 //! |---|---|
@@ -21,6 +21,7 @@ impl GroupServer {
     /// Does nothing to a group that has a quorum.
     pub(super) async fn recover(&self, group: u64) -> Result<(), Response> {
         let host = &self.host;
+        let term = host.default.require_leader()?;
         let placing = host.surveyor.placing.lock().await;
         let survey = host.surveyor.survey().await?;
         let record =
@@ -56,10 +57,12 @@ impl GroupServer {
                 (last > Position::ZERO || replica.member <= record.founders).then_some((last, key, *node)),
             );
         }
-        let (last, best, node) =
-            survivors.into_iter().max().ok_or_else(|| refused("no copy of the group is left"))?;
+        let (last, best, node) = survivors
+            .into_iter()
+            .max()
+            .ok_or_else(|| refused("no copy of the group is left; restore it from a backup, or delete it"))?;
         let others = record.replicas.iter().map(|it| Key::new(group, it.member)).filter(|key| *key != best);
-        host.default.change(others.map(Change::Damaged).collect()).await?;
+        host.default.change_in(term, others.map(Change::Damaged).collect()).await?;
         drop(placing);
         self.examine_on(node, best, Some(last)).await?;
         Err(Response::NotDone(format!("the replica on node {node} is starting")))
