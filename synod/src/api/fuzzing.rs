@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 
 use crate::base::message::backup::BackupRequest;
+use crate::base::message::catalog::{CatalogRequest, RestoreRequest};
 use crate::base::message::{
     Charter, Description, Greeting, MemberStatus, Overview, Refusal, Request, Response, Stage,
 };
@@ -58,12 +59,15 @@ pub fn greeting_again(bytes: &[u8], is_version_1: bool) -> io::Result<Option<Vec
 /// If one can't be encoded.
 pub fn frames() -> io::Result<Vec<Vec<u8>>> {
     let (name, body) = (Some("db-0:7000".to_owned()), Bytes::from_static(&[3, 2, 1, b'a']));
+    let write = RestoreRequest::Write { id: 3, offset: 9, chunk: body.clone() };
     let requests = [
         Request::Call(body.clone()),
         Request::Locks(body.clone()),
         Request::Register(body.clone()),
         Request::Move { id: 1, store: 2, address: ADDRESS },
         Request::Backup(BackupRequest::Read { id: 7 }),
+        Request::CanStop { nodes: vec![2] },
+        Request::Catalog(Box::new(CatalogRequest::Restore(write))),
     ];
     let member = MemberStatus { id: 1, address: ADDRESS, votes: true, matched: 9, name: None };
     let overview = Overview { leader: 1, committed: 9, members: vec![member] };

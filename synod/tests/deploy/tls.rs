@@ -184,5 +184,14 @@ async fn groups_use_the_certificates_the_host_names_and_the_roles() {
         assert_eq!(sum.ask(&Total).await, Ok(2));
     }
     assert_says(writer.delete("a").await.unwrap_err(), "this request needs admin");
+    assert_says(writer.recover("a").await.unwrap_err(), "this request needs admin");
+    let (folder, admin) =
+        (tempfile::tempdir().unwrap(), Remote::connect_tls(pki.tls("bob", Role::Admin), &peers));
+    let backup = folder.path().join("backup");
+    admin.admin().backup(&backup).await.unwrap();
+    admin.groups().delete("a").await.unwrap();
+    assert_says(writer.restore("a", &backup, |_, _| ()).await.unwrap_err(), "this request needs admin");
+    admin.groups().restore("a", &backup, |_, _| ()).await.unwrap();
+    assert_eq!(reader.open::<Sum>("a").await.unwrap().ask(&Total).await, Ok(2));
     assert_says(Remote::connect(&peers).groups().list().await.unwrap_err(), "requires TLS");
 }
