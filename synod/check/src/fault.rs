@@ -162,7 +162,7 @@ synod_plant::faults! {
 
     /// Overlooks the stores of groups that were deleted while the node was down.
     KeepOrphans = "keep-orphans" breaks "nothing is left of a deleted group"
-        edit("services::groups::hosting::keeper::run", "self.factory.stores.keys()", "Vec::<u64>::new()");
+        edit("services::groups::hosting::keeper::new", "factory.stores.keys()", "Vec::<u64>::new()");
 
     /// The catalog drops a leaving replica before its group has removed it.
     DropLeavingEarly = "drop-leaving-early" breaks "a group survives the failure of one node"

@@ -62,7 +62,7 @@ pub enum BackupError {
     /// The backup has no state of a group with this name. Nothing was changed.
     #[error("the backup {0} has no group {1:?}")]
     NoSuchGroup(PathBuf, String),
-    /// The cluster hasn't restored the group with this name. You can repeat it.
+    /// The restore of the group with this name was refused or interrupted. If only its last step timed out, it may still succeed.
     #[error("cannot restore the group {0:?}: {1}")]
     Restore(String, GroupError),
 }

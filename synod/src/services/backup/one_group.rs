@@ -24,7 +24,7 @@ impl Groups {
     ///
     /// # Errors
     /// [`BackupError::NoSuchGroup`], [`BackupError::Damaged`] and the like before anything has changed. After [`BackupError::Restore`], or if
-    /// you drop the future, the group may exist without a replica. It then refuses requests until you repeat this or delete it.
+    /// you drop the future, the group may exist without a replica. It then serves no requests until you repeat this or delete it.
     pub async fn restore(
         &self,
         name: &str,

@@ -138,8 +138,15 @@ impl Census {
     }
 
     pub(crate) fn fate(&self, group: u64, replica: &Assignment) -> (NodeId, Fate) {
-        let home = self.homes.get(&replica.host).filter(|_| replica.state != ReplicaState::Damaged);
-        let Some(node) = home else { return (NodeId::ZERO, Fate::Lost) };
+        match replica.state {
+            ReplicaState::Damaged => (NodeId::ZERO, Fate::Lost),
+            _ => self.reported_fate(group, replica),
+        }
+    }
+
+    /// Ignores whether the catalog has given the replica up, as a recovery does with intact ones.
+    pub(crate) fn reported_fate(&self, group: u64, replica: &Assignment) -> (NodeId, Fate) {
+        let Some(node) = self.homes.get(&replica.host) else { return (NodeId::ZERO, Fate::Lost) };
         let fate = match (self.answers.get(node), self.item(group, replica)) {
             (None, _) => Fate::Silent,
             (Some(None), _) | (_, Some(Item::Running(_))) => Fate::Serving,

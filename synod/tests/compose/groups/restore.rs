@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use futures_util::future::{AbortHandle, Abortable};
+use serde::{Deserialize, Deserializer, Serialize};
 use synod::backup::BackupError;
-use synod::groups::{GroupError, GroupSpec, Groups};
+use synod::groups::{GroupError, GroupSpec, Groups, ReplicaState};
 use synod::testing::Cluster;
-use synod::{CallError, Node, Protocol};
+use synod::{App, CallError, Node, Protocol};
 use tempfile::TempDir;
 
 use super::{all_grow_to, builder, cluster, create, eventually, name, settled_on};
@@ -134,4 +135,55 @@ async fn another_cluster_restores_a_group_only_if_it_can_read_it() {
         assert!(refused.to_string().contains(reason), "{refused}");
         assert!(unable.remote().groups().list().await.unwrap().iter().all(|it| it.replicas.is_empty()));
     }
+}
+
+/// Panics on any stored state.
+#[derive(Clone, Serialize)]
+struct Unreadable;
+
+impl<'de> Deserialize<'de> for Unreadable {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        panic!("an unknown layout");
+    }
+}
+
+impl App for Unreadable {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, (): (), _index: u64) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_application_that_panics_on_the_backup_stops_no_node() {
+    let source = cluster(1).await;
+    create(&source.remote().groups(), 1).await;
+    let (_directory, file) = backup(&source).await;
+    let build = |it| Node::builder(it, List::default()).group_kind("list", || Unreadable);
+    let target = Cluster::start_with(1, build).await.unwrap();
+    let refused = target.remote().groups().restore(&name(0), &file, |_, _| ()).await.unwrap_err();
+    assert!(refused.to_string().contains("panicked"), "{refused}");
+    assert_eq!(target.remote().client::<List>().call(&1).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_keeps_the_replica_that_a_recovery_has_given_up() {
+    let mut cluster = cluster(7).await;
+    let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin().forced());
+    let created = groups.create("wide", GroupSpec::new("list").replicas(5)).await.unwrap();
+    all_grow_to(&[groups.open::<List>("wide").await.unwrap()], 1).await;
+    let (_directory, file) = backup(&cluster).await;
+    let mut lose = async |nodes: Vec<u64>| {
+        nodes.iter().for_each(|node| cluster.crash(usize::try_from(*node).unwrap() - 1));
+        for node in nodes {
+            admin.remove(node).await.unwrap();
+        }
+    };
+    lose(created.replicas.iter().take(3).map(|it| it.node.unwrap()).collect()).await;
+    groups.recover("wide").await.unwrap();
+    let recovered = groups.get("wide").await.unwrap();
+    let best = recovered.replicas.iter().filter(|it| it.state == ReplicaState::Active);
+    lose(best.map(|it| it.node.unwrap()).collect()).await;
+    let refused = groups.restore("wide", &file, |_, _| ()).await.unwrap_err();
+    assert!(refused.to_string().contains("has a replica of it"), "{refused}");
 }

@@ -50,15 +50,15 @@ pub(super) struct Keeper {
 
 impl Keeper {
     pub(super) fn new(host: Arc<Host>, factory: Arc<Factory>, moving: Moving) -> Self {
-        let (assigned, failed, unused, examined) = Default::default();
+        // Later, the stores may include a replica that is being restored, which the catalog doesn't list yet.
+        let assigned = factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
+        let (failed, unused, examined) = Default::default();
         let upkeep = Upkeep::new(Arc::clone(&host));
         Self { host, factory, moving, upkeep, tasks: JoinSet::new(), assigned, failed, unused, examined }
     }
 
     /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
     pub(super) async fn run(&mut self, examinations: &mut mpsc::Receiver<Examination>) -> String {
-        self.assigned =
-            self.factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let mut ticks = interval(self.host.election_timeout);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

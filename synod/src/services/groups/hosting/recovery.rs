@@ -1,6 +1,7 @@
 //! Makes each replica on the disk of a recovered or restored node the only member of its group, or a single survivor. All functions block, and can be repeated.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use synod_node::Service as _;
 use synod_node::saving::save;
@@ -77,7 +78,7 @@ pub(super) fn examine(
     kinds: &Kinds,
     recover_at: Option<Position>,
 ) -> Result<Option<Position>, StartError> {
-    let examined = last(stores, key).and_then(|last| {
+    let read = |last: Position| {
         if recover_at == Some(last) {
             tracing::warn!("recovering the group {:?} from this node's replica", record.definition.name);
             return recover_replica(stores, key, record, kinds, last.index.plus(MAX_LAG)).map(|()| last);
@@ -86,6 +87,10 @@ pub(super) fn examine(
         let (log, snapshots) = stores.open(key.0)?;
         let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
         apply_all(&log, &snapshots, &mut application).map(|_| last)
+    };
+    // This node serves other groups, so a panic must not stop it.
+    let examined = catch_unwind(AssertUnwindSafe(|| last(stores, key).and_then(read))).unwrap_or_else(|_| {
+        Err(failed("the application has panicked on the group's data; the node's log says where"))
     });
     match examined {
         Err(error) if is_damage(&error) => {

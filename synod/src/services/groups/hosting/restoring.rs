@@ -2,8 +2,8 @@
 //!
 //! | Step | If it is interrupted after this step |
 //! |---|---|
-//! | create a group without replicas, in the place of one that has no copy left | It refuses requests, and the next restore replaces it |
-//! | store the state as the group's first replica, read it back, and make that the only voter | The same. The node's next start erases the files |
+//! | create a group without replicas, in the place of one that has no copy left | It serves no requests, and the next restore replaces it |
+//! | store the state as the group's first replica, read it back, and make that the only voter | The same. The files are erased with the group, or at the node's next start |
 //! | add that replica to the catalog | The group serves, and placement adds the other replicas |
 //!
 //! Each attempt has a new group id. So only one node ever prepares its first replica, and no replica or client of the old group can reach it.
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use synod_transport::ids::Position;
 use synod_transport::store::{SnapshotMeta, SnapshotStore as _};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::host::{Host, reply};
 use super::recovery;
@@ -25,7 +25,7 @@ use crate::base::error::StartError;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::{GroupSpec, RestoreRequest};
 use crate::net::rpc::Response;
-use crate::services::groups::catalog::{Change, Definition, Key, Record};
+use crate::services::groups::catalog::{Change, Definition, Key, MemberId, Record};
 use crate::services::redundancy::census::Fate;
 use crate::storage::Snapshots;
 
@@ -43,6 +43,8 @@ struct Restorer {
     host: Arc<Host>,
     factory: Arc<Factory>,
     upload: Option<Upload>,
+    /// Prepared replicas of unfinished restores. The catalog may still list them, until their groups are deleted.
+    abandoned: Vec<Key>,
 }
 
 struct Upload {
@@ -58,11 +60,12 @@ struct Upload {
 
 /// Restores one group at a time. A step that has begun is finished even if its caller has gone, so each can be repeated.
 pub(super) async fn run(host: Arc<Host>, factory: Arc<Factory>, mut steps: mpsc::Receiver<Step>) {
-    let mut restorer = Restorer { host, factory, upload: None };
+    let mut restorer = Restorer { host, factory, upload: None, abandoned: Vec::new() };
     loop {
         let next = match &restorer.upload {
             Some(upload) => timeout_at(upload.expires, steps.recv()).await,
-            None => Ok(steps.recv().await),
+            None if restorer.abandoned.is_empty() => Ok(steps.recv().await),
+            None => timeout(IDLE, steps.recv()).await,
         };
         match next {
             Ok(Some(Step { request, done })) => {
@@ -149,8 +152,8 @@ impl Restorer {
         let survey = host.surveyor.survey().await?;
         let mut changes = Vec::new();
         if let Some((group, old)) = survey.census.catalog.by_name(&name) {
-            let fates = survey.census.fates(group, old, |_| true);
-            if let Some((node, _)) = fates.iter().find(|(_, fate)| *fate != Fate::Lost) {
+            let mut fates = old.replicas.iter().map(|it| survey.census.reported_fate(group, it));
+            if let Some((node, _)) = fates.find(|(_, fate)| *fate != Fate::Lost) {
                 return Err(Response::Refused(format!(
                     "node {node} has a replica of it, which may be newer; recover the group instead, or delete it first"
                 )));
@@ -178,8 +181,8 @@ impl Restorer {
     }
 
     async fn finish(&mut self, id: u64) -> Result<(), Response> {
-        let last_member = self.host.catalog.read(|it| it.groups.get(&id).map(|it| it.last_member));
-        if last_member.ok_or_else(|| Response::Refused("it was deleted meanwhile".to_owned()))? == 0 {
+        let deleted = || Response::Refused("it was deleted meanwhile".to_owned());
+        if self.last_member(id).ok_or_else(deleted)? == 0 {
             let factory = Arc::clone(&self.factory);
             self.with_upload(id, move |upload| upload.prepare(&factory)).await?;
             let _placing = self.host.surveyor.placing.lock().await;
@@ -187,6 +190,8 @@ impl Restorer {
                 .default
                 .change(vec![Change::Add { group: id, host: self.host.id, replaces: None }])
                 .await?;
+            // A change of a deleted group does nothing.
+            self.last_member(id).ok_or_else(deleted)?;
         }
         self.upload.take_if(|it| it.key.group() == id);
         Ok(())
@@ -206,27 +211,42 @@ impl Restorer {
         if outcome.is_ok() {
             self.upload = Some(Upload { expires: Instant::now() + IDLE, ..upload });
         } else {
-            self.erase(upload).await;
+            self.erase(upload.key, Some(upload)).await;
         }
         outcome.map_err(|error| self.failure(error))
     }
 
-    /// Leaves a prepared replica to the keeper.
+    /// Ends the upload, and erases what the catalog can never list.
     async fn discard(&mut self) {
-        if let Some(upload) = self.upload.take().filter(|it| it.store.is_some()) {
-            self.erase(upload).await;
+        match self.upload.take() {
+            Some(upload) if upload.store.is_some() => self.erase(upload.key, Some(upload)).await,
+            prepared => self.abandoned.extend(prepared.map(|it| it.key)),
+        }
+        for key in std::mem::take(&mut self.abandoned) {
+            match self.last_member(key.group()) {
+                None => self.erase(key, None).await,
+                Some(0) => self.abandoned.push(key),
+                // It is the keeper's now.
+                Some(_) => {}
+            }
         }
     }
 
-    async fn erase(&mut self, upload: Upload) {
-        let (key, stores) = (upload.key, self.factory.stores.clone());
+    async fn erase(&mut self, key: Key, upload: Option<Upload>) {
+        let stores = self.factory.stores.clone();
         let erase = move || {
+            // Closing its store may block.
             drop(upload);
             stores.remove(key.0)
         };
         if let Err(error) = self.host.environment.blocking(erase).await {
             tracing::warn!(%error, "cannot erase what an unfinished restore has left");
         }
+    }
+
+    /// Zero until the catalog lists the group's first replica, and `None` once the group is deleted.
+    fn last_member(&self, group: u64) -> Option<MemberId> {
+        self.host.catalog.read(|it| it.groups.get(&group).map(|it| it.last_member))
     }
 
     fn failure(&self, why: impl Display) -> Response {

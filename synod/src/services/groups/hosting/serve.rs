@@ -150,6 +150,10 @@ impl Host {
         let turn = self.redirects.fetch_add(1, Relaxed);
         let found = self.catalog.read(|catalog| {
             let record = match catalog.groups.get(&group) {
+                Some(record) if record.last_member == 0 => {
+                    let why = "the group is being restored; if that was interrupted, repeat it";
+                    return Err(Response::NotDone(why.to_owned()));
+                }
                 Some(record) if record.replicas.is_empty() => {
                     return Err(Response::Refused(
                         "the recovered cluster has no data of the group".to_owned(),

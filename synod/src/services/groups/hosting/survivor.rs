@@ -57,10 +57,9 @@ impl GroupServer {
                 (last > Position::ZERO || replica.member <= record.founders).then_some((last, key, *node)),
             );
         }
-        let (last, best, node) = survivors
-            .into_iter()
-            .max()
-            .ok_or_else(|| refused("no copy of the group is left; restore it from a backup, or delete it"))?;
+        let (last, best, node) = survivors.into_iter().max().ok_or_else(|| {
+            refused("no copy of the group is left; delete it, and restore it if you have a backup")
+        })?;
         let others = record.replicas.iter().map(|it| Key::new(group, it.member)).filter(|key| *key != best);
         host.default.change_in(term, others.map(Change::Damaged).collect()).await?;
         drop(placing);
