@@ -6,6 +6,6 @@ Always == TRUE
 GivesUpNobody(best) == {}
 AnyTerm(choice) == TRUE
 NoneAnswers == Answering = {}
-(* As for a new group, whose first replicas start at once. *)
-CreatedWithFounder == "Empty"
+NoneIsListed == Copies = {}
+IsUnlisted == restored # "Listed"
 ===============================================================================
