@@ -20,7 +20,7 @@ use crate::services::groups::steps;
 use crate::storage::directory::apply_all;
 use crate::storage::{GroupStores, Monitor};
 
-/// A recovered group skips at least this many indexes, so that it repeats none that only its lost replicas had, even if the clock is behind.
+/// A recovered group continues at the clock's time, so that it repeats no index that only its lost replicas had. If its log is ahead of the clock, it skips this many instead.
 const MAX_LAG: u64 = 1 << 36;
 
 /// Returns the replicas that continue, with everything in their logs. `floor` is the default group's index, which includes any clock offset.
@@ -81,7 +81,8 @@ pub(super) fn examine(
     let read = |last: Position| {
         if recover_at == Some(last) {
             tracing::warn!("recovering the group {:?} from this node's replica", record.definition.name);
-            return recover_replica(stores, key, record, kinds, last.index.plus(MAX_LAG)).map(|()| last);
+            let lag = if last.index.get() < wall_time() { 1 } else { MAX_LAG };
+            return recover_replica(stores, key, record, kinds, last.index.plus(lag)).map(|()| last);
         }
         // The other survivors are given up for this one, so all of it must be readable.
         let (log, snapshots) = stores.open(key.0)?;
