@@ -90,6 +90,10 @@ pub(crate) async fn run(options: &Options, command: Option<Command>) -> Result<(
             let spec =
                 replicas.into_iter().fold(GroupSpec::new(kind).protocol(protocol), GroupSpec::replicas);
             let group = Progress::during("creating", groups.create(&name, spec)).await?;
+            ensure!(
+                !group.replicas.is_empty(),
+                "group \"{name}\" exists, but has no replica; restore it from a backup, or delete it"
+            );
             output::line(&format!(
                 "group \"{name}\" has id {}, and is on nodes {}",
                 group.id,

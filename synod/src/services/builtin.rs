@@ -47,6 +47,11 @@ impl Builtins {
         self.catalog.groups.iter().filter(|(_, it)| !it.replicas.is_empty()).map(|(id, _)| *id).collect()
     }
 
+    /// The name of a group that waits for its state from a backup.
+    pub(crate) fn group_in_restore(&self) -> Option<&str> {
+        self.catalog.groups.values().find(|it| it.last_member == 0).map(|it| it.definition.name.as_str())
+    }
+
     fn change_catalog(&mut self, changes: Vec<Change>) {
         let changed: Vec<_> = changes.into_iter().map(|change| self.catalog.apply(change)).collect();
         self.publish(changed.into_iter().collect());

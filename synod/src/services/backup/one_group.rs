@@ -61,11 +61,20 @@ impl Groups {
                 offset += len;
                 progress(offset, section.len);
             }
-            self.ask::<()>(CatalogRequest::Restore(RestoreRequest::Finish { id })).await.map_err(failed)?;
+            let finished = self.ask::<()>(CatalogRequest::Restore(RestoreRequest::Finish { id })).await;
+            finished.map_err(|error| failed(may_continue(error)))?;
             self.leader(name).await.map_err(failed)?;
             self.get(name).await.map_err(failed)
         })
     }
+}
+
+/// The leader finishes the last step even if its caller has given up.
+fn may_continue(error: GroupError) -> GroupError {
+    let GroupError::Unavailable(why) = error else { return error };
+    GroupError::Unavailable(format!(
+        "{why}. A large state needs a longer timeout, but the restore may still succeed: it has once the group has a replica"
+    ))
 }
 
 fn announce(name: &str, spec: GroupSpec, &Section { last, len, checksum, .. }: &Section) -> RestoreRequest {

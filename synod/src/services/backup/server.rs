@@ -105,6 +105,11 @@ impl BackupServer {
                 let why = "the cluster has groups, which this client would leave out; use a newer one";
                 return Err(Response::Unsupported(why.to_owned()));
             }
+            if let Some(name) = Builtins::of(replica).and_then(Builtins::group_in_restore) {
+                return Err(Response::Refused(format!(
+                    "the backup would lack the group {name:?}, whose restore hasn't finished; finish or repeat that, or delete the group"
+                )));
+            }
             // A state in memory arrives in one write, which shows its size. One in a database is cheap to freeze twice.
             let twin = (measure && replica.applied() > LogIndex::ZERO).then(|| replica.snapshot());
             Ok((

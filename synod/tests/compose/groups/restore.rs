@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use synod::backup::BackupError;
 use synod::groups::{GroupError, GroupSpec, Groups, ReplicaState};
 use synod::testing::Cluster;
-use synod::{App, CallError, Node, Protocol};
+use synod::{App, CallError, MemoryStorage, Node, Protocol};
 use tempfile::TempDir;
 
 use super::{all_grow_to, builder, cluster, create, eventually, name, settled_on};
@@ -91,6 +91,8 @@ async fn an_interrupted_restore_serves_nothing_and_can_be_repeated() {
         let placeholder = groups.create("long", GroupSpec::new("list").protocol(protocol)).await.unwrap();
         assert_eq!(placeholder.replicas, []);
         assert!(length(&groups, "long").await.is_err());
+        let partial = cluster.remote().admin().backup(file.with_extension("2")).await.unwrap_err();
+        assert!(partial.to_string().contains("would lack the group \"long\""), "{partial}");
 
         let leader = cluster.leader().await;
         let network = cluster.network(leader).clone();
@@ -186,4 +188,18 @@ async fn a_restore_keeps_the_replica_that_a_recovery_has_given_up() {
     lose(best.map(|it| it.node.unwrap()).collect()).await;
     let refused = groups.restore("wide", &file, |_, _| ()).await.unwrap_err();
     assert!(refused.to_string().contains("has a replica of it"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn restoring_a_group_again_and_again_leaves_its_log_behind_the_clock() {
+    let cluster = cluster(1).await;
+    let groups = cluster.remote().groups();
+    create(&groups, 1).await;
+    for _ in 0..3 {
+        let (_directory, file) = backup(&cluster).await;
+        groups.delete(&name(0)).await.unwrap();
+        groups.restore(&name(0), &file, |_, _| ()).await.unwrap();
+    }
+    let (_directory, file) = backup(&cluster).await;
+    synod::backup::restore(&file, MemoryStorage::new(), |_, _| ()).unwrap();
 }

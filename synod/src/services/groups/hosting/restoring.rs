@@ -155,7 +155,7 @@ impl Restorer {
             let mut fates = old.replicas.iter().map(|it| survey.census.reported_fate(group, it));
             if let Some((node, _)) = fates.find(|(_, fate)| *fate != Fate::Lost) {
                 return Err(Response::Refused(format!(
-                    "node {node} has a replica of it, which may be newer; recover the group instead, or delete it first"
+                    "node {node} has a replica of it, which may be newer; recover the group instead, or delete it first. If that node has lost its disk, force its removal"
                 )));
             }
             changes.push(Change::Delete { group });
@@ -204,7 +204,7 @@ impl Restorer {
         work: impl FnOnce(&mut Upload) -> Result<(), StartError> + Send + 'static,
     ) -> Result<(), Response> {
         let Some(mut upload) = self.upload.take_if(|it| it.key.group() == id) else {
-            let why = "the leader has changed, or another restore has begun; repeat this one";
+            let why = "the leader has changed, this client was silent for too long, or another restore has begun; repeat this one";
             return Err(rejected(GroupError::Unavailable(why.to_owned())));
         };
         let (outcome, upload) = self.host.environment.blocking(move || (work(&mut upload), upload)).await;
