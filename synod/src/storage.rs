@@ -158,7 +158,7 @@ impl Stores {
         Ok(self.snapshots.insert(snapshots))
     }
 
-    pub(crate) fn both(&mut self) -> Result<(&Log, &Snapshots), StartError> {
+    pub(crate) fn both(&mut self) -> Result<(&mut Log, &mut Snapshots), StartError> {
         self.log()?;
         let (snapshots, log) = (self.take_snapshots()?, self.take_log()?);
         Ok((self.log.insert(log), self.snapshots.insert(snapshots)))

@@ -13,7 +13,7 @@ use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
 use synod_transport::ids::Incarnation;
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
-use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _};
+use synod_transport::store::LogSummary;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -177,20 +177,15 @@ impl Launch {
         let open = move || -> Result<_, StartError> {
             let mut parts = directory.into_parts()?;
             parts.record.set_address(resolved)?;
-            let stored = parts.log.summary().with_snapshot(parts.snapshots.newest()?.as_ref());
             let trace = path.map(|path| {
                 trace_file::create(&path, incarnation).map_err(|error| StartError::Trace(path, error))
             });
             let peers =
                 (parts.record.names()?, parts.record.charter()?, Lineage::load(&parts.record.identity)?);
-            Ok((parts, stored, trace.transpose()?, peers))
+            Ok((parts, trace.transpose()?, peers))
         };
-        let (
-            Parts { log, mut snapshots, record, monitor, is_unused },
-            stored,
-            trace,
-            (names, charter, lineage),
-        ) = self.environment.blocking(open).await?;
+        let (parts, trace, (names, charter, lineage)) = self.environment.blocking(open).await?;
+        let Parts { log, mut snapshots, summary: stored, record, monitor, is_unused } = parts;
         snapshots.max_bytes = self.options.max_snapshot_bytes;
 
         let tcp = self.tcp_options(place, (store, incarnation), &lineage);

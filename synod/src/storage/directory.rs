@@ -15,18 +15,19 @@ use std::net::SocketAddr;
 
 use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
 use synod_node::Service;
-use synod_node::saving::{restore, save};
+use synod_node::saving::save;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
 use synod_transport::log::EntryKind;
 use synod_transport::machine::Message as _;
-use synod_transport::service::Frozen;
-use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, SnapshotStore as _, StoreError};
-use synod_transport::wire::{Reader, Writer};
+use synod_transport::store::{
+    HardState, LogStore as _, LogSummary, SnapshotMeta, SnapshotStore as _, StoreError,
+};
+use synod_transport::wire::Reader;
 use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
 use super::record::{Place, Record};
-use super::recovery::{RecoveryOptions, successor};
+use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
@@ -37,8 +38,6 @@ use crate::net::rpc::Charter;
 pub(crate) const FIRST: NodeId = NodeId::new(1);
 /// The name of a record next to the identity. It isn't empty while a restore is unfinished.
 pub(crate) const RESTORING: &str = "restoring";
-/// How many entries are applied at a time when a cluster is recovered.
-const BATCH_BYTES: usize = 1 << 20;
 
 /// What a recovered cluster continues with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +65,8 @@ pub(crate) struct Directory {
 pub(crate) struct Parts {
     pub(crate) log: Log,
     pub(crate) snapshots: Snapshots,
+    /// Of both.
+    pub(crate) summary: LogSummary,
     pub(crate) record: Record,
     pub(crate) monitor: Monitor,
     /// Whether this node has bootstrapped a cluster that has had no other member and no command yet. That is still so if it crashed during
@@ -110,10 +111,8 @@ impl Directory {
         // Opening a log without segments would create one.
         let file = location.last_segment().map_err(StoreError::from)?.ok_or(StartError::LogLost)?;
         self.check_complete()?;
-        if self.stores.log()?.summary().base.index > self.newest()?.index {
-            return Err(StartError::SnapshotLost);
-        }
-        if self.last()?.index < self.record.committed {
+        let (log, snapshots) = self.stores.both()?;
+        if log.last_after(snapshots.end()?).ok_or(StartError::SnapshotLost)?.index < self.record.committed {
             let reason = "the log ends before an entry that this node has applied";
             return Err(WalError::Corrupt(Damage { file, from: 0, to: 0, reason }).into());
         }
@@ -126,7 +125,7 @@ impl Directory {
         // What an interrupted attempt has left names the same store, so it is as good as a new snapshot.
         self.prepare()?;
         let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
-        self.save_snapshot(Position::ZERO, members, Box::new(|_| Ok(())))?;
+        self.save_founders(members)?;
         self.record.set_joining(None)?;
         self.set_place(place).map(|()| place)
     }
@@ -139,7 +138,7 @@ impl Directory {
         self.prepare()?;
         let members =
             founders().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
-        self.save_snapshot(Position::ZERO, Configuration::new(members), Box::new(|_| Ok(())))?;
+        self.save_founders(Configuration::new(members))?;
         self.record.set_charter(charter)?;
         self.record.set_names(founders().map(|(_, (store, _, name))| (*store, name.clone())).collect())?;
         self.set_place(Place { cluster: ClusterId(u128::from_be_bytes(charter.cluster)), id })
@@ -170,35 +169,28 @@ impl Directory {
         let old = self.record.place.ok_or(StartError::New)?;
         let place = Place { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
-        let (last, next_id) = (apply_all(log, snapshots, &mut service)?, self.next_id()?);
-        let next = options.first_index()?;
-        if next <= last.index {
-            return Err(StartError::Clock { next, last: last.index });
-        }
-        let (certain, frozen) = (self.record.committed.max(self.newest()?.index), service.snapshot()?);
+        let replay = Replay::of(log, snapshots, &mut service, || options.first_index())?;
+        let (certain, next_id) = (self.record.committed.max(snapshots.end()?.index), self.next_id()?);
+        let recovered = Recovered { place, certain, last: replay.last, next: replay.at.index.next() };
         // From here on, the old nodes refuse this one, and it refuses them.
         self.record.set_joining(None)?;
         self.record.identity.store = self.random()?;
         self.set_place(place)?;
-        let at = Position { term: last.term, index: next };
         let survivor = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
-        self.save_snapshot(at, survivor.map(|members| members.reserve_ids_below(next_id)), frozen)?;
-        let log = self.stores.log()?;
-        // An empty one fits any protocol.
-        let hard_state =
-            log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
-        log.write(Some(hard_state), Some(at))?;
-        Ok(Recovered { place, certain, last, next: next.next() })
+        let survivor = survivor.map_err(|error| StoreError::Fatal(error.to_string()))?;
+        let (log, snapshots) = self.stores.both()?;
+        replay.install(log, snapshots, &survivor.reserve_ids_below(next_id))?;
+        Ok(recovered)
     }
 
     /// The last entry in the log or the snapshot.
     pub(crate) fn last(&mut self) -> Result<Position, StartError> {
-        Ok(self.stores.log()?.summary().last().max(self.newest()?))
+        Ok(self.stores.log()?.summary().last().max(self.stores.snapshots()?.end()?))
     }
 
-    /// Checks that the node has lost nothing. Returns where its snapshot ends.
-    fn check_complete(&mut self) -> Result<Option<Position>, StartError> {
-        let newest = self.stores.snapshots()?.newest()?.map(|snapshot| snapshot.at);
+    /// Checks that the node has lost nothing. Returns its latest snapshot.
+    fn check_complete(&mut self) -> Result<Option<SnapshotMeta>, StartError> {
+        let newest = self.stores.snapshots()?.newest()?;
         // A founder has had one from the beginning.
         let founders = self.record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
         if newest.is_none() && self.record.place.is_some_and(|place| place.id.get() <= founders) {
@@ -215,25 +207,18 @@ impl Directory {
     pub(crate) fn into_parts(mut self) -> Result<Parts, StartError> {
         let newest = self.check_complete()?;
         let log = self.stores.log()?;
-        let summary = log.summary();
-        if newest.is_some_and(|newest| summary.last().index < newest.index) {
-            // The node stopped after it had received a snapshot, and before its log continued there.
-            log.write(None, newest)?;
-        }
-        let is_unused =
-            newest == Some(Position::ZERO) && summary.configurations.is_empty() && !has_command(log)?;
+        let summary = log.resume(newest.as_ref())?;
+        let is_unused = newest.is_some_and(|newest| newest.at == Position::ZERO)
+            && log.summary().configurations.is_empty()
+            && !has_command(log)?;
         Ok(Parts {
             monitor: self.stores.monitor()?,
             log: self.stores.take_log()?,
             snapshots: self.stores.take_snapshots()?,
+            summary,
             record: self.record,
             is_unused,
         })
-    }
-
-    /// Where the latest snapshot ends.
-    fn newest(&mut self) -> Result<Position, StartError> {
-        Ok(self.stores.snapshots()?.newest()?.map_or(Position::ZERO, |snapshot| snapshot.at))
     }
 
     /// Creates an empty log. It contains a hard state, so a log without one is a lost one. Returns whether there is no snapshot.
@@ -248,18 +233,13 @@ impl Directory {
         Ok(self.stores.snapshots()?.clear()?)
     }
 
-    fn save_snapshot(
+    /// Stores the snapshot of nothing with which a cluster begins.
+    fn save_founders(
         &mut self,
-        at: Position,
         members: Result<Configuration, ConfigurationError>,
-        frozen: Frozen,
     ) -> Result<(), StartError> {
         let members = members.map_err(|error| StoreError::Fatal(error.to_string()))?;
-        let mut writer = Writer::default();
-        members.encode(&mut writer);
-        let snapshot =
-            SnapshotMeta { at, configuration: Some((at, writer.take())), ..SnapshotMeta::default() };
-        save(self.stores.snapshots()?, snapshot, frozen)?;
+        save(self.stores.snapshots()?, first_snapshot(Position::ZERO, &members), Box::new(|_| Ok(())))?;
         Ok(())
     }
 
@@ -279,25 +259,6 @@ impl Directory {
     fn random(&self) -> Result<u64, StartError> {
         self.environment.random().map_err(|_| StartError::Random)
     }
-}
-
-/// Brings a service up to date with everything that is stored, committed or not. Returns the last entry.
-pub(crate) fn apply_all(
-    log: &Log,
-    snapshots: &Snapshots,
-    service: &mut impl Service,
-) -> Result<Position, StartError> {
-    let applied = service.applied();
-    let newest = restore(service, applied, snapshots)?.map_or(Position::ZERO, |it| it.at);
-    let (last, mut next) = (log.summary().last(), applied.max(newest.index).next());
-    while next <= last.index {
-        let (mut entries, mut replies) = (Vec::new(), Vec::new());
-        log.read(next, last.index, BATCH_BYTES, &mut entries)?;
-        next = next.plus(entries.len() as u64);
-        entries.retain(|entry| entry.kind == EntryKind::Command);
-        service.apply(&entries, &mut replies)?;
-    }
-    Ok(last.max(newest))
 }
 
 /// Of a log that was never purged.

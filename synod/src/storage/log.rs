@@ -6,7 +6,7 @@ use std::thread::{self, Thread};
 
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryRef};
-use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, StoreError};
+use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, SnapshotMeta, StoreError};
 use synod_wal::SpaceWait;
 
 use super::Threads;
@@ -39,6 +39,21 @@ impl Log {
 
     pub(super) fn slowed(self, time: SyncTime) -> Self {
         Self { slow: Some(SlowSyncs::new(time)), ..self }
+    }
+
+    /// The last entry in this log or in the snapshot that ends at `snapshot`. `None` if entries between the two are lost.
+    pub(crate) fn last_after(&self, snapshot: Position) -> Option<Position> {
+        let summary = self.summary();
+        (summary.base.index <= snapshot.index).then(|| summary.last().max(snapshot))
+    }
+
+    /// Returns what a protocol restarts from, together with the replica's latest snapshot. This blocks.
+    pub(crate) fn resume(&mut self, snapshot: Option<&SnapshotMeta>) -> Result<LogSummary, StoreError> {
+        if let Some(ahead) = snapshot.filter(|it| self.summary().last().index < it.at.index) {
+            // The replica stopped after it had received a snapshot, and before its log continued there.
+            self.write(None, Some(ahead.at))?;
+        }
+        Ok(self.summary().with_snapshot(snapshot))
     }
 
     /// Blocks until the change is durable.

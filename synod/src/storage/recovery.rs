@@ -1,12 +1,22 @@
-//! The id of a restored or recovered cluster, and where its log continues.
+//! How a replica of any group continues alone: the id of a restored or recovered cluster, and where a log continues.
 //!
 //! The log continues at the current time in microseconds. A cluster commits less than one entry per microsecond, so that is above every index
 //! of the lost cluster and of earlier restores, unless a clock was wrong. Fencing tokens and session ids are indexes.
 
 use std::time::Duration;
 
-use synod_transport::ids::{ClusterId, LogIndex};
+use synod_membership::configuration::Configuration;
+use synod_node::Service;
+use synod_node::saving::{restore, save};
+use synod_transport::ids::{ClusterId, LogIndex, Position};
+use synod_transport::log::EntryKind;
+use synod_transport::machine::Message as _;
+use synod_transport::service::Frozen;
+use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, StoreError};
+use synod_transport::wire::Writer;
 
+use super::log::Log;
+use super::snapshots::Snapshots;
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
 use crate::base::protocol::Mark;
@@ -16,6 +26,8 @@ const RECOVERED: u128 = 0x005e_c04d;
 const RECOVERED_MASK: u128 = 0x00ff_ffff;
 /// A thousand years. Backups of indexes much further ahead count as damaged.
 const MAX_OFFSET: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
+/// How many bytes of entries are applied at a time.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// What only an operator can know when a cluster is restored or recovered. Start with the default, and change fields.
 ///
@@ -41,6 +53,71 @@ impl RecoveryOptions {
         let offset = offset.ok_or(StartError::Option("the clock offset is longer than 1000 years"))?;
         Ok(LogIndex::new(wall_time().saturating_add(offset)))
     }
+}
+
+/// The state of a replica after everything in its stores. Its methods block.
+pub(crate) struct Replay {
+    /// The last entry that was applied.
+    pub(crate) last: Position,
+    /// Where the snapshot of this state will end.
+    pub(crate) at: Position,
+    frozen: Frozen,
+}
+
+impl Replay {
+    /// Changes neither store. Fails unless `first_index` is above all stored entries.
+    pub(crate) fn of(
+        log: &Log,
+        snapshots: &Snapshots,
+        service: &mut impl Service,
+        first_index: impl FnOnce() -> Result<LogIndex, StartError>,
+    ) -> Result<Self, StartError> {
+        let (last, next) = (apply_all(log, snapshots, service)?, first_index()?);
+        if next <= last.index {
+            return Err(StartError::Clock { next, last: last.index });
+        }
+        Ok(Self { last, at: Position { term: last.term, index: next }, frozen: service.snapshot()? })
+    }
+
+    /// Replaces the replica's history by this state and these members.
+    pub(crate) fn install(
+        self,
+        log: &mut Log,
+        snapshots: &mut Snapshots,
+        members: &Configuration,
+    ) -> Result<(), StoreError> {
+        save(snapshots, first_snapshot(self.at, members), self.frozen)?;
+        // An empty one fits any protocol.
+        let hard_state =
+            log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
+        log.write(Some(hard_state), Some(self.at))
+    }
+}
+
+/// Brings a service up to date with everything that is stored, committed or not. Returns the last entry.
+pub(crate) fn apply_all(
+    log: &Log,
+    snapshots: &Snapshots,
+    service: &mut impl Service,
+) -> Result<Position, StartError> {
+    let applied = service.applied();
+    let newest = restore(service, applied, snapshots)?.map_or(Position::ZERO, |it| it.at);
+    let (last, mut next) = (log.summary().last(), applied.max(newest.index).next());
+    while next <= last.index {
+        let (mut entries, mut replies) = (Vec::new(), Vec::new());
+        log.read(next, last.index, BATCH_BYTES, &mut entries)?;
+        next = next.plus(entries.len() as u64);
+        entries.retain(|entry| entry.kind == EntryKind::Command);
+        service.apply(&entries, &mut replies)?;
+    }
+    Ok(last.max(newest))
+}
+
+/// Describes the snapshot with which these members begin a history.
+pub(crate) fn first_snapshot(at: Position, members: &Configuration) -> SnapshotMeta {
+    let mut encoded = Writer::default();
+    members.encode(&mut encoded);
+    SnapshotMeta { at, configuration: Some((at, encoded.take())), ..SnapshotMeta::default() }
 }
 
 /// A random id for the cluster that continues this one, with the same protocol.

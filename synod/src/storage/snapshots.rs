@@ -49,6 +49,11 @@ impl Snapshots {
         Self { store, max_bytes: u64::MAX, integrity, is_kept: false, len: 0, room: Arc::default(), threads }
     }
 
+    /// Where the latest snapshot ends. Zero if there is none.
+    pub(crate) fn end(&self) -> Result<Position, StoreError> {
+        Ok(self.newest()?.map_or(Position::ZERO, |newest| newest.at))
+    }
+
     /// See [`Monitor::snapshot_room`](super::Monitor::snapshot_room).
     pub(super) fn room(&mut self) -> Result<Arc<AtomicU64>, StoreError> {
         self.len = self.newest()?.map_or(0, |newest| newest.len);

@@ -18,9 +18,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use synod_membership::configuration::{Configuration, Member};
 use synod_transport::ids::{LogIndex, Position};
-use synod_transport::machine::Message as _;
 use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore, StateStore as _, StoreError};
-use synod_transport::wire::Writer;
 use synod_wal::{FileStateStore, WalError};
 
 use super::error::BackupError;
@@ -32,7 +30,7 @@ use crate::replica::group::Group;
 use crate::services::groups::catalog::{Key, MemberId};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered};
 use crate::storage::record::{Place, Record};
-use crate::storage::recovery::{RecoveryOptions, successor};
+use crate::storage::recovery::{RecoveryOptions, first_snapshot, successor};
 use crate::storage::{GroupStores, Location, Storage, Threads, groups};
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.
@@ -228,10 +226,8 @@ fn copy_default(
     at: Position,
     advance: &mut dyn FnMut(u64),
 ) -> Result<(), BackupError> {
-    let mut members = Writer::default();
     let alone = Configuration::new([(FIRST, Member::voter(directory.record.store(), NO_ADDRESS))]);
-    alone.map_err(|error| StoreError::Fatal(error.to_string()))?.encode(&mut members);
-    let snapshot = SnapshotMeta { at, configuration: Some((at, members.take())), ..SnapshotMeta::default() };
+    let snapshot = first_snapshot(at, &alone.map_err(|error| StoreError::Fatal(error.to_string()))?);
     copy(backup, &backup.state, directory.stores.snapshots()?, snapshot, advance)
 }
 

@@ -3,21 +3,17 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use synod_node::Service as _;
-use synod_node::saving::save;
 use synod_transport::ids::{LogIndex, Position};
-use synod_transport::machine::Message as _;
-use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, SnapshotStore as _, StoreError};
-use synod_transport::wire::Writer;
+use synod_transport::store::StoreError;
 
 use super::kind::Kinds;
-use super::replica::{failed, find, is_damage};
+use super::replica::{failed, find, is_damage, last_entry};
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
 use crate::services::backup::parallel;
 use crate::services::groups::catalog::{Catalog, Key, Record};
 use crate::services::groups::steps;
-use crate::storage::directory::apply_all;
+use crate::storage::recovery::{Replay, apply_all};
 use crate::storage::{GroupStores, Monitor};
 
 /// A recovered group continues at the clock's time, so that it repeats no index that only its lost replicas had. If its log is ahead of the clock, it skips this many instead.
@@ -107,11 +103,7 @@ pub(super) fn examine(
 
 fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
     let (log, snapshots) = stores.open(key.0)?;
-    let (log, end) = (log.summary(), snapshots.newest()?.map_or(Position::ZERO, |it| it.at));
-    if log.base.index > end.index {
-        return Err(StoreError::Damaged("its snapshot is missing or too old".to_owned()).into());
-    }
-    Ok(log.last().max(end))
+    last_entry(&log, snapshots.end()?)
 }
 
 fn recover_replica(
@@ -123,17 +115,9 @@ fn recover_replica(
 ) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
     let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
-    let (last, next) =
-        (apply_all(&log, &snapshots, &mut application)?, LogIndex::new(wall_time()).max(floor));
-    if next <= last.index {
-        return Err(StartError::Clock { next, last: last.index });
-    }
-    let (at, mut members) = (Position { term: last.term, index: next }, Writer::default());
+    let replay =
+        Replay::of(&log, &snapshots, &mut application, || Ok(LogIndex::new(wall_time()).max(floor)))?;
     let survivor = steps::voters([key.member()]).map_err(failed)?;
-    survivor.reserve_ids_below(steps::id(record.last_member).next()).encode(&mut members);
-    let snapshot = SnapshotMeta { at, configuration: Some((at, members.take())), ..SnapshotMeta::default() };
-    save(&mut snapshots, snapshot, application.snapshot()?)?;
-    // An empty one fits any protocol.
-    let hard_state = log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
-    Ok(log.write(Some(hard_state), Some(at))?)
+    let survivor = survivor.reserve_ids_below(steps::id(record.last_member).next());
+    Ok(replay.install(&mut log, &mut snapshots, &survivor)?)
 }

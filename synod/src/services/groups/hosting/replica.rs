@@ -13,7 +13,7 @@ use synod_service::internal::Feed;
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
-use synod_transport::store::{LogStore as _, LogSummary, SnapshotStore as _, StoreError};
+use synod_transport::store::{LogSummary, SnapshotStore as _, StoreError};
 use synod_wal::WalError;
 use tokio::sync::Notify;
 
@@ -143,16 +143,8 @@ impl Factory {
         let kind = find(&self.kinds, &definition.kind)?;
         let (mut log, snapshots) = self.stores.open(key.0)?;
         let newest = snapshots.newest()?;
-        let end = newest.as_ref().map_or(Position::ZERO, |it| it.at);
-        if log.summary().base.index > end.index {
-            return Err(
-                StoreError::Damaged("the snapshot of a group is missing or too old".to_owned()).into()
-            );
-        }
-        if log.summary().last().index < end.index {
-            // The node stopped after it had received a snapshot, and before its log continued there.
-            log.write(None, Some(end))?;
-        }
+        last_entry(&log, newest.as_ref().map_or(Position::ZERO, |it| it.at))?;
+        let stored = log.resume(newest.as_ref())?;
         let history = match member <= record.founders {
             true => History::new(Position::ZERO, steps::voters(1..=record.founders).map_err(failed)?),
             false => History::joining(steps::id(member), steps::learner(member)),
@@ -160,7 +152,7 @@ impl Factory {
         let parts = Parts {
             key,
             kind,
-            stored: log.summary().with_snapshot(newest.as_ref()),
+            stored,
             stores: (log, snapshots),
             port: self.mux.open(key.group(), steps::id(member)).map_err(failed)?,
             history,
@@ -223,6 +215,12 @@ impl Factory {
         };
         Ok((replica, Box::pin(driver.run().map(|ended| ended.and_then(damage)))))
     }
+}
+
+/// See [`Log::last_after`].
+pub(super) fn last_entry(log: &Log, snapshot: Position) -> Result<Position, StartError> {
+    let damaged = || StoreError::Damaged("the snapshot of a group is missing or too old".to_owned()).into();
+    log.last_after(snapshot).ok_or_else(damaged)
 }
 
 pub(super) fn find(kinds: &Kinds, kind: &str) -> Result<Arc<Kind>, StartError> {
