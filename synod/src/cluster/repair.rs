@@ -29,7 +29,7 @@ use crate::replica::introduction::store_verdict;
 use crate::replica::launch::Launch;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::storage::copies::Lineage;
-use crate::storage::directory::{Directory, RESTORING};
+use crate::storage::directory::{Directory, is_restoring};
 use crate::storage::record::{JOINING, Joining, Record};
 use crate::storage::{Location, MAX_INCIDENTS};
 
@@ -91,7 +91,7 @@ impl Repair {
         peers.ids.extend(record.place.map(|place| place.id.get()).filter(|id| !peers.ids.contains(id)));
         peers.others.extend(seeds);
         peers.others.extend(record.joining()?.into_iter().flat_map(|joining| joining.seeds));
-        let is_restoring = record.identity.state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty());
+        let is_restoring = is_restoring(&*record.identity.state)?;
         let is_refused = record.is_outdated()? || Lineage::load(&record.identity)?.is_copy();
         if peers.is_only_voter || peers.others.is_empty() || is_restoring || is_refused {
             return Err(damage);

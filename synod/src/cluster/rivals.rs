@@ -9,12 +9,9 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_membership::configuration::Configuration;
 use synod_tcp::split_addresses;
 use synod_transport::ids::ClusterId;
 use synod_transport::machine::Message as _;
-use synod_transport::store::{LogStore as _, SnapshotStore as _, StoreError};
-use synod_transport::wire::Reader;
 use tokio::time::{Instant, sleep};
 
 use super::lobby::Lobby;
@@ -63,7 +60,8 @@ impl Rivals {
         seeds: Vec<String>,
     ) -> Result<Option<Self>, StartError> {
         let Some(place) = directory.record.place else { return Ok(None) };
-        let is_alone = latest_members(directory)?.is_some_and(|it| it.ids().ids() == [place.id]);
+        let latest = directory.configurations()?.into_iter().max_by_key(|(at, _)| at.index);
+        let is_alone = latest.is_some_and(|(_, it)| it.ids().ids() == [place.id]);
         let record = &directory.record;
         // A cluster that has shrunk to one node may still list its former hosts, whatever they run now.
         if !is_alone || record.charter()?.is_some_and(|charter| charter.founders.len() > 1) {
@@ -75,7 +73,7 @@ impl Rivals {
             Some(list) => list,
             // A recovered node still knows its old cluster. Without a list, it may be a copy that is meant to run next to that one.
             None if is_first => {
-                let old = record.get::<StoredPeers>(PEERS)?;
+                let old = record.identity.get::<StoredPeers>(PEERS)?;
                 clusters.extend(old.as_ref().map(|it| ClusterId(it.cluster)));
                 [old.unwrap_or_default().others, split_addresses(seeds)].concat()
             }
@@ -149,13 +147,4 @@ impl Rivals {
             },
         }
     }
-}
-
-/// The latest configuration in the log or the snapshot.
-fn latest_members(directory: &mut Directory) -> Result<Option<Configuration>, StartError> {
-    let snapshot = directory.stores.snapshots()?.newest()?.and_then(|snapshot| snapshot.configuration);
-    let all = directory.stores.log()?.summary().configurations.into_iter().chain(snapshot);
-    let latest =
-        all.max_by_key(|(at, _)| at.index).map(|(_, it)| Configuration::decode(&mut Reader::new(it)));
-    Ok(latest.transpose().map_err(|error| StoreError::Fatal(format!("a list of members: {error}")))?)
 }

@@ -32,7 +32,10 @@ pub(crate) struct StoredPeers {
 impl StoredPeers {
     /// `None` also if they are from before a recovery.
     pub(crate) fn load(record: &Record) -> Result<Option<Self>, StoreError> {
-        Ok(record.get(PEERS)?.filter(|it: &Self| record.place.is_none_or(|own| own.cluster.0 == it.cluster)))
+        Ok(record
+            .identity
+            .get(PEERS)?
+            .filter(|it: &Self| record.place.is_none_or(|own| own.cluster.0 == it.cluster)))
     }
 
     pub(crate) fn save(&self, record: &mut Record) -> Result<(), StoreError> {

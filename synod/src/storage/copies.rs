@@ -10,11 +10,10 @@ use synod_transport::ids::NodeId;
 use synod_transport::store::StoreError;
 use tokio::time::Instant;
 
-use super::identity::Identity;
+use super::identity::{Identity, encode};
 
 /// Contains a version, and a [`Lineage`] in postcard.
 const RECORD: &str = "lineage";
-const VERSION: u8 = 1;
 /// How often a node that writes counts its progress up. After a crash, a backup that is younger than this passes for the directory itself.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -33,27 +32,12 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     pub(crate) fn load(identity: &Identity) -> Result<Self, StoreError> {
-        let unreadable =
-            |why: String| StoreError::Fatal(format!("the record `{RECORD}` in `identity` {why}"));
-        let stored: Self = match identity.state.get(RECORD)?.as_deref() {
-            None | Some([]) => Self::default(),
-            Some([VERSION, value @ ..]) => {
-                postcard::from_bytes(value).map_err(|error| unreadable(format!("is damaged: {error}")))?
-            }
-            Some([version, ..]) => {
-                return Err(unreadable(format!("has version {version}, and this program reads {VERSION}")));
-            }
-        };
-        Ok(if stored.store == identity.store {
-            stored
-        } else {
-            Self { store: identity.store, ..Self::default() }
-        })
+        let own = identity.get(RECORD)?.filter(|stored: &Self| stored.store == identity.store);
+        Ok(own.unwrap_or(Self { store: identity.store, ..Self::default() }))
     }
 
     pub(crate) fn save(&self, identity: &mut Identity) -> Result<(), StoreError> {
-        let encoded = postcard::to_extend(self, vec![VERSION]);
-        identity.state.set(RECORD, &encoded.map_err(|error| StoreError::Fatal(error.to_string()))?)
+        identity.state.set(RECORD, &encode(self)?)
     }
 
     /// Whether this directory was refused because its original was running.

@@ -20,7 +20,7 @@ use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
 use synod_transport::log::EntryKind;
 use synod_transport::machine::Message as _;
 use synod_transport::store::{
-    HardState, LogStore as _, LogSummary, SnapshotMeta, SnapshotStore as _, StoreError,
+    HardState, LogStore as _, LogSummary, SnapshotMeta, SnapshotStore as _, StateStore, StoreError,
 };
 use synod_transport::wire::Reader;
 use synod_wal::{Damage, WalError};
@@ -96,7 +96,7 @@ impl Directory {
 
     fn load(storage: Storage, environment: Environment) -> Result<Self, StartError> {
         let (state, stores) = storage.open()?;
-        if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
+        if is_restoring(&*state)? {
             return Err(StartError::RestoreUnfinished);
         }
         let record = Record::load(state, stores.sentinel(), &environment)?;
@@ -170,11 +170,13 @@ impl Directory {
         let place = Place { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
         let replay = Replay::of(log, snapshots, &mut service, || options.first_index())?;
-        let (certain, next_id) = (self.record.committed.max(snapshots.end()?.index), self.next_id()?);
+        let certain = self.record.committed.max(snapshots.end()?.index);
+        let next_id =
+            self.configurations()?.iter().map(|(_, it)| it.next_id()).fold(NodeId::ZERO, NodeId::max);
         let recovered = Recovered { place, certain, last: replay.last, next: replay.at.index.next() };
         // From here on, the old nodes refuse this one, and it refuses them.
         self.record.set_joining(None)?;
-        self.record.identity.store = self.random()?;
+        self.record.identity.store = self.environment.random().map_err(|_| StartError::Random)?;
         self.set_place(place)?;
         let survivor = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
         let survivor = survivor.map_err(|error| StoreError::Fatal(error.to_string()))?;
@@ -191,9 +193,7 @@ impl Directory {
     /// Checks that the node has lost nothing. Returns its latest snapshot.
     fn check_complete(&mut self) -> Result<Option<SnapshotMeta>, StartError> {
         let newest = self.stores.snapshots()?.newest()?;
-        // A founder has had one from the beginning.
-        let founders = self.record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
-        if newest.is_none() && self.record.place.is_some_and(|place| place.id.get() <= founders) {
+        if self.record.is_founder()? && newest.is_none() {
             return Err(StartError::SnapshotLost);
         }
         if self.stores.log()?.summary().hard_state.ok_or(StartError::LogLost)? == HardState::LOST_ENTRIES
@@ -243,22 +243,21 @@ impl Directory {
         Ok(())
     }
 
-    /// The lowest id that no node has had.
-    fn next_id(&mut self) -> Result<NodeId, StartError> {
+    /// All configurations in the log and the snapshot, each with its entry.
+    pub(crate) fn configurations(&mut self) -> Result<Vec<(Position, Configuration)>, StartError> {
         let snapshot = self.stores.snapshots()?.newest()?.and_then(|snapshot| snapshot.configuration);
-        let mut next = NodeId::ZERO;
-        for (_, members) in self.stores.log()?.summary().configurations.into_iter().chain(snapshot) {
-            let members = Configuration::decode(&mut Reader::new(members));
-            let members =
-                members.map_err(|error| StoreError::Fatal(format!("a list of members: {error}")))?;
-            next = next.max(members.next_id());
-        }
-        Ok(next)
+        let all = self.stores.log()?.summary().configurations.into_iter().chain(snapshot);
+        let decoded =
+            all.map(|(at, members)| Configuration::decode(&mut Reader::new(members)).map(|it| (at, it)));
+        Ok(decoded
+            .collect::<Result<_, _>>()
+            .map_err(|error| StoreError::Fatal(format!("a list of members: {error}")))?)
     }
+}
 
-    fn random(&self) -> Result<u64, StartError> {
-        self.environment.random().map_err(|_| StartError::Random)
-    }
+/// Whether a restore into the directory is unfinished.
+pub(crate) fn is_restoring(state: &dyn StateStore) -> Result<bool, StoreError> {
+    Ok(state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()))
 }
 
 /// Of a log that was never purged.

@@ -6,6 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use synod_transport::ids::Incarnation;
 use synod_transport::store::{StateStore, StoreError};
 use synod_transport::wire::{Reader, WireError, Writer};
@@ -15,6 +17,8 @@ use crate::base::environment::Environment;
 const RECORD: &str = "node";
 /// The version of the directory's layout and of the identity. Directories without a version have this one.
 pub(crate) const VERSION: u32 = 2;
+/// The first byte of a record whose value is in postcard.
+const VALUE_VERSION: u8 = 1;
 
 /// The identity of a node, and the store that keeps it.
 pub(crate) struct Identity {
@@ -53,6 +57,25 @@ impl Identity {
         encode(&mut out);
         self.state.set(RECORD, &out.take())
     }
+
+    /// Reads a record from [`encode`]. An empty one has no value.
+    pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
+        let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
+        match self.state.get(key)?.as_deref() {
+            None | Some([]) => Ok(None),
+            Some([VALUE_VERSION, value @ ..]) => postcard::from_bytes(value)
+                .map(Some)
+                .map_err(|error| unreadable(format!("is damaged: {error}"))),
+            Some([version, ..]) => {
+                Err(unreadable(format!("has version {version}, and this program reads {VALUE_VERSION}")))
+            }
+        }
+    }
+}
+
+/// The bytes of a record with this value.
+pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
+    postcard::to_extend(value, vec![VALUE_VERSION]).map_err(|error| StoreError::Fatal(error.to_string()))
 }
 
 /// The process may change its working directory. An empty path means the current one.

@@ -5,13 +5,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_membership::configuration::StoreId;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId};
 use synod_transport::store::{StateStore, StoreError};
 
-use super::identity::Identity;
+use super::identity::{Identity, encode};
 use crate::base::environment::Environment;
 use crate::net::rpc::Charter;
 
@@ -23,7 +22,6 @@ const CHARTER: &str = "charter";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
-const VERSION: u8 = 1;
 
 /// The host names of the members, by data directory. `None` for a member that is known to have no name.
 pub(crate) type Book = BTreeMap<u64, Option<String>>;
@@ -117,7 +115,7 @@ impl Record {
     }
 
     pub(crate) fn joining(&self) -> Result<Option<Joining>, StoreError> {
-        self.get(JOINING)
+        self.identity.get(JOINING)
     }
 
     pub(crate) fn set_joining(&mut self, joining: Option<&Joining>) -> Result<(), StoreError> {
@@ -127,7 +125,13 @@ impl Record {
     /// How the cluster was created, if that was from a list of peers.
     pub(crate) fn charter(&self) -> Result<Option<Charter>, StoreError> {
         let cluster = self.place.map(|place| place.cluster.0.to_be_bytes());
-        Ok(self.get(CHARTER)?.filter(|it: &Charter| Some(it.cluster) == cluster))
+        Ok(self.identity.get(CHARTER)?.filter(|it: &Charter| Some(it.cluster) == cluster))
+    }
+
+    /// Whether the node has had a snapshot from the beginning.
+    pub(crate) fn is_founder(&self) -> Result<bool, StoreError> {
+        let founders = self.charter()?.map_or(1, |charter| charter.founders.len() as u64);
+        Ok(self.place.is_some_and(|place| place.id.get() <= founders))
     }
 
     pub(crate) fn set_charter(&mut self, charter: &Charter) -> Result<(), StoreError> {
@@ -135,7 +139,7 @@ impl Record {
     }
 
     pub(crate) fn names(&self) -> Result<Book, StoreError> {
-        self.get(NAMES).map(Option::unwrap_or_default)
+        self.identity.get(NAMES).map(Option::unwrap_or_default)
     }
 
     pub(crate) fn set_names(&mut self, mut names: Book) -> Result<(), StoreError> {
@@ -146,7 +150,7 @@ impl Record {
 
     /// What the node's own name resolved to at its last start.
     pub(crate) fn address(&self) -> Result<Option<SocketAddr>, StoreError> {
-        self.get(ADDRESS)
+        self.identity.get(ADDRESS)
     }
 
     pub(crate) fn set_address(&mut self, address: Option<SocketAddr>) -> Result<(), StoreError> {
@@ -155,30 +159,16 @@ impl Record {
 
     /// The members of another cluster that has a member with this node's name.
     pub(crate) fn rivals(&self) -> Result<Vec<String>, StoreError> {
-        self.get(RIVALS).map(Option::unwrap_or_default)
+        self.identity.get(RIVALS).map(Option::unwrap_or_default)
     }
 
     pub(crate) fn set_rivals(&mut self, rivals: &[String]) -> Result<(), StoreError> {
         self.set(RIVALS, Some(&rivals).filter(|rivals| !rivals.is_empty()))
     }
 
-    pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
-        let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
-        match self.identity.state.get(key)?.as_deref() {
-            None | Some([]) => Ok(None),
-            Some([VERSION, value @ ..]) => postcard::from_bytes(value)
-                .map(Some)
-                .map_err(|error| unreadable(format!("is damaged: {error}"))),
-            Some([version, ..]) => {
-                Err(unreadable(format!("has version {version}, and this program reads {VERSION}")))
-            }
-        }
-    }
-
     /// Writes only what has changed.
     pub(crate) fn set(&mut self, key: &str, value: Option<&impl Serialize>) -> Result<(), StoreError> {
-        let encoded = value.map(|value| postcard::to_extend(value, vec![VERSION])).transpose();
-        let encoded = encoded.map_err(|error| StoreError::Fatal(error.to_string()))?.unwrap_or_default();
+        let encoded = value.map(encode).transpose()?.unwrap_or_default();
         if self.identity.state.get(key)?.unwrap_or_default() == encoded {
             return Ok(());
         }

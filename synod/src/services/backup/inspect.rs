@@ -8,7 +8,7 @@ use std::path::Path;
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::{Incarnation, LogIndex, Position};
 use synod_transport::machine::Message as _;
-use synod_transport::store::{HardState, LogSummary, SnapshotMeta, StateStore as _};
+use synod_transport::store::{HardState, LogSummary, SnapshotMeta, StateStore as _, StoreError};
 use synod_transport::wire::Reader;
 use synod_wal::{FileSnapshotStore, FileStateStore};
 
@@ -19,7 +19,7 @@ use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::os;
 use crate::services::groups::catalog::Key;
-use crate::storage::directory::RESTORING;
+use crate::storage::directory::is_restoring;
 use crate::storage::groups;
 use crate::storage::identity;
 use crate::storage::record::{Place, Record};
@@ -165,10 +165,10 @@ fn lock_shared(directory: &Path) -> Result<Option<File>, BackupError> {
     }
 }
 
-/// Returns whether the node is a founder. Those have had a snapshot from the beginning.
+/// Returns whether the node is a founder.
 fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Result<bool, StartError> {
     let mut state = FileStateStore::open_read_only(directory.join("identity"))?;
-    if state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()) {
+    if is_restoring(&state)? {
         return Err(StartError::RestoreUnfinished);
     }
     if !exists {
@@ -183,23 +183,16 @@ fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Re
     info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
     (info.identity, info.committed) = (record.place, record.committed);
     info.names = record.names()?.into_iter().filter_map(|(store, name)| Some((store, name?))).collect();
-    for name in state_names(directory)? {
-        record.identity.state.get(&name)?;
+    for entry in directory.join("identity").read_dir().map_err(StoreError::from)? {
+        let file = entry.map_err(StoreError::from)?.file_name();
+        if let Some(name) = file.to_str().and_then(|it| it.strip_suffix(".state")) {
+            record.identity.state.get(name)?;
+        }
     }
     if record.is_outdated()? {
         return Err(StartError::EntriesLost);
     }
-    let founders = record.charter()?.map_or(1, |charter| charter.founders.len() as u64);
-    Ok(record.place.is_some_and(|place| place.id.get() <= founders))
-}
-
-/// All records next to the identity.
-fn state_names(directory: &Path) -> Result<Vec<String>, synod_transport::store::StoreError> {
-    let mut names = Vec::new();
-    for entry in directory.join("identity").read_dir()? {
-        names.extend(entry?.file_name().to_str().and_then(|it| it.strip_suffix(".state")).map(str::to_owned));
-    }
-    Ok(names)
+    Ok(record.is_founder()?)
 }
 
 fn check_log(log: &LogSummary, snapshot: Option<&SnapshotMeta>, info: &mut DirectoryInfo) {

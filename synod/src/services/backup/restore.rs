@@ -28,7 +28,7 @@ use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
 use crate::replica::group::Group;
 use crate::services::groups::catalog::{Key, MemberId};
-use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered};
+use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered, is_restoring};
 use crate::storage::record::{Place, Record};
 use crate::storage::recovery::{RecoveryOptions, first_snapshot, successor};
 use crate::storage::{GroupStores, Location, Storage, Threads, groups};
@@ -156,8 +156,7 @@ fn require_empty(directory: &Path) -> Result<(), BackupError> {
             || name.as_encoded_bytes().ends_with(b".state.synod.tmp")
     };
     let is_ours = || -> Result<bool, BackupError> {
-        let is_unfinished =
-            FileStateStore::open_read_only(&identity)?.get(RESTORING)?.is_some_and(|it| !it.is_empty());
+        let is_unfinished = is_restoring(&FileStateStore::open_read_only(&identity)?)?;
         Ok(is_unfinished || (found.len() == 1 && names(&identity)?.iter().all(is_preliminary)))
     };
     if found.is_empty() || (identity.is_dir() && is_ours()?) {

@@ -25,7 +25,7 @@ pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), String
 
 /// The node must be registered.
 pub(super) async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
-    let stored = record.with(|record| record.get::<bool>(REBUILDING)).await;
+    let stored = record.with(|record| record.identity.get::<bool>(REBUILDING)).await;
     let is_rebuilding = stored.map_err(|error| error.to_string())?.is_some();
     // Until then, it may not know its former self, and takes only the replicas of a learner.
     host.default.joined().await;

@@ -34,19 +34,12 @@ pub(super) fn run(
         // An interrupted restore leaves the data of a replica that the catalog has never had.
         let record = catalog.groups.get(&key.group()).filter(|it| key.member() <= it.last_member);
         let Some(record) = record else { continue };
-        match last(stores, key) {
-            Ok(last) if last > best.get(&key.group()).map_or(Position::ZERO, |(most, ..)| *most) => {
+        match unless_damaged(last(stores, key), record)? {
+            Some(last) if last > best.get(&key.group()).map_or(Position::ZERO, |(most, ..)| *most) => {
                 best.insert(key.group(), (last, key, record));
             }
-            Ok(_) => {}
-            Err(error) if is_damage(&error) => {
-                tracing::error!(
-                    "a replica of the group {:?} can't be recovered: {error}",
-                    record.definition.name
-                );
-                has_damage = true;
-            }
-            Err(error) => return Err(error),
+            Some(_) => {}
+            None => has_damage = true,
         }
     }
     if has_damage {
@@ -89,7 +82,14 @@ pub(super) fn examine(
     let examined = catch_unwind(AssertUnwindSafe(|| last(stores, key).and_then(read))).unwrap_or_else(|_| {
         Err(failed("the application has panicked on the group's data; the node's log says where"))
     });
-    match examined {
+    unless_damaged(examined, record)
+}
+
+fn unless_damaged(
+    last: Result<Position, StartError>,
+    record: &Record,
+) -> Result<Option<Position>, StartError> {
+    match last {
         Err(error) if is_damage(&error) => {
             tracing::error!(
                 "a replica of the group {:?} can't be recovered: {error}",
@@ -97,7 +97,7 @@ pub(super) fn examine(
             );
             Ok(None)
         }
-        examined => examined.map(Some),
+        last => last.map(Some),
     }
 }
 
