@@ -7,6 +7,7 @@ pub(crate) mod identity;
 mod location;
 mod log;
 mod memory;
+pub(crate) mod meter;
 mod monitor;
 mod quarantine;
 pub(crate) mod record;

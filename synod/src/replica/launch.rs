@@ -2,28 +2,28 @@
 
 use std::mem::take;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{History, Member, StoreId};
-use synod_node::{Handle, Service as _};
+use synod_node::Service as _;
 use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
 use synod_transport::ids::Incarnation;
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
-use synod_transport::store::LogSummary;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::autopilot::Autopilot;
 use super::changes::Changes;
-use super::connected::{Connected, Operate, View};
+use super::connected::Connected;
 use super::erased::AnyService;
 use super::group::Group;
 use super::lifecycle::Lifecycle;
-use super::metrics::{self, meter::Meter};
+use super::metrics::{self, meter::ProtocolMeter};
 use super::names::Names;
 use super::space::Space;
 use super::trace_file::ToFile;
@@ -37,12 +37,13 @@ use crate::base::options::NodeOptions;
 use crate::base::protocol::{Mark, Protocol};
 use crate::base::retry::Retry;
 use crate::net::endpoint::{Channel, Endpoint, Ports};
-use crate::net::rpc::Router;
+use crate::net::rpc::{Charter, Router};
 use crate::net::security::Security;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, Parts};
-use crate::storage::record::{Place, SharedRecord};
-use crate::storage::{Log, Monitor, Snapshots, Threads};
+use crate::storage::meter::LogMeter;
+use crate::storage::record::{Book, Place, SharedRecord};
+use crate::storage::{Monitor, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -51,12 +52,12 @@ const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(crate) struct Engine {
     pub(crate) mark: Mark,
-    drive: fn(Setup<'_>, &Meter) -> Result<Driven, RestoreError>,
+    drive: fn(&Launch, Setup) -> Result<Assembled, RestoreError>,
 }
 
 impl Engine {
     pub(crate) fn new<L: ReplicatedLog<History> + Send + 'static>(name: &str) -> Self {
-        Self { mark: Mark::named(name), drive: drive::<L> }
+        Self { mark: Mark::named(name), drive: Launch::drive::<L> }
     }
 
     pub(crate) fn of(protocol: Protocol) -> Self {
@@ -185,35 +186,51 @@ impl Launch {
             Ok((parts, trace.transpose()?, peers))
         };
         let (parts, trace, (names, charter, lineage)) = self.environment.blocking(open).await?;
-        let Parts { log, mut snapshots, summary: stored, record, monitor, is_unused } = parts;
-        snapshots.max_bytes = self.options.max_snapshot_bytes;
-
         let tcp = self.tcp_options(place, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
-        let peers = network.peers();
+        Ok((self.engine.drive)(self, Setup { place, parts, names, charter, tcp, network, service, trace })?)
+    }
 
+    fn drive<L: ReplicatedLog<History> + Send + 'static>(
+        &self,
+        setup: Setup,
+    ) -> Result<Assembled, RestoreError> {
+        let Setup { place, parts, names, charter, tcp, network, service, trace } = setup;
+        let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
+        let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
         let seed = store.0 ^ incarnation.get();
-        let config = Config { id: place.id, auto_campaign: true, seed, ..self.options.consensus.clone() };
+        let config = Config { id: place.id, auto_campaign: true, seed, ..options.consensus.clone() };
         let history = History::joining(place.id, Member::learner(store, self.address));
-        let (options, is_inline) = (&self.options, self.environment.is_simulated());
-        let setup =
-            Setup { config, history, stored, log, snapshots, network, service, trace, options, is_inline };
-        let Driven { handle, control, view, driver, threads, stored } = (self.engine.drive)(
-            setup,
-            &Meter::new(place).in_directory(record.sentinel.as_deref().and_then(std::path::Path::parent)),
-        )?;
-        let names = Names::new(store, self.name.clone(), names);
+        let protocol = L::restore(config, history, &summary)?;
+
+        let (labels, directory) = (metrics::labels(place), record.sentinel.as_deref().and_then(Path::parent));
+        log.meter = Some(Box::new(LogMeter::new(labels.clone(), directory)));
+        (snapshots.labels, snapshots.max_bytes) = (labels.clone(), options.max_snapshot_bytes);
+        let stored =
+            Stored::new(0, (&mut log, &mut snapshots), options.consensus.keep_entries, Arc::default());
+        let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
+
+        let (peers, autopilot) = (network.peers(), options.autopilot.map(Autopilot::new));
+        let (machine, view) = Connected::new(
+            protocol,
+            peers.clone(),
+            autopilot,
+            ProtocolMeter::new(labels),
+            Arc::clone(&stored),
+        );
+        let mut host = Host::new(machine, log, service.applied());
+        if let Some(trace) = trace {
+            host.record_to(Box::new(trace));
+        }
+        let (handle, driver) = synod_node::start(host, network, service, options.driver);
+        let driver = driver.with_snapshots(snapshots);
+        let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
+
+        let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
+        let (status, guard) = (handle.watch(), OnceLock::new());
         let group = Group {
-            changes: Changes {
-                id: place.id,
-                control,
-                view,
-                status: handle.watch(),
-                peers,
-                names,
-                guard: Default::default(),
-            },
+            changes: Changes { id: place.id, control, view, status, peers, names, guard },
             status: handle.watch(),
             handle,
             place,
@@ -230,6 +247,8 @@ impl Launch {
             reason: Arc::clone(&stored.reason),
             beacon: watch::Sender::new(None),
         };
+        // The driver logs errors, and the status names them.
+        let driver = Box::pin(async move { drop(driver.run().await) });
         let record = SharedRecord::new(record, self.environment.clone());
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) })
     }
@@ -276,6 +295,8 @@ impl Launch {
         let named = Arc::clone(&group);
         lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
         lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
+        lifecycle.spawn(peers::store(Arc::clone(&group), record.clone()));
+        lifecycle.spawn(metrics::sample(Arc::clone(&group)));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
         lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network), list));
@@ -292,12 +313,7 @@ impl Launch {
             options,
             environment: environment.clone(),
         };
-        launched.lifecycle.spawn(metrics::sample(
-            Arc::clone(&launched.group),
-            record.clone(),
-            environment.clone(),
-        ));
-        launched.look_after_disk(stored);
+        launched.upkeep.spawn(&launched.lifecycle, stored, launched.router(Vec::new()));
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
             for task in [driver, notes] {
@@ -319,10 +335,9 @@ impl Launch {
 }
 
 impl Launched {
-    fn look_after_disk(&self, stored: Arc<Stored>) {
-        self.lifecycle.spawn(peers::store(Arc::clone(&self.group), self.record.clone()));
-        let router = Router::new(Arc::clone(&self.ports.network), Vec::new(), Some(self.group.place.cluster));
-        self.upkeep.spawn(&self.lifecycle, stored, router);
+    /// Reaches the other members, and these seeds.
+    pub(crate) fn router(&self, seeds: Vec<String>) -> Router {
+        Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.place.cluster))
     }
 }
 
@@ -349,60 +364,13 @@ impl Assembled {
 }
 
 /// What a protocol runs on.
-struct Setup<'a> {
-    config: Config,
-    history: History,
-    stored: LogSummary,
-    log: Log,
-    snapshots: Snapshots,
+struct Setup {
+    place: Place,
+    parts: Parts,
+    names: Book,
+    charter: Option<Charter>,
+    tcp: TcpOptions,
     network: TcpTransport,
     service: AnyService,
     trace: Option<ToFile>,
-    options: &'a NodeOptions,
-    is_inline: bool,
-}
-
-/// A protocol that runs as long as `driver` does.
-struct Driven {
-    handle: Handle<AnyService>,
-    control: Arc<dyn Operate>,
-    view: watch::Receiver<View>,
-    driver: BoxFuture<'static, ()>,
-    threads: Vec<JoinHandle<()>>,
-    stored: Arc<Stored>,
-}
-
-fn drive<L>(setup: Setup<'_>, meter: &Meter) -> Result<Driven, RestoreError>
-where
-    L: ReplicatedLog<History> + Send + 'static,
-{
-    let Setup {
-        config,
-        history,
-        stored,
-        mut log,
-        mut snapshots,
-        network,
-        service,
-        trace,
-        options,
-        is_inline,
-    } = setup;
-    let protocol = L::restore(config.clone(), history, &stored)?;
-    let stored = Stored::new(0, (&mut log, &mut snapshots), config.keep_entries, Arc::default());
-    let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
-    let autopilot = options.autopilot.map(Autopilot::new);
-    let (machine, view) =
-        Connected::new(protocol, network.peers(), autopilot, meter.protocol(), Arc::clone(&stored));
-    let mut host = Host::new(machine, meter.log(log), service.applied());
-    if let Some(trace) = trace {
-        host.record_to(Box::new(trace));
-    }
-    let (handle, driver) = synod_node::start(host, network, service, options.driver);
-    let driver = driver.with_snapshots(meter.snapshots(snapshots));
-    let driver = if is_inline { driver.without_threads() } else { driver };
-    let control = Arc::new(driver.control());
-    // The driver logs errors, and the status names them.
-    let driver = Box::pin(async move { drop(driver.run().await) });
-    Ok(Driven { handle, control, view, driver, threads, stored })
 }

@@ -4,8 +4,6 @@
 //! at any time. The facade can't remove a gauge, so one that has no value any more is NaN.
 
 pub(crate) mod meter;
-pub(crate) mod names;
-mod slow_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,23 +14,25 @@ use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::sleep;
 
 use super::group::Group;
-use crate::base::environment::Environment;
-use crate::base::os;
-use crate::storage::record::SharedRecord;
-use meter::Meter;
-use names::{
-    APPLIED_INDEX, COMMIT_INDEX, DISK_AVAILABLE, DISK_SIZE, FOLLOWER_LAG, HAS_LEADER, IS_LEADER,
-    LEADER_CHANGES, SNAPSHOT_BYTES, SNAPSHOTS, TERM,
+use crate::base::metrics::{
+    APPLIED_INDEX, COMMIT_INDEX, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, SNAPSHOT_BYTES,
+    SNAPSHOTS, TERM, describe,
 };
+use crate::storage::record::Place;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// For what costs more, and changes slowly.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The labels of one node.
+pub(super) fn labels(place: Place) -> Vec<Label> {
+    let label = |key, value: String| Label::new(key, Arc::<str>::from(value));
+    vec![label("cluster_id", format!("{:x}", place.cluster.0)), label("node", place.id.get().to_string())]
+}
+
 /// Sets the gauges until it is dropped.
-pub(super) async fn sample(group: Arc<Group>, record: SharedRecord, environment: Environment) {
-    let meter = Meter::new(group.place);
-    let mut gauges = Gauges { meter: meter.clone(), followers: Vec::new() };
+pub(super) async fn sample(group: Arc<Group>) {
+    let mut gauges = Gauges { labels: labels(group.place), followers: Vec::new() };
     let fast = async {
         loop {
             gauges.set(&group);
@@ -41,12 +41,11 @@ pub(super) async fn sample(group: Arc<Group>, record: SharedRecord, environment:
     };
     let descriptions = async {
         loop {
-            names::describe();
+            describe();
             sleep(SLOW_INTERVAL).await;
         }
     };
-    // A disk that hangs doesn't delay the others.
-    tokio::join!(fast, descriptions, sample_disk(&meter, &record, &environment));
+    tokio::join!(fast, descriptions);
 }
 
 /// By how many entries each member trails the longest log.
@@ -59,7 +58,7 @@ pub(crate) fn lag(matched: &BTreeMap<NodeId, LogIndex>) -> BTreeMap<NodeId, u64>
 
 /// Resets all gauges when it is dropped.
 struct Gauges {
-    meter: Meter,
+    labels: Vec<Label>,
     /// Those whose lag has a value.
     followers: Vec<NodeId>,
 }
@@ -75,11 +74,11 @@ impl Gauges {
             (COMMIT_INDEX, status.commit_index.get() as f64),
             (APPLIED_INDEX, status.applied_index.get() as f64),
         ] {
-            gauge!(name, self.meter.labels()).set(value);
+            gauge!(name, self.labels.clone()).set(value);
         }
         // Without a first sample of zero, `increase` would miss the first event.
         for name in [LEADER_CHANGES, SNAPSHOTS, SNAPSHOT_BYTES] {
-            counter!(name, self.meter.labels()).increment(0);
+            counter!(name, self.labels.clone()).increment(0);
         }
         let mut lag = if is_leader { lag(&group.changes.progress()) } else { BTreeMap::new() };
         lag.remove(&status.id);
@@ -89,7 +88,7 @@ impl Gauges {
     fn set_lag(&mut self, lag: &BTreeMap<NodeId, u64>) {
         let gone = self.followers.iter().filter(|id| !lag.contains_key(id)).map(|id| (id, f64::NAN));
         for (id, value) in gone.chain(lag.iter().map(|(id, entries)| (id, *entries as f64))) {
-            let mut labels = self.meter.labels();
+            let mut labels = self.labels.clone();
             labels.push(Label::new("peer", id.get().to_string()));
             gauge!(FOLLOWER_LAG, labels).set(value);
         }
@@ -101,32 +100,10 @@ impl Drop for Gauges {
     fn drop(&mut self) {
         self.set_lag(&BTreeMap::new());
         for name in [HAS_LEADER, IS_LEADER] {
-            gauge!(name, self.meter.labels()).set(0);
+            gauge!(name, self.labels.clone()).set(0);
         }
-        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX, DISK_AVAILABLE, DISK_SIZE] {
-            gauge!(name, self.meter.labels()).set(f64::NAN);
+        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX] {
+            gauge!(name, self.labels.clone()).set(f64::NAN);
         }
-    }
-}
-
-async fn sample_disk(meter: &Meter, record: &SharedRecord, environment: &Environment) {
-    let data = match record.with(|record| Ok(record.sentinel.clone())).await {
-        Ok(Some(data)) => data,
-        Ok(None) => return,
-        Err(error) => return tracing::warn!(%error, "cannot find the data directory"),
-    };
-    let mut has_failed = false;
-    loop {
-        let path = data.clone();
-        let space = environment.blocking(move || os::space(&path)).await;
-        if let Some(error) = space.as_ref().err().filter(|_| !has_failed) {
-            tracing::warn!(%error, "cannot measure the disk space of {}", data.display());
-        }
-        has_failed = space.is_err();
-        let bytes = space.map(|(available, size)| [available as f64, size as f64]);
-        for (name, bytes) in [DISK_AVAILABLE, DISK_SIZE].into_iter().zip(bytes.unwrap_or([f64::NAN; 2])) {
-            gauge!(name, meter.labels()).set(bytes);
-        }
-        sleep(SLOW_INTERVAL).await;
     }
 }

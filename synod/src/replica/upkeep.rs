@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 use super::group::Group;
 use super::lifecycle::Lifecycle;
-use super::metrics::meter::Meter;
 use crate::base::environment::Environment;
 use crate::base::options::DiskOptions;
 use crate::net::rpc::Router;
@@ -94,6 +93,6 @@ impl Upkeep {
     }
 
     fn labels(&self) -> Vec<metrics::Label> {
-        Meter::new(self.group.place).labels()
+        super::metrics::labels(self.group.place)
     }
 }

@@ -68,14 +68,14 @@ impl Location {
         }
     }
 
-    /// The available bytes and the size of the file system that holds the log or the snapshots, whichever has less left.
-    pub(crate) fn space(&self) -> io::Result<(u64, u64)> {
+    /// The available bytes and the size of the file system that holds the log, and the same for the snapshots.
+    pub(crate) fn space(&self) -> io::Result<[(u64, u64); 2]> {
         let directory = match self {
             Self::Directory(directory) => directory,
-            Self::Memory(memory) => return Ok((if memory.is_full() { 0 } else { u64::MAX }, u64::MAX)),
+            Self::Memory(memory) => return Ok([(if memory.is_full() { 0 } else { u64::MAX }, u64::MAX); 2]),
         };
         let measure = |path: &PathBuf| os::space(if path.exists() { path } else { directory });
-        Ok(measure(&directory.join("log"))?.min(measure(&directory.join("snapshot"))?))
+        Ok([measure(&directory.join("log"))?, measure(&directory.join("snapshot"))?])
     }
 
     fn files(&self, except: &[&str]) -> io::Result<Vec<PathBuf>> {

@@ -10,6 +10,7 @@ use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, Sn
 use synod_wal::SpaceWait;
 
 use super::Threads;
+use super::meter::LogMeter;
 use super::scrub::Integrity;
 use super::slow::{SlowSyncs, SyncTime};
 
@@ -18,6 +19,7 @@ pub(crate) struct Log {
     store: Box<dyn LogStore + Send>,
     earlier: u64,
     slow: Option<SlowSyncs>,
+    pub(crate) meter: Option<Box<LogMeter>>,
     /// A message with a damaged entry is dropped. A damaged entry that has to be applied still stops the replica.
     pub(crate) integrity: Integrity,
     pub(super) wait: SpaceWait,
@@ -31,6 +33,7 @@ impl Log {
             store,
             earlier,
             slow: None,
+            meter: None,
             integrity: Integrity::default(),
             wait: SpaceWait::default(),
             threads,
@@ -90,10 +93,12 @@ impl LogStore for Log {
     }
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
+        self.meter.iter_mut().for_each(|meter| meter.submitting(batch.id));
         self.store.submit(Batch { id: WriteId::new(batch.id.get() + self.earlier), ..batch })
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
+        self.meter.iter_mut().for_each(|meter| meter.warn_if_slow());
         loop {
             let receipt = match &mut self.slow {
                 Some(slow) => slow.poll_durable(&mut *self.store, cx),
@@ -101,7 +106,9 @@ impl LogStore for Log {
             };
             let through = ready!(receipt)?.through().get();
             if through > self.earlier {
-                return Poll::Ready(Ok(Receipt::attest(WriteId::new(through - self.earlier))));
+                let through = WriteId::new(through - self.earlier);
+                self.meter.iter_mut().for_each(|meter| meter.synced(through));
+                return Poll::Ready(Ok(Receipt::attest(through)));
             }
         }
     }

@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use metrics::Label;
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 use synod_wal::{FileSnapshotStore, GroupSnapshots};
+use tokio::time::Instant;
 
+use super::meter::record_snapshot;
 use super::scrub::{Integrity, Scrub};
 use super::{Threads, quarantine};
 
@@ -20,6 +23,9 @@ pub(crate) struct Snapshots {
     /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
     len: u64,
     room: Arc<AtomicU64>,
+    /// Without any, the snapshots appear in no metric.
+    pub(crate) labels: Vec<Label>,
+    begun: Option<Instant>,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
@@ -46,7 +52,17 @@ impl Snapshots {
 
     fn of(store: Store, scrubber: Option<Arc<dyn Scrub>>, threads: Threads) -> Self {
         let integrity = Integrity { scrubber, reports: None };
-        Self { store, max_bytes: u64::MAX, integrity, is_kept: false, len: 0, room: Arc::default(), threads }
+        Self {
+            store,
+            max_bytes: u64::MAX,
+            integrity,
+            is_kept: false,
+            len: 0,
+            room: Arc::default(),
+            labels: Vec::new(),
+            begun: None,
+            threads,
+        }
     }
 
     /// Where the latest snapshot ends. Zero if there is none.
@@ -100,6 +116,7 @@ impl SnapshotStore for Snapshots {
     }
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
+        self.begun = Some(Instant::now());
         self.store_mut().begin(at)
     }
 
@@ -122,6 +139,9 @@ impl SnapshotStore for Snapshots {
         let len = announced.len;
         let installed = self.store_mut().install(announced).map(|()| (self.len, self.is_kept) = (len, false));
         self.note_written(0);
+        if installed.is_ok() && !self.labels.is_empty() {
+            record_snapshot(&self.labels, len, self.begun.take());
+        }
         installed.inspect_err(|error| self.integrity.report(error, LogIndex::ZERO))
     }
 

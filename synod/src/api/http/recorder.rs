@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 
-use crate::replica::metrics::names::describe;
+use crate::base::metrics::describe;
 
 /// In seconds: from a sync of a fast SSD to the transfer of a large snapshot.
 const BUCKETS: [f64; 19] = [

@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::compaction::{Maintained, compact_all};
 use super::{ReplicaSet, Upkeep};
+use crate::base::metrics::{SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::Group;
-use crate::replica::metrics::names::{SCRUB_BYTES, SCRUB_PASSES};
 use crate::storage::scrub::Scrub;
 
 /// What the scrub reads at a time. A shorter read counts as much against the rate, so that thousands of small files cost little.

@@ -11,11 +11,11 @@ use tokio::time::{Instant, sleep};
 
 use super::compaction::Maintained;
 use super::{TICK, Upkeep};
+use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::group::Group;
-use crate::replica::metrics::names::{DISK_FULL, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::space::Limit;
-use crate::storage::Monitor;
+use crate::storage::{Location, Monitor};
 
 /// The default reserve: two segments of the log, but at most a quarter of what the current one leaves of the file system.
 const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES;
@@ -34,7 +34,11 @@ pub(super) async fn measure(upkeep: &Upkeep) {
             tracing::warn!(%node, %error, "cannot look at the data directory, so a full disk may go unnoticed");
         }
         has_failed = measured.is_err();
-        let ((available, size), incidents) = measured.unwrap_or(((u64::MAX, u64::MAX), 0));
+        if let Location::Directory(_) = upkeep.monitor.location {
+            gauges.set_space(measured.as_ref().ok().map(|([log, _], _)| *log));
+        }
+        let ([log, snapshots], incidents) = measured.unwrap_or(([(u64::MAX, u64::MAX); 2], 0));
+        let (available, size) = log.min(snapshots);
         let reserve =
             upkeep.options.reserve_bytes.unwrap_or(RESERVE_BYTES.min(size.saturating_sub(SEGMENT_BYTES) / 4));
         let needed = reserve.saturating_add(upkeep.monitor.snapshot_room());
@@ -131,6 +135,13 @@ fn with_room(group: &Group, members: &Configuration) -> impl Iterator<Item = Nod
 struct Gauges(Vec<metrics::Label>);
 
 impl Gauges {
+    fn set_space(&self, space: Option<(u64, u64)>) {
+        let (available, size) =
+            space.map_or((f64::NAN, f64::NAN), |(available, size)| (available as f64, size as f64));
+        gauge!(DISK_AVAILABLE, self.0.clone()).set(available);
+        gauge!(DISK_SIZE, self.0.clone()).set(size);
+    }
+
     fn set(&self, is_full: f64, incidents: f64) {
         gauge!(DISK_FULL, self.0.clone()).set(is_full);
         gauge!(QUARANTINED, self.0.clone()).set(incidents);
@@ -144,5 +155,6 @@ impl Gauges {
 impl Drop for Gauges {
     fn drop(&mut self) {
         self.set(f64::NAN, f64::NAN);
+        self.set_space(None);
     }
 }

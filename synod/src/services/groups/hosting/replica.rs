@@ -7,13 +7,13 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::History;
-use synod_mux::{Multiplexer, Port, Quiescent, Routes};
+use synod_mux::{Multiplexer, Quiescent, Routes};
 use synod_node::{CommandError, Control, Handle, NodeError, Workers};
 use synod_service::internal::Feed;
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
-use synod_transport::store::{LogSummary, SnapshotStore as _, StoreError};
+use synod_transport::store::{SnapshotStore as _, StoreError};
 use synod_wal::WalError;
 use tokio::sync::Notify;
 
@@ -27,7 +27,7 @@ use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{Key, Record};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
-use crate::storage::{GroupStores, Log, Snapshots};
+use crate::storage::{GroupStores, Log};
 
 /// A replica that runs until its driver is told to stop.
 pub(super) struct Replica {
@@ -125,23 +125,23 @@ pub(super) struct Factory {
     pub(super) alarm: Arc<Notify>,
 }
 
-/// What a replica has besides its protocol.
-struct Parts {
-    key: Key,
-    kind: Arc<Kind>,
-    stores: (Log, Snapshots),
-    stored: LogSummary,
-    port: Port,
-    history: History,
-    is_eager: bool,
-}
-
 impl Factory {
     /// This blocks.
     pub(super) fn open(&self, key: Key, record: &Record) -> Result<(Replica, Running), StartError> {
-        let (definition, member) = (&record.definition, key.member());
-        let kind = find(&self.kinds, &definition.kind)?;
-        let (mut log, snapshots) = self.stores.open(key.0)?;
+        match record.definition.protocol.parse().map_err(failed)? {
+            Protocol::Raft => self.drive::<synod_raft::Raft<History>>(key, record),
+            #[cfg(feature = "paxos")]
+            Protocol::Paxos => self.drive::<synod_paxos::log::MultiPaxos<History>>(key, record),
+        }
+    }
+
+    fn drive<L: ReplicatedLog<History> + Send + 'static>(
+        &self,
+        key: Key,
+        record: &Record,
+    ) -> Result<(Replica, Running), StartError> {
+        let (kind, member) = (find(&self.kinds, &record.definition.kind)?, key.member());
+        let (mut log, mut snapshots) = self.stores.open(key.0)?;
         let newest = snapshots.newest()?;
         last_entry(&log, newest.as_ref().map_or(Position::ZERO, |it| it.at))?;
         let stored = log.resume(newest.as_ref())?;
@@ -149,39 +149,15 @@ impl Factory {
             true => History::new(Position::ZERO, steps::voters(1..=record.founders).map_err(failed)?),
             false => History::joining(steps::id(member), steps::learner(member)),
         };
-        let parts = Parts {
-            key,
-            kind,
-            stored,
-            stores: (log, snapshots),
-            port: self.mux.open(key.group(), steps::id(member)).map_err(failed)?,
-            history,
-            // Without a pre-vote, a replica that restarts would depose the leader.
-            is_eager: record.leader == member && self.consensus.pre_vote,
-        };
-        match definition.protocol.parse().map_err(failed)? {
-            Protocol::Raft => self.drive::<synod_raft::Raft<History>>(parts),
-            #[cfg(feature = "paxos")]
-            Protocol::Paxos => self.drive::<synod_paxos::log::MultiPaxos<History>>(parts),
-        }
-    }
-
-    fn drive<L: ReplicatedLog<History> + Send + 'static>(
-        &self,
-        parts: Parts,
-    ) -> Result<(Replica, Running), StartError> {
-        let Parts { key, kind, stores: (mut log, mut snapshots), stored, port, history, is_eager } = parts;
+        let port = self.mux.open(key.group(), steps::id(member)).map_err(failed)?;
+        // Without a pre-vote, a replica that restarts would depose the leader.
+        let is_eager = record.leader == member && self.consensus.pre_vote;
         let seed = self.environment.random().map_err(|_| StartError::Random)?;
-        let config =
-            Config { id: steps::id(key.member()), auto_campaign: true, seed, ..self.consensus.clone() };
+        let config = Config { id: steps::id(member), auto_campaign: true, seed, ..self.consensus.clone() };
         let inner = Quiescent::new(L::restore(config.clone(), history, &stored)?, &config);
         let (inner, shown) = (if is_eager { inner.eager() } else { inner }, Arc::<Shown>::default());
-        let stored = Stored::new(
-            key.group(),
-            (&mut log, &mut snapshots),
-            config.keep_entries,
-            Arc::clone(&self.alarm),
-        );
+        let stores = (&mut log, &mut snapshots);
+        let stored = Stored::new(key.group(), stores, config.keep_entries, Arc::clone(&self.alarm));
         let machine = Steered {
             inner,
             shown: Arc::clone(&shown),

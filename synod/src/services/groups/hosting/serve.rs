@@ -14,9 +14,9 @@ use tokio::time::{sleep, timeout};
 
 use super::host::{Host, reply};
 use super::replica::Replica;
+use crate::base::metrics::GROUPS_DIVERGED;
 use crate::net::rpc::{Request, Response};
 use crate::replica::erased::AnyService;
-use crate::replica::metrics::names::GROUPS_DIVERGED;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve};
 use crate::services::groups::catalog::{Assignment, Key};
 

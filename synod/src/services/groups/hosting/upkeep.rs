@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use super::host::Host;
 use super::kind::WATCH_BYTES;
 use super::replica::Factory;
-use crate::replica::metrics::names::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE};
+use crate::base::metrics::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE};
 use crate::replica::upkeep::ReplicaSet;
 use crate::replica::upkeep::compaction::compact_all;
 use crate::services::groups::catalog::Key;

@@ -2,20 +2,20 @@
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
-pub(super) const HAS_LEADER: &str = "synod_has_leader";
-pub(super) const IS_LEADER: &str = "synod_is_leader";
-pub(super) const LEADER_CHANGES: &str = "synod_leader_changes_total";
-pub(super) const TERM: &str = "synod_term";
-pub(super) const COMMIT_INDEX: &str = "synod_commit_index";
-pub(super) const APPLIED_INDEX: &str = "synod_applied_index";
-pub(super) const FOLLOWER_LAG: &str = "synod_follower_lag_entries";
-pub(super) const COMMIT_DURATION: &str = "synod_commit_duration_seconds";
-pub(super) const FSYNC_DURATION: &str = "synod_fsync_duration_seconds";
-pub(super) const SNAPSHOTS: &str = "synod_snapshots_total";
-pub(super) const SNAPSHOT_BYTES: &str = "synod_snapshot_bytes_total";
-pub(super) const SNAPSHOT_DURATION: &str = "synod_snapshot_duration_seconds";
-pub(super) const DISK_AVAILABLE: &str = "synod_disk_available_bytes";
-pub(super) const DISK_SIZE: &str = "synod_disk_size_bytes";
+pub(crate) const HAS_LEADER: &str = "synod_has_leader";
+pub(crate) const IS_LEADER: &str = "synod_is_leader";
+pub(crate) const LEADER_CHANGES: &str = "synod_leader_changes_total";
+pub(crate) const TERM: &str = "synod_term";
+pub(crate) const COMMIT_INDEX: &str = "synod_commit_index";
+pub(crate) const APPLIED_INDEX: &str = "synod_applied_index";
+pub(crate) const FOLLOWER_LAG: &str = "synod_follower_lag_entries";
+pub(crate) const COMMIT_DURATION: &str = "synod_commit_duration_seconds";
+pub(crate) const FSYNC_DURATION: &str = "synod_fsync_duration_seconds";
+pub(crate) const SNAPSHOTS: &str = "synod_snapshots_total";
+pub(crate) const SNAPSHOT_BYTES: &str = "synod_snapshot_bytes_total";
+pub(crate) const SNAPSHOT_DURATION: &str = "synod_snapshot_duration_seconds";
+pub(crate) const DISK_AVAILABLE: &str = "synod_disk_available_bytes";
+pub(crate) const DISK_SIZE: &str = "synod_disk_size_bytes";
 pub(crate) const DISK_FULL: &str = "synod_disk_full";
 pub(crate) const QUARANTINED: &str = "synod_quarantined_incidents";
 pub(crate) const SCRUB_BYTES: &str = "synod_scrub_bytes_total";
