@@ -31,18 +31,8 @@ pub(crate) async fn start(node: &Launched, metadata: Bytes) -> Result<Members, S
     node.lifecycle.spawn(stay_introduced(peers.clone(), group.election_timeout));
     let members = Members::run(options, network, Box::new(peers.clone()), node.environment.is_simulated());
 
-    let (named, named_peers) = (Arc::clone(&group), peers.clone());
-    node.lifecycle.spawn(async move { named.changes.follow_names(&named_peers).await });
     // Gossip can't tell anybody of a new address if all nodes have moved.
-    node.lifecycle.spawn(async move {
-        loop {
-            let version = group.changes.version();
-            for (other, member) in group.members().iter().filter(|(other, _)| *other != id) {
-                point_to(&peers, other, member.address);
-            }
-            let Some(()) = group.changes.changed(version).await else { return };
-        }
-    });
+    node.lifecycle.spawn(async move { group.changes.follow_members(&peers, |_| ()).await });
     let (own, shutdown) = (members.subscribe(), node.lifecycle.shutdown.clone());
     node.lifecycle.spawn_graceful(async move {
         shutdown.cancelled().await;

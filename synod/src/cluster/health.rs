@@ -71,7 +71,7 @@ impl Health {
         let members = group.members();
         let members = members.iter().map(|(id, member)| MemberReport {
             id: id.get(),
-            address: group.changes.names.of(member.store).unwrap_or_else(|| member.address.to_string()),
+            address: group.changes.advertised(member),
             votes: members.votes(id),
             is_connected: group.changes.peers.reached(id).is_some(),
             lag: lag.as_ref().and_then(|lag| lag.get(&id).copied()),

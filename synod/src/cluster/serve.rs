@@ -26,7 +26,7 @@ pub(crate) fn open(node: &Launched, handler: Arc<dyn Rpc>) -> Link {
         shutdown: lifecycle.shutdown.clone(),
     };
     lifecycle.spawn_graceful(serve(ports.clients(), server));
-    let router = Router::new(Arc::clone(&ports.network), Vec::new(), Some(group.place.cluster));
+    let router = node.router(Vec::new());
     let local = Local { handler, group: Arc::clone(group), router, lifecycle: Arc::clone(lifecycle) };
     Link::new(Arc::new(local), node.environment.clone())
 }
@@ -77,12 +77,9 @@ struct Local {
 impl Local {
     async fn send_to(&self, node: &Target, request: Request) -> Response {
         let response = self.router.request_to(node, request).await;
-        let own = || {
-            self.group.changes.locate(self.group.place.id).map(|(at, name)| Target::new(at, name.as_deref()))
-        };
         match response.target() {
             // The next attempt needs no connection.
-            Some(next) if Some(&next) == own().as_ref() => {
+            Some(next) if Some(&next) == self.group.changes.target(self.group.place.id).as_ref() => {
                 Response::NotDone("the leader has changed".to_owned())
             }
             _ => response,

@@ -18,7 +18,7 @@ use crate::base::error::StartError;
 use crate::base::message::catalog::check_name;
 use crate::base::options::NodeOptions;
 use crate::base::retry::Retry;
-use crate::net::rpc::{Request, Response, Router, Rpc, until_final};
+use crate::net::rpc::{Request, Response, Rpc, until_final};
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::replica::launch::{Engine, Launch, Launched};
 use crate::replica::probe;
@@ -233,11 +233,11 @@ async fn settle(
     plan: Plan,
     unhosted: Option<Arc<Mirror>>,
 ) -> Result<(), StartError> {
-    let Launched { group, lifecycle, options, ports, .. } = node;
+    let Launched { group, lifecycle, options, .. } = node;
     let (id, members) = (group.place.id, group.members());
     let contact = |wants_vote, unfinished| Contact {
         group: Arc::clone(group),
-        router: Router::new(Arc::clone(&ports.network), plan.seeds.clone(), Some(group.place.cluster)),
+        router: node.router(plan.seeds.clone()),
         wants_vote,
         unfinished,
         former: plan.former.clone(),
@@ -290,8 +290,7 @@ fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> Running
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));
     }
-    let router = Router::new(Arc::clone(&ports.network), seeds, Some(group.place.cluster));
-    lifecycle.spawn(probe::keep(Arc::clone(group), router));
+    lifecycle.spawn(probe::keep(Arc::clone(group), node.router(seeds)));
     RunningNode {
         link: serve::open(node, handler),
         group: Arc::clone(group),

@@ -54,7 +54,7 @@ pub(super) async fn send(group: Arc<Group>, network: Arc<dyn Network>, list: Vec
 /// Who gets a beacon, and all nodes of the cluster with this one first.
 fn receivers(group: &Group, list: &[String]) -> (Vec<String>, Vec<String>) {
     let (members, own) = (group.members(), group.place.id);
-    let advertised = |it: &Member| group.changes.names.of(it.store).unwrap_or_else(|| it.address.to_string());
+    let advertised = |it: &Member| group.changes.advertised(it);
     let others = || members.iter().filter(|(id, _)| *id != own);
     let mut all =
         Vec::from_iter(members.get(own).into_iter().chain(others().map(|(_, it)| it)).map(advertised));

@@ -19,7 +19,7 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use super::connected::{Operate, View, point_to};
 use super::names::Names;
 use crate::base::error::OperationError;
-use crate::net::rpc::Roster;
+use crate::net::rpc::{Roster, Target};
 
 /// How long the status may lag behind the protocol.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
@@ -79,12 +79,37 @@ impl Changes {
         Some((name.as_ref().and_then(|_| self.peers.reached(id)).unwrap_or(member.address), name))
     }
 
+    /// How to dial a member.
+    pub(crate) fn target(&self, id: NodeId) -> Option<Target> {
+        self.locate(id).map(|(address, name)| Target::new(address, name.as_deref()))
+    }
+
+    /// The `host:port` that a member advertises.
+    pub(crate) fn advertised(&self, member: &Member) -> String {
+        self.names.of(member.store).unwrap_or_else(|| member.address.to_string())
+    }
+
     pub(crate) fn roster(&self) -> Roster {
         self.members().iter().filter_map(|(id, _)| self.locate(id)).collect()
     }
 
+    /// Keeps a further transport up to date with the members' addresses and names, until the node stops. `changed` gets each configuration.
+    pub(crate) async fn follow_members(&self, peers: &Peers, changed: impl Fn(&Configuration)) {
+        let addresses = async {
+            loop {
+                let (version, members) = self.view.borrow().members.clone();
+                for (id, member) in members.iter().filter(|(id, _)| *id != self.id) {
+                    point_to(peers, id, member.address);
+                }
+                changed(&members);
+                let Some(()) = self.changed(version).await else { return };
+            }
+        };
+        tokio::join!(biased; addresses, self.follow_names(peers));
+    }
+
     /// Keeps a transport up to date with the members' names, until the node stops.
-    pub(crate) async fn follow_names(&self, peers: &Peers) {
+    pub(super) async fn follow_names(&self, peers: &Peers) {
         let mut book = self.names.book();
         loop {
             let version = self.version();

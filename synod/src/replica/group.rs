@@ -92,11 +92,11 @@ impl Group {
     /// Where the other members are.
     pub(crate) fn others(&self) -> Vec<Target> {
         let members = self.members();
-        let others = members
+        members
             .iter()
             .filter(|(id, _)| *id != self.place.id)
-            .filter_map(|(id, _)| self.changes.locate(id));
-        others.map(|(address, name)| Target::new(address, name.as_deref())).collect()
+            .filter_map(|(id, _)| self.changes.target(id))
+            .collect()
     }
 
     /// Why the node has stopped, unless it was asked to.

@@ -294,7 +294,6 @@ impl Launch {
         let group = Arc::new(group);
         let named = Arc::clone(&group);
         lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
-        lifecycle.spawn(probe::store_names(Arc::clone(&group), record.clone()));
         lifecycle.spawn(peers::store(Arc::clone(&group), record.clone()));
         lifecycle.spawn(metrics::sample(Arc::clone(&group)));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));

@@ -43,16 +43,17 @@ impl StoredPeers {
     }
 }
 
-/// Stores the peers whenever they change.
+/// Stores the peers and their names whenever they change.
 pub(crate) async fn store(group: Arc<Group>, record: SharedRecord) {
     let (mut book, place, store) = (group.changes.names.book(), group.place, group.store.0);
     loop {
-        book.mark_unchanged();
+        let names = book.borrow_and_update().clone();
         let (version, members) = (group.changes.version(), group.members());
         let others: Vec<_> = group.others().iter().map(ToString::to_string).collect();
         let is_only_voter =
             members.iter().all(|(id, _)| members.votes(id) == (id == place.id)) && members.votes(place.id);
         let stored = record.with(move |record| {
+            record.set_names(names)?;
             let mut peers = StoredPeers::load(record)?.unwrap_or_default();
             peers.ids.retain(|id| *id != place.id.get());
             peers.ids.push(place.id.get());

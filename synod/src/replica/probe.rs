@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::group::Group;
 use crate::base::environment::wall_time;
 use crate::net::rpc::{Request, Response, Router};
-use crate::storage::record::SharedRecord;
 
 /// How many election timeouts pass between two probes.
 const PROBE_TIMEOUTS: u32 = 5;
@@ -108,18 +107,6 @@ pub(super) async fn log_leaders(group: Arc<Group>) {
     }
 }
 
-/// Stores the names whenever they change.
-pub(super) async fn store_names(group: Arc<Group>, record: SharedRecord) {
-    let mut book = group.changes.names.book();
-    loop {
-        let names = book.borrow_and_update().clone();
-        if let Err(error) = record.with(move |record| record.set_names(names)).await {
-            tracing::warn!(%error, "cannot store the members' addresses in the data directory");
-        }
-        let Ok(()) = book.changed().await else { return };
-    }
-}
-
 /// Warns of peers to which there is no connection.
 pub(super) async fn watch_peers(group: Arc<Group>) {
     let mut due = Watched { own: group.place.id, peers: BTreeMap::new() };
@@ -136,7 +123,7 @@ pub(super) async fn watch_peers(group: Arc<Group>) {
                 *due = later.max(*due);
             } else if *due <= now {
                 *due = now + WARNING_INTERVAL;
-                let at = group.changes.names.of(member.store).unwrap_or_else(|| member.address.to_string());
+                let at = group.changes.advertised(member);
                 let why = peers.last_error(id).map_or_else(|| "no response".to_owned(), |it| it.to_string());
                 tracing::warn!(node = %group.place.id, "member {id} at {at} is unreachable: {why}");
             }

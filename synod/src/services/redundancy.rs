@@ -23,7 +23,7 @@ use super::groups::mirror::Mirror;
 use crate::base::environment::Environment;
 use crate::base::error::OperationError;
 use crate::base::metrics::{UNDER_REPLICATED, WITHOUT_QUORUM};
-use crate::net::rpc::{Request, Response, Router, Target};
+use crate::net::rpc::{Request, Response, Router};
 use crate::replica::changes::{Guard, Removal};
 use crate::replica::group::Group;
 use crate::replica::launch::Launched;
@@ -65,7 +65,7 @@ impl Surveyor {
         let surveyor = Arc::new(Self {
             local: Arc::new(LocalInventory::new(group.incarnation.get(), former)),
             placing: Arc::default(),
-            router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(group.place.cluster)),
+            router: node.router(Vec::new()),
             group,
             catalog,
             environment: node.environment.clone(),
@@ -163,9 +163,7 @@ impl Surveyor {
             return Some(Some(self.local.get()));
         }
         self.group.changes.peers.reached(id)?;
-        let (address, name) = self.group.changes.locate(id)?;
-        let (known, target) =
-            (known.get(&id.get()).cloned().flatten(), Target::new(address, name.as_deref()));
+        let (known, target) = (known.get(&id.get()).cloned().flatten(), self.group.changes.target(id)?);
         let request = Request::Inventory { node: id.get(), known: known.as_ref().map(|it| it.version) };
         match timeout(self.group.election_timeout, self.router.request_to(&target, request)).await.ok()? {
             Response::Done(reply) => minicbor_serde::from_slice::<Option<Inventory>>(&reply)

@@ -46,7 +46,6 @@ use super::mirror::Mirror;
 use crate::base::error::StartError;
 use crate::base::retry::Retry;
 use crate::net::endpoint::Channel;
-use crate::net::rpc::Router;
 use crate::replica::launch::Launched;
 use crate::replica::probe::stay_introduced;
 use crate::services::redundancy::Surveyor;
@@ -103,7 +102,7 @@ impl Hosting {
                 .await?;
         let Opened { label, stores, threads } = self.open(&default, &opener).await?;
         self.surveyor.local.set_host(label.label.id);
-        default.set_unready(Some(readiness::STARTING.to_owned()));
+        default.unready.send_replace(Some(readiness::STARTING.to_owned()));
         let host = Arc::new(Host {
             id: label.label.id,
             place: opener.place,
@@ -112,7 +111,7 @@ impl Hosting {
             surveyor: self.surveyor,
             has_autopilot: options.autopilot.is_some(),
             mux,
-            router: Router::new(Arc::clone(&node.ports.network), Vec::new(), Some(opener.place.cluster)),
+            router: node.router(Vec::new()),
             options: options.groups.clone(),
             election_timeout: options.consensus.election_timeout.clamp(TIMEOUTS.0, TIMEOUTS.1),
             environment: opener.environment.clone(),
@@ -155,7 +154,7 @@ impl Hosting {
         if let Some(mut catalog) = opener.earlier_catalog().cloned() {
             let mut changes = backup::apply_tombstones(&opened.stores, &mut catalog);
             let (stores, kinds, inner) = (opened.stores.clone(), self.kinds.clone(), Arc::clone(opener));
-            let floor = default.0.group.status.borrow().commit_index;
+            let floor = default.status.borrow().commit_index;
             let recover =
                 move || recovery::run(&stores, &catalog, &kinds, floor, &inner.monitor, &inner.environment);
             let kept = opener.environment.blocking(recover).await?;
@@ -213,7 +212,7 @@ async fn connect(
     });
     tasks.spawn(stay_introduced(peers.clone(), options.consensus.election_timeout));
     let connected = mux.clone();
-    tasks.spawn(async move { default.connect(&peers, &|others| connected.set_peers(others)).await });
+    tasks.spawn(async move { default.connect(&peers, &connected).await });
     Ok((mux, tasks))
 }
 

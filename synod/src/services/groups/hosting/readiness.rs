@@ -32,11 +32,11 @@ pub(super) async fn await_share(host: &Host, record: &SharedRecord) -> Result<()
     loop {
         if let Ok(survey) = host.surveyor.survey().await {
             let Some(why) = obstacle(host, &survey, is_rebuilding) else { break };
-            host.default.set_unready(Some(why));
+            host.default.unready.send_replace(Some(why));
         }
         sleep(host.election_timeout / 4).await;
     }
-    host.default.set_unready(None);
+    host.default.unready.send_replace(None);
     if let Err(error) = record.with(|record| record.set(REBUILDING, None::<&bool>)).await {
         tracing::warn!(%error, "cannot record that the groups are repaired; the next start will check it again");
     }

@@ -177,7 +177,8 @@ impl Host {
     }
 
     fn redirect(&self, node: Option<u64>, otherwise: &str) -> Response {
-        match node.filter(|node| *node != self.place.id.get()).and_then(|node| self.default.locate(node)) {
+        let other = node.map(NodeId::new).filter(|node| *node != self.place.id);
+        match other.and_then(|node| self.default.changes.locate(node)) {
             Some((address, Some(name))) => Response::RedirectByName(address, name),
             Some((address, None)) => Response::Redirect(address),
             None => Response::NotDone(otherwise.to_owned()),

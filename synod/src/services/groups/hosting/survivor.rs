@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::host::Host;
 use super::keeper::Examination;
 use super::requests::GroupServer;
-use crate::net::rpc::{Request, Response, Target};
+use crate::net::rpc::{Request, Response};
 use crate::services::groups::catalog::{Change, Key};
 use crate::services::redundancy::census::{Fate, worst_condition};
 
@@ -118,10 +118,10 @@ impl GroupServer {
         if node == place.id {
             return self.examine_here(key, recover_at).await;
         }
-        let (address, name) =
-            default.locate(node.get()).ok_or_else(|| Response::NotDone(format!("node {node} has left")))?;
+        let target =
+            default.changes.target(node).ok_or_else(|| Response::NotDone(format!("node {node} has left")))?;
         let request = Request::Examine { key, recover_at: recover_at.map(to_wire) };
-        match router.request_to(&Target::new(address, name.as_deref()), request).await {
+        match router.request_to(&target, request).await {
             Response::Done(reply) => minicbor_serde::from_slice::<Option<_>>(&reply)
                 .map(|last| last.map(from_wire))
                 .map_err(refused),
