@@ -152,7 +152,7 @@ pub(crate) enum Response {
 }
 
 /// What peers tell each other outside the log.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub(crate) store: u64,
     /// Its id, once it is a member.
@@ -206,9 +206,10 @@ impl Beacon {
 }
 
 /// How far a node is; see `synod/spec/Bootstrap.tla`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Stage {
     /// It confirms nothing.
+    #[default]
     Starting,
     /// It has no data, and waits for a cluster of these peers. Others reach it at this address.
     Empty { peers: Vec<String>, address: SocketAddr },
@@ -234,6 +235,12 @@ impl Response {
             Ok(reply) => Self::Done(reply.into()),
             Err(error) => Self::InDoubt(format!("the reply can't be encoded: {error}")),
         }
+    }
+
+    /// A reply in postcard.
+    pub(crate) fn postcard(reply: &impl Serialize) -> Self {
+        postcard::to_stdvec(reply)
+            .map_or_else(|error| Self::InDoubt(error.to_string()), |it| Self::Done(it.into()))
     }
 
     /// Whether it travels in CBOR.

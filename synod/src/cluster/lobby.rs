@@ -24,6 +24,7 @@ struct Answers {
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
     stage: Stage,
     name: Option<String>,
@@ -36,14 +37,7 @@ struct State {
 
 impl Lobby {
     pub(crate) fn open(ports: &Ports, store: u64) -> Self {
-        let state = State {
-            stage: Stage::Starting,
-            name: None,
-            is_outdated: false,
-            contender: None,
-            members: Vec::new(),
-        };
-        let answers = Arc::new(Answers { store, state: Mutex::new(state) });
+        let answers = Arc::new(Answers { store, state: Mutex::default() });
         let server = Server {
             handler: answers.clone(),
             authorize,
@@ -108,16 +102,8 @@ impl Rpc for Answers {
         };
         state.is_outdated |= is_confirming && caller != self.store;
         let names = Book::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
-        let stage = state.stage.clone();
-        Response::Description(Box::new(Description {
-            store: self.store,
-            id: None,
-            connected: Vec::new(),
-            names,
-            time: wall_time(),
-            stage,
-            is_full: false,
-            contender: state.contender,
-        }))
+        let (store, stage, contender) = (self.store, state.stage.clone(), state.contender);
+        let own = Description { store, names, time: wall_time(), stage, contender, ..Description::default() };
+        Response::Description(Box::new(own))
     }
 }

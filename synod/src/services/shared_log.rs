@@ -64,17 +64,14 @@ impl SharedLog {
     pub(super) async fn register(&self, request: &[u8]) -> Result<Response, Response> {
         let operation = Operation::decode(request)?;
         if operation.len() > MAX_BYTES {
-            return Ok(Outcome::TooLarge(MAX_BYTES).into());
+            return Ok(Response::postcard(&Outcome::TooLarge(MAX_BYTES)));
         }
         if operation.change == Change::Read {
             let read = move |replica: &dyn AnyReplica| {
                 Some(Builtins::of(replica)?.registers.get(&operation.key).cloned())
             };
-            return Ok(Outcome::Done {
-                value: self.read(Consistency::Linearizable, read).await?,
-                is_applied: true,
-            }
-            .into());
+            let value = self.read(Consistency::Linearizable, read).await?;
+            return Ok(Response::postcard(&Outcome::Done { value, is_applied: true }));
         }
         self.group.require_leader()?;
         self.group

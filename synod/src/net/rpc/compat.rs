@@ -13,6 +13,9 @@ pub(crate) const VERSION: u16 = 1;
 /// There are no heartbeats, so a client can't tell a slow node from a dead one.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How a request for locks begins if it is a query. A lock service of that release can't read it, and says that the outcome is in doubt.
+const LOCK_QUERY: u8 = 3;
+
 /// The cluster and the members.
 pub(super) type OldGreeting = (u128, Vec<SocketAddr>);
 
@@ -59,7 +62,9 @@ pub(super) async fn exchange(
         wire.send(postcard::to_stdvec(&request).map_err(io::Error::other)?).await?;
         postcard::from_bytes(&wire.receive().await?).map_err(io::Error::other)
     });
+    let is_lock_query = matches!(&request, Request::Locks(it) if it.first() == Some(&LOCK_QUERY));
     match exchanged.await {
+        Ok(Response::InDoubt(why)) if is_lock_query => (Response::Unsupported(why), Some(wire)),
         Ok(response) => (response, Some(wire)),
         Err(error) => (Response::InDoubt(format!("{address}: {error}")), None),
     }

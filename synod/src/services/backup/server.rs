@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::counter;
-use serde::Serialize;
 use synod_node::Consistency;
 use synod_service::Frozen;
 use synod_transport::ids::{ClusterId, LogIndex};
@@ -170,7 +169,11 @@ impl BackupServer {
         running.retain(|_, pulls| !pulls.is_closed());
         running.insert(id, puller);
         drop(running);
-        if groups.is_empty() { done(&(id, origin)) } else { done(&(id, origin, groups)) }
+        Ok(if groups.is_empty() {
+            Response::postcard(&(id, origin))
+        } else {
+            Response::postcard(&(id, origin, groups))
+        })
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Pull>>> {
@@ -188,7 +191,7 @@ fn acquire(permits: &Arc<Semaphore>, limit: usize, what: &str) -> Result<OwnedSe
 async fn pull(pulls: &mpsc::Sender<Pull>) -> Result<Response, Response> {
     let (pull, chunk) = oneshot::channel();
     pulls.send(pull).await.map_err(|_| ended())?;
-    done(&chunk.await.map_err(|_| ended())??)
+    Ok(Response::postcard(&chunk.await.map_err(|_| ended())??))
 }
 
 /// Answers requests until the state ends or the client has gone. The writer fails then, because its queue is closed.
@@ -266,10 +269,6 @@ impl Write for Chunker<'_> {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-fn done(reply: &impl Serialize) -> Result<Response, Response> {
-    Ok(Response::Done(postcard::to_stdvec(reply).map_err(failed)?.into()))
 }
 
 pub(crate) fn failed(cause: impl std::fmt::Display) -> Response {

@@ -15,7 +15,7 @@ use super::list::LockPage;
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
 use super::table::{LockCommand, LockHolder, LockReply, LockTable};
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
-use crate::net::rpc::{Link, Request, Response, Rpc};
+use crate::net::rpc::{Link, Response, Rpc, until_final};
 
 /// How often to look at something that nobody reports.
 pub(super) const POLL: Duration = Duration::from_millis(50);
@@ -94,19 +94,20 @@ impl Cluster {
     }
 
     async fn query(&self, query: impl Fn() -> LockCommand) -> Result<LockReply, String> {
-        let mut retry = Retry::within(DEFAULT_TIMEOUT);
-        loop {
-            match send_request(&*self.rpc, &LockRequest::Query(query())).await {
-                Response::Done(reply) => {
-                    return postcard::from_bytes::<Option<_>>(&reply).ok().flatten().ok_or_else(unexpected);
-                }
-                // A lock service of release 9fda05c says this, and answers queries to its application instead.
-                Response::InDoubt(why) if why == "this version can't read the question" => {
-                    return self.client.query(&query()).await.map_err(|error| error.to_string());
-                }
-                response if response.is_temporary() && retry.pause().await => {}
-                response => return Err(response.to_string()),
+        match self.read(&LockRequest::Query(query())).await {
+            Response::Done(reply) => {
+                postcard::from_bytes::<Option<_>>(&reply).ok().flatten().ok_or_else(unexpected)
             }
+            // A lock service of release 9fda05c answers queries to its application instead.
+            Response::Unsupported(_) => self.client.query(&query()).await.map_err(|error| error.to_string()),
+            response => Err(response.to_string()),
+        }
+    }
+
+    async fn read(&self, request: &LockRequest) -> Response {
+        match request.encode() {
+            Ok(request) => until_final(&*self.rpc, &request, DEFAULT_TIMEOUT).await,
+            Err(why) => Response::Refused(why),
         }
     }
 }
@@ -134,13 +135,9 @@ impl Grants for Cluster {
     }
 
     async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
-        let (request, mut retry) = (LockRequest::List { after, limit }, Retry::within(DEFAULT_TIMEOUT));
-        loop {
-            match send_request(&*self.rpc, &request).await {
-                Response::Done(page) => return postcard::from_bytes(&page).map_err(|_| unexpected()),
-                response if response.is_temporary() && retry.pause().await => {}
-                response => return Err(response.to_string()),
-            }
+        match self.read(&LockRequest::List { after, limit }).await {
+            Response::Done(page) => postcard::from_bytes(&page).map_err(|_| unexpected()),
+            response => Err(response.to_string()),
         }
     }
 
@@ -240,9 +237,9 @@ fn unknown() -> Unanswered {
 }
 
 async fn send_request(rpc: &dyn Rpc, request: &LockRequest) -> Response {
-    let request = match postcard::to_stdvec(request) {
-        Ok(request) => Request::Locks(request.into()),
-        Err(error) => return Response::Refused(error.to_string()),
+    let request = match request.encode() {
+        Ok(request) => request,
+        Err(why) => return Response::Refused(why),
     };
     let response = Retry::within(DEFAULT_TIMEOUT).attempt(rpc.request(request)).await;
     response.unwrap_or_else(|| Response::InDoubt("there was no response in time".to_owned()))

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use synod_lease::table::{Claim, Id, Operation, Refused};
 
 use super::table::{LockCommand, LockHolder};
+use crate::net::rpc::Request;
 
 /// How many operations a request contains at most.
 pub(super) const MAX_OPERATIONS: usize = 128;
@@ -26,6 +27,12 @@ pub(crate) enum LockRequest {
     List { after: Option<String>, limit: usize },
     /// End the suspension of grants after this time.
     Resume(Duration),
+}
+
+impl LockRequest {
+    pub(super) fn encode(&self) -> Result<Request, String> {
+        postcard::to_stdvec(self).map(|it| Request::Locks(it.into())).map_err(|error| error.to_string())
+    }
 }
 
 /// The answers to the first three, in order. `None` if an outcome is unknown, or if a claim still waits. It's safe to ask again.

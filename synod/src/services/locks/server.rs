@@ -59,29 +59,27 @@ impl LockServer {
         let request = postcard::from_bytes(request)
             .map_err(|error| Response::Unsupported(format!("unknown request for locks: {error}")))?;
         let answered = self.log.group.during(term, self.answer(request)).await;
-        let encoded = answered.ok_or_else(|| Response::InDoubt("the leader has changed".to_owned()))??;
-        Ok(encoded
-            .map_or_else(|error| Response::InDoubt(error.to_string()), |bytes| Response::Done(bytes.into())))
+        answered.ok_or_else(|| Response::InDoubt("the leader has changed".to_owned()))?
     }
 
-    async fn answer(&self, request: LockRequest) -> Result<postcard::Result<Vec<u8>>, Response> {
+    async fn answer(&self, request: LockRequest) -> Result<Response, Response> {
         self.log.require_locks().await?;
         let answers: Answers = match request {
             LockRequest::Query(query) => {
                 let reply =
                     self.log.read_locks(Consistency::Linearizable, |locks| locks.query(query)).await?;
-                return Ok(postcard::to_stdvec(&reply));
+                return Ok(Response::postcard(&reply));
             }
             LockRequest::List { after, limit } => {
                 let list = move |locks: &LockTable| page(&locks.table, after.as_deref(), limit);
-                return Ok(postcard::to_stdvec(&self.log.read_locks(Consistency::Linearizable, list).await?));
+                return Ok(Response::postcard(&self.log.read_locks(Consistency::Linearizable, list).await?));
             }
             LockRequest::AwaitHolders(name, known) => {
                 timeout(LONG_POLL, self.await_holders(name, known)).await.unwrap_or(Ok(()))?;
-                return Ok(Ok(Vec::new()));
+                return Ok(Response::postcard(&()));
             }
             LockRequest::Resume(after) => {
-                return self.suspension.end_after(after).await.map(|()| Ok(Vec::new()));
+                return self.suspension.end_after(after).await.map(|()| Response::postcard(&()));
             }
             LockRequest::Do(operations) if operations.len() <= MAX_OPERATIONS => {
                 if self.suspension.is_in_force().await? {
@@ -93,12 +91,12 @@ impl LockServer {
             LockRequest::Wait(ids) if ids.len() <= MAX_OPERATIONS => {
                 if self.suspension.is_in_force().await? {
                     // Only claims from the lost cluster can be waiting.
-                    return Ok(postcard::to_stdvec(&vec![Answer::Some(Err(Refused::Ended)); ids.len()]));
+                    return Ok(Response::postcard(&vec![Answer::Some(Err(Refused::Ended)); ids.len()]));
                 }
                 // A waiting claim expires too, and only the next request renews it.
                 match timeout(LONG_POLL.min(self.min_ttl / 3), self.first_grants(&ids)).await {
                     Ok(answers) => answers,
-                    Err(_) => return Ok(postcard::to_stdvec(&vec![Answer::None; ids.len()])),
+                    Err(_) => return Ok(Response::postcard(&vec![Answer::None; ids.len()])),
                 }
             }
             LockRequest::Save(id, number, value) => {
@@ -114,7 +112,7 @@ impl LockServer {
         if answers.iter().all(Option::is_none) {
             return Err(Response::InDoubt("the outcome is unknown".to_owned()));
         }
-        Ok(postcard::to_stdvec(&answers))
+        Ok(Response::postcard(&answers))
     }
 
     /// Waits for the first of these claims that is granted or refused. Returns the answers for all that are by then.

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::request::LockRequest;
 use super::table::{LockCommand, LockReply, LockTable, RESERVED};
 use crate::base::environment::Environment;
-use crate::net::rpc::{Request, Response};
+use crate::net::rpc::Response;
 use crate::services::admin::{Admin, AdminError};
 use crate::services::shared_log::SharedLog;
 use crate::storage::recovery::is_recovered;
@@ -41,9 +41,7 @@ impl Admin {
     /// # Errors
     /// [`AdminError`].
     pub async fn resume_locks(&self, after: Duration) -> Result<(), AdminError> {
-        let request = postcard::to_stdvec(&LockRequest::Resume(after));
-        let request = request.map_err(|error| AdminError::Refused(error.to_string()))?;
-        self.until_done(&Request::Locks(request.into())).await.map(drop)
+        self.until_done(&LockRequest::Resume(after).encode().map_err(AdminError::Refused)?).await.map(drop)
     }
 }
 

@@ -64,10 +64,3 @@ impl Operation {
         Outcome::Done { value: None, is_applied: true }
     }
 }
-
-impl From<Outcome> for Response {
-    fn from(outcome: Outcome) -> Self {
-        postcard::to_stdvec(&outcome)
-            .map_or_else(|error| Self::InDoubt(error.to_string()), |bytes| Self::Done(bytes.into()))
-    }
-}

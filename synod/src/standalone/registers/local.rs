@@ -89,8 +89,8 @@ impl Rpc for Local {
             Err(refused) => return refused,
         };
         match executed {
-            Ok((value, is_applied)) => Outcome::Done { value, is_applied }.into(),
-            Err(ChangeError::TooLarge(limit)) => Outcome::TooLarge(limit).into(),
+            Ok((value, is_applied)) => Response::postcard(&Outcome::Done { value, is_applied }),
+            Err(ChangeError::TooLarge(limit)) => Response::postcard(&Outcome::TooLarge(limit)),
             Err(error @ (ChangeError::Unknown | ChangeError::Stopped)) => {
                 Response::InDoubt(error.to_string())
             }
