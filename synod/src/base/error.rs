@@ -1,6 +1,5 @@
 pub(crate) mod groups;
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -118,12 +117,19 @@ pub enum StartError {
     OtherCluster(String),
 }
 
-/// Shows the message, because `main` prints an error in this way if it returns one.
-impl fmt::Debug for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
+/// Lets `Debug` show the message, because `main` prints an error in that way if it returns one.
+macro_rules! debug_as_display {
+    ($error:ty) => {
+        impl std::fmt::Debug for $error {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                std::fmt::Display::fmt(self, f)
+            }
+        }
+    };
 }
+pub(crate) use debug_as_display;
+
+debug_as_display!(StartError);
 
 /// Why a change of the members or the leader isn't done. Part of it may be. All these operations describe a goal, so you can always
 /// repeat them.

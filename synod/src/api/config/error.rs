@@ -1,9 +1,9 @@
 //! What can be wrong with a configuration.
 
+use std::io;
 use std::path::PathBuf;
-use std::{fmt, io};
 
-use crate::base::error::StartError;
+use crate::base::error::{StartError, debug_as_display};
 
 /// Why a [`Config`](crate::Config) can't be loaded or used. Messages never quote a value, because it may be a misplaced secret.
 #[derive(thiserror::Error)]
@@ -47,9 +47,4 @@ pub enum ConfigError {
     Start(#[from] StartError),
 }
 
-/// Shows the message, because `main` prints an error in this way if it returns one.
-impl fmt::Debug for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
+debug_as_display!(ConfigError);

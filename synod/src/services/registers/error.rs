@@ -1,4 +1,4 @@
-use std::fmt;
+use crate::base::error::debug_as_display;
 
 /// Why a register wasn't changed or read.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -33,9 +33,4 @@ pub enum ChangeError {
     DiskFull,
 }
 
-/// Shows the message, because `main` prints an error with `Debug` if it returns one.
-impl fmt::Debug for ChangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
+debug_as_display!(ChangeError);

@@ -1,11 +1,12 @@
+use std::io;
 use std::net::SocketAddr;
-use std::{fmt, io};
 
 use synod_membership::configuration::ConfigurationError;
 use synod_redb::RedbError;
 use synod_tcp::TcpError;
 use synod_transport::store::StoreError;
 
+use crate::base::error::debug_as_display;
 use crate::services::registers::ChangeError;
 
 /// Why a node can't start.
@@ -99,15 +100,5 @@ pub enum NodesError {
     Node(#[from] ChangeError),
 }
 
-/// Shows the message, because `main` prints an error with `Debug` if it returns one.
-macro_rules! debug_as_display {
-    ($($error:ty),*) => {$(
-        impl fmt::Debug for $error {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Display::fmt(self, f)
-            }
-        }
-    )*};
-}
-
-debug_as_display!(RegistersError, NodesError);
+debug_as_display!(RegistersError);
+debug_as_display!(NodesError);

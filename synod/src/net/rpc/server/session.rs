@@ -52,14 +52,23 @@ struct InGroup {
     tick: u64,
 }
 
-/// A request in progress.
-struct Running<'a> {
+/// What the session counts for a request until its response is queued.
+#[derive(Clone, Copy)]
+struct Ticket {
     id: u64,
     bytes: usize,
     in_group: Option<InGroup>,
     kind: Kind,
+}
+
+/// A request in progress.
+struct Running<'a> {
+    ticket: Ticket,
     response: Either<BoxFuture<'a, Response>, Abortable<BoxFuture<'a, Response>>>,
 }
+
+/// A request that has ended. It has no response if it was cancelled.
+type Finished = (Ticket, Option<Response>);
 
 impl Future for Running<'_> {
     type Output = Finished;
@@ -69,24 +78,8 @@ impl Future for Running<'_> {
             Either::Left(response) => Some(ready!(response.poll_unpin(cx))),
             Either::Right(cancellable) => ready!(cancellable.poll_unpin(cx)).ok(),
         };
-        Poll::Ready(Finished {
-            id: self.id,
-            bytes: self.bytes,
-            in_group: self.in_group,
-            kind: self.kind,
-            response,
-        })
+        Poll::Ready((self.ticket, response))
     }
-}
-
-/// A request that has ended.
-struct Finished {
-    id: u64,
-    bytes: usize,
-    in_group: Option<InGroup>,
-    kind: Kind,
-    /// `None` if it was cancelled.
-    response: Option<Response>,
 }
 
 pub(super) struct Session<'a> {
@@ -282,7 +275,7 @@ impl<'a> Session<'a> {
             self.cancellable.insert(id, handle);
             Either::Right(response)
         };
-        self.running.push(Running { id, bytes, in_group, kind, response });
+        self.running.push(Running { ticket: Ticket { id, bytes, in_group, kind }, response });
         Ok(())
     }
 
@@ -297,28 +290,28 @@ impl<'a> Session<'a> {
     }
 
     /// Keeps a response until the socket has room, or drops it if the node hasn't. Returns the length of its reply.
-    fn hold(&mut self, mut finished: Finished) -> usize {
+    fn hold(&mut self, (mut ticket, mut response): Finished) -> usize {
         let mut len = 0;
-        if let Some(InGroup { bytes, tick }) = finished.in_group {
+        if let Some(InGroup { bytes, tick }) = ticket.in_group {
             self.group_requests -= 1;
             self.group_bytes -= if tick == self.tick_count { bytes } else { 0 };
-        } else if let Kind::Query(reserved) = finished.kind {
+        } else if let Kind::Query(reserved) = ticket.kind {
             self.held_bytes -= reserved;
         }
-        if let Some(Response::Done(reply)) = &finished.response {
+        if let Some(Response::Done(reply)) = &response {
             len = reply.len();
-            if matches!(finished.kind, Kind::Query(_)) {
+            if matches!(ticket.kind, Kind::Query(_)) {
                 self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
             }
             if len > REQUEST_BYTES && !self.has_room_for_reply(len) {
                 let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");
-                finished.response = Some(Response::InDoubt(why));
+                response = Some(Response::InDoubt(why));
             } else {
-                finished.bytes += len;
+                ticket.bytes += len;
                 self.held_bytes += len;
             }
         }
-        self.finished.push_back(finished);
+        self.finished.push_back((ticket, response));
         len
     }
 
@@ -327,7 +320,7 @@ impl<'a> Session<'a> {
         if self.finished.is_empty() { self.share.has_room_for(len) } else { !self.share.is_excessive() }
     }
 
-    fn finish(&mut self, Finished { id, bytes, kind, response, .. }: Finished) -> io::Result<()> {
+    fn finish(&mut self, (Ticket { id, bytes, kind, .. }, response): Finished) -> io::Result<()> {
         self.held_bytes -= bytes;
         self.watches.0 -= usize::from(kind == Kind::Watch);
         self.cancellable.remove(&id);
