@@ -36,6 +36,7 @@ use crate::base::environment::Environment;
 use crate::net::rpc::{Server, serve};
 use crate::services::permissions::authorize;
 use crate::services::registers::{ChangeError, RegisterClient};
+use crate::storage::Threads;
 use disk::OnDisk;
 pub use error::{NodesError, RegistersError};
 use folder::Folder;
@@ -434,9 +435,7 @@ fn open_store(mut folder: Folder) -> Result<(Folder, RedbStore, JoinHandle<()>),
 
 /// Waits for the thread of a dropped store, which may still be writing the last changes.
 async fn finish(syncing: JoinHandle<()>) {
-    if !matches!(tokio::task::spawn_blocking(move || syncing.join()).await, Ok(Ok(()))) {
-        tracing::warn!("the thread of the store did not end normally");
-    }
+    Environment::default().blocking(move || drop(Threads(vec![syncing]))).await;
 }
 
 impl std::fmt::Debug for Registers {

@@ -103,41 +103,36 @@ impl Folder {
     }
 
     /// Makes all later starts fail, because the peers that know of the loss may be down then. Returns the error to report.
-    pub(super) async fn mark_lost(mut self) -> RegistersError {
-        let marked = tokio::task::spawn_blocking(move || self.identity.state.set(LOST, &[])).await;
-        let error = match marked.unwrap_or_else(|error| Err(StoreError::Fatal(error.to_string()))) {
+    pub(super) async fn mark_lost(self) -> RegistersError {
+        let error = match self.write(|it| it.identity.state.set(LOST, &[])).await.1 {
             Ok(()) => RegistersError::Lost,
-            Err(error) => StoreError::Fatal(format!(
-                "{}; never start it again, because recording this failed: {error}",
-                RegistersError::Lost
-            ))
-            .into(),
+            Err(failed) => StoreError::Fatal(unrecorded(&RegistersError::Lost, &failed)).into(),
         };
         tracing::error!("{error}");
         error
     }
 
     /// The same for a copy of the folder of a node that runs at this address.
-    pub(super) async fn mark_copy(mut self, original: SocketAddr) -> RegistersError {
-        let marked =
-            tokio::task::spawn_blocking(move || Lineage::store_original(&mut self.identity, original)).await;
+    pub(super) async fn mark_copy(self, original: SocketAddr) -> RegistersError {
         let error = RegistersError::Copy(original);
-        match marked.unwrap_or_else(|error| Err(StoreError::Fatal(error.to_string()))) {
+        match self.write(move |it| Lineage::store_original(&mut it.identity, original)).await.1 {
             Ok(()) => tracing::error!("{error}"),
-            Err(failed) => {
-                tracing::error!("{error}; never start it again, because recording this failed: {failed}");
-            }
+            Err(failed) => tracing::error!("{}", unrecorded(&error, &failed)),
         }
         error
     }
 
-    /// Returns `None` if the runtime is shutting down.
-    pub(super) async fn save_lineage(mut self, lineage: Lineage) -> Option<(Self, Result<(), StoreError>)> {
-        let save = move || {
-            let saved = lineage.save(&mut self.identity);
-            (self, saved)
-        };
-        tokio::task::spawn_blocking(save).await.ok()
+    pub(super) async fn save_lineage(self, lineage: Lineage) -> (Self, Result<(), StoreError>) {
+        self.write(move |it| lineage.save(&mut it.identity)).await
+    }
+
+    /// Changes the folder on a blocking thread, and hands it back.
+    pub(super) async fn write<T: Send + 'static>(
+        mut self,
+        change: impl FnOnce(&mut Self) -> T + Send + 'static,
+    ) -> (Self, T) {
+        let (outcome, folder) = Environment::default().blocking(move || (change(&mut self), self)).await;
+        (folder, outcome)
     }
 
     pub(super) fn save(&mut self) -> Result<(), StoreError> {
@@ -161,4 +156,8 @@ impl Known {
             (0..from.u64()?).map(|_| Ok((from.node()?, from.u64()?))).collect::<Result<_, WireError>>()?;
         Ok(Self { id, nodes, peers })
     }
+}
+
+fn unrecorded(verdict: &RegistersError, failed: &StoreError) -> String {
+    format!("{verdict}; never start it again, because recording this failed: {failed}")
 }

@@ -72,7 +72,7 @@ async fn greet(
     }
     folder.lineage = folder.lineage.running_at(address);
     let lineage = folder.lineage.clone();
-    let (folder, saved) = folder.save_lineage(lineage).await.ok_or(RegistersError::Stopped)?;
+    let (folder, saved) = folder.save_lineage(lineage).await;
     Ok(saved.map(|()| folder)?)
 }
 

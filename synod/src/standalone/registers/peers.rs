@@ -104,7 +104,7 @@ pub(super) async fn follow(
         let update = tracker.begin(&peers, &status.borrow(), has_stopped);
         if let Some(update) = update {
             let saved;
-            (folder, saved) = folder.save_lineage(update.lineage.clone()).await?;
+            (folder, saved) = folder.save_lineage(update.lineage.clone()).await;
             tracker.finish(&peers, update, saved).await;
         }
         match next {
@@ -136,10 +136,9 @@ pub(super) async fn follow(
         }
         let seen = peers.stores();
         if folder.is_new(&seen) {
-            let learned = tokio::task::spawn_blocking(move || (folder.learn(&seen), folder)).await;
-            let (result, same) = learned.ok()?;
-            folder = same;
-            if let Err(error) = result {
+            let learned;
+            (folder, learned) = folder.write(move |it| it.learn(&seen)).await;
+            if let Err(error) = learned {
                 tracing::warn!(%error, "cannot remember a peer");
             }
         }
