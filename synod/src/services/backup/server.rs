@@ -24,7 +24,8 @@ use tokio_util::task::TaskTracker;
 use crate::base::environment::{Environment, wall_time};
 use crate::base::message::backup::{BackupRequest, Chunk, Origin};
 use crate::net::rpc::Response;
-use crate::replica::erased::AnyReplica;
+use crate::replica::erased::{AnyService, AppType};
+use crate::replica::requests::Serve;
 use crate::services::builtin::Builtins;
 use crate::services::shared_log::SharedLog;
 
@@ -43,16 +44,11 @@ const LONG_POLL: Duration = Duration::from_secs(1);
 /// A request for the next chunk.
 type Pull = oneshot::Sender<Result<Chunk, Response>>;
 
-/// The state of a group after a linearizable read.
-pub(crate) struct FrozenState {
-    /// No entry in it has a higher term or index.
-    pub(crate) term: u64,
-    pub(crate) index: u64,
-    pub(crate) frozen: Frozen,
-    /// The same state, to be measured.
-    pub(crate) twin: Option<Frozen>,
-    /// The groups that have replicas in its catalog.
-    pub(crate) groups: Vec<u64>,
+/// Which state is frozen. The file has the last command of the default group, and the commit index of any other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Default,
+    Group,
 }
 
 pub(crate) struct BackupServer {
@@ -94,11 +90,40 @@ impl BackupServer {
         }
         // All of a client's requests find their way to the leader, so that is where its reads will arrive.
         log.group.require_leader()?;
+        self.begin(request, &*log.group, log.app, Scope::Default).await
+    }
+
+    /// Answers a request about a state that is frozen on this node. `None` for any other.
+    pub(crate) async fn resume(&self, request: BackupRequest) -> Option<Result<Response, Response>> {
+        match request {
+            BackupRequest::Read { id } => {
+                let pulls = self.running().get(&id)?.clone();
+                Some(pull(&pulls).await)
+            }
+            BackupRequest::Cancel { id } => {
+                self.running().remove(&id).map(|_| Ok(Response::Done(Bytes::new())))
+            }
+            BackupRequest::Begin { .. } | BackupRequest::BeginWithGroups { .. } => None,
+        }
+    }
+
+    /// Answers the other requests, on the leader of a group. It freezes the state after a linearizable read.
+    pub(crate) async fn begin(
+        &self,
+        request: BackupRequest,
+        leader: &impl Serve,
+        app: AppType,
+        scope: Scope,
+    ) -> Result<Response, Response> {
         let (BackupRequest::Begin { measure } | BackupRequest::BeginWithGroups { measure }) = request else {
             return Err(ended());
         };
-        let permit = acquire(&self.permits, MAX_BACKUPS, "backups")?;
-        let read = move |replica: &dyn AnyReplica| {
+        let permit = match scope {
+            Scope::Default => acquire(&self.permits, MAX_BACKUPS, "backups")?,
+            Scope::Group => acquire(&self.group_permits, MAX_GROUP_BACKUPS, "backups of groups")?,
+        };
+        let freeze = move |service: &AnyService| {
+            let replica = (app.replica)(service).ok_or_else(|| failed("it runs no application"))?;
             let groups = Builtins::of(replica).map(Builtins::groups_with_replicas).unwrap_or_default();
             if !groups.is_empty() && matches!(request, BackupRequest::Begin { .. }) {
                 let why = "the cluster has groups, which this client would leave out; use a newer one";
@@ -118,41 +143,12 @@ impl BackupServer {
                 groups,
             ))
         };
-        let (index, frozen, twin, groups) =
-            log.read(Consistency::Linearizable, move |replica| Some(read(replica))).await??;
-        let term = log.group.status.borrow().term.get();
-        self.stream(FrozenState { term, index, frozen, twin, groups }, permit)
-    }
+        let read = leader.handle().read(Consistency::Linearizable, freeze).await;
+        let (last, frozen, twin, groups) = read.map_err(|error| leader.unread(error))??;
+        let status = leader.handle().status();
+        let (term, index) =
+            (status.term.get(), if scope == Scope::Default { last } else { status.commit_index.get() });
 
-    /// Answers a request about a state that is frozen on this node. `None` for any other.
-    pub(crate) async fn resume(&self, request: BackupRequest) -> Option<Result<Response, Response>> {
-        match request {
-            BackupRequest::Read { id } => {
-                let pulls = self.running().get(&id)?.clone();
-                Some(pull(&pulls).await)
-            }
-            BackupRequest::Cancel { id } => {
-                self.running().remove(&id).map(|_| Ok(Response::Done(Bytes::new())))
-            }
-            BackupRequest::Begin { .. } | BackupRequest::BeginWithGroups { .. } => None,
-        }
-    }
-
-    /// Answers the other requests, on the leader of a group that isn't the default one.
-    pub(crate) async fn begin(
-        &self,
-        request: BackupRequest,
-        freeze: impl Future<Output = Result<FrozenState, Response>>,
-    ) -> Result<Response, Response> {
-        if matches!(request, BackupRequest::Read { .. } | BackupRequest::Cancel { .. }) {
-            return Err(ended());
-        }
-        let permit = acquire(&self.group_permits, MAX_GROUP_BACKUPS, "backups of groups")?;
-        self.stream(freeze.await?, permit)
-    }
-
-    fn stream(&self, state: FrozenState, permit: OwnedSemaphorePermit) -> Result<Response, Response> {
-        let FrozenState { term, index, frozen, twin, groups } = state;
         let id = self.environment.random().map_err(|error| Response::Refused(error.to_string()))?;
         let origin = Origin { cluster: self.cluster.0, term, index, time_us: wall_time() };
 
@@ -209,7 +205,7 @@ async fn hand_out(mut chunks: mpsc::Receiver<io::Result<Chunk>>, mut pulls: mpsc
     }
 }
 
-/// Blocks until the whole state is in the queue, or that is closed.
+/// Blocks until the whole state is in the queue, or that is closed. `twin` is the same state, to be measured.
 fn produce(frozen: Frozen, twin: Option<Frozen>, queue: &mpsc::Sender<io::Result<Chunk>>) {
     let mut out = Chunker { queue, is_measuring: true, chunk: Vec::new(), written: 0, total: 0, checksum: 0 };
     let written = twin.map_or(Ok(()), |twin| twin(&mut out)).and_then(|()| {
@@ -271,7 +267,7 @@ impl Write for Chunker<'_> {
     }
 }
 
-pub(crate) fn failed(cause: impl std::fmt::Display) -> Response {
+fn failed(cause: impl std::fmt::Display) -> Response {
     Response::Refused(format!("the leader can't write its state: {cause}"))
 }
 

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use synod_node::{Consistency, Service as _};
+use synod_node::Service as _;
 
-use super::host::Host;
 use super::replica::Replica;
 use super::requests::GroupServer;
 use super::serve::Hosted;
 use crate::base::message::backup::BackupRequest;
 use crate::net::rpc::{Request, Response};
-use crate::replica::requests::Serve as _;
 use crate::services::backup::restore::TOMBSTONE;
-use crate::services::backup::server::{BackupServer, FrozenState, failed};
+use crate::services::backup::server::{BackupServer, Scope};
 use crate::services::groups::catalog::{Catalog, Change, Key};
 use crate::storage::GroupStores;
 
@@ -30,7 +28,9 @@ impl GroupServer {
         let leads = |it: &&Arc<Replica>| it.key.group() == group && it.leads();
         let leader = self.host.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(leads).cloned();
         match leader {
-            Some(replica) => server.begin(request, freeze(&self.host, &replica)).await,
+            Some(replica) => {
+                server.begin(request, &Hosted(&self.host, &replica), replica.kind.app, Scope::Group).await
+            }
             // This also wakes a follower, which finds out if its leader has gone.
             None => match self.host.request(group, Request::Status).await {
                 Response::Done(_) => Err(Response::NotDone("the group's leader has changed".to_owned())),
@@ -38,14 +38,6 @@ impl GroupServer {
             },
         }
     }
-}
-
-async fn freeze(host: &Host, replica: &Replica) -> Result<FrozenState, Response> {
-    let read = replica.handle.read(Consistency::Linearizable, |application| application.snapshot()).await;
-    let frozen = read.map_err(|error| Hosted(host, replica).unread(error))?.map_err(failed)?;
-    let status = replica.handle.status();
-    let (term, index) = (status.term.get(), status.commit_index.get());
-    Ok(FrozenState { term, index, frozen, twin: None, groups: Vec::new() })
 }
 
 /// Removes the groups that were deleted during the backup from a restored catalog. Returns the changes, which have to be committed.
