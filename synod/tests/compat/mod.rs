@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 mod ledger;
+mod lock_service;
 mod signatures;
 
 use std::path::Path;
