@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_tcp::split_addresses;
 use synod_transport::ids::ClusterId;
-use synod_transport::machine::Message as _;
 use tokio::time::{Instant, sleep};
 
 use super::lobby::Lobby;

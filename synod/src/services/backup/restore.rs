@@ -18,7 +18,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use synod_membership::configuration::{Configuration, Member};
 use synod_transport::ids::{LogIndex, Position};
-use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore, StateStore as _, StoreError};
+use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore, StoreError};
 use synod_wal::{FileStateStore, WalError};
 
 use super::error::BackupError;

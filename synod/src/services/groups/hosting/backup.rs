@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use synod_node::Service as _;
-
 use super::replica::Replica;
 use super::requests::GroupServer;
 use super::serve::Hosted;
