@@ -95,7 +95,7 @@ const DEMO: Tool = Tool::of("synod-rig", "a minute")
     .options(&["--no-default-features", "--config=profile.dev.package.synod-sim.opt-level=0"]);
 const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
-const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture");
+const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");
 const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");

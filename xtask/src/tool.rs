@@ -13,6 +13,8 @@ use xtask::{Verdict, workspace_root};
 pub(crate) struct Tool {
     package: &'static str,
     program: &'static str,
+    /// Packages whose program of the same name it runs.
+    companions: &'static [&'static str],
     /// Options of cargo that leave out what the task doesn't need.
     options: &'static [&'static str],
     /// How long the first build usually takes.
@@ -30,11 +32,15 @@ pub(crate) fn run_optimised(program: &str, feature: &str, args: &[OsString]) -> 
 impl Tool {
     /// The program with the name of its package.
     pub(crate) const fn of(package: &'static str, first_build: &'static str) -> Self {
-        Self { package, program: package, options: &[], first_build }
+        Self { package, program: package, companions: &[], options: &[], first_build }
     }
 
     pub(crate) const fn program(self, program: &'static str) -> Self {
         Self { program, ..self }
+    }
+
+    pub(crate) const fn companions(self, companions: &'static [&'static str]) -> Self {
+        Self { companions, ..self }
     }
 
     pub(crate) const fn options(self, options: &'static [&'static str]) -> Self {
@@ -47,12 +53,13 @@ impl Tool {
         let program = std::env::current_exe()?.with_file_name(self.program);
         let mut cargo = xtask::cargo();
         cargo.current_dir(workspace_root()?).arg("build");
-        cargo.args(["--bin", self.program]);
+        cargo.args(["--bin", self.program]).args(self.companions.iter().flat_map(|it| ["--bin", it]));
         if xtask::shares_features() {
             // Any example enables the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
             cargo.args(["--workspace", "--example", "replace_voter"]);
         } else {
             cargo.args(["--package", self.package]).args(self.options);
+            cargo.args(self.companions.iter().flat_map(|it| ["--package", it]));
         }
         if program.exists() {
             cargo.arg("--quiet");

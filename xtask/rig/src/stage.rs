@@ -61,6 +61,12 @@ impl Stage {
         if self.bar.is_hidden() { println!("{line}") } else { self.bar.println(line) }
     }
 
+    /// The same clock and progress bar, for clients that are called off on their own.
+    #[cfg(feature = "hosts")]
+    pub(crate) fn fork(&self) -> Self {
+        Self { over: Arc::default(), ..self.clone() }
+    }
+
     /// Tells the clients to stop.
     pub(crate) fn call_off(&self) {
         self.over.store(true, Ordering::Relaxed);

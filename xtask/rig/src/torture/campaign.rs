@@ -2,8 +2,9 @@
 //!
 //! | Part | Files |
 //! |---|---|
-//! | load | `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
+//! | load | `load` starts `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
 //! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, and `accidents` those that lose data or members |
+//! | with `--operator` | `maintenance` schedules the procedures of the `operator`, who sees the cluster only through a `site` |
 //! | result | `checks`, `report` |
 
 mod accidents;
@@ -14,10 +15,14 @@ mod faults;
 mod groups;
 mod journal;
 mod kind;
+mod load;
 mod locks;
+mod maintenance;
 mod nemesis;
+mod operator;
 mod report;
 mod scene;
+mod site;
 mod watches;
 
 use std::collections::BTreeSet;
@@ -26,29 +31,31 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::stage::Stage;
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use synod::transport::rng::Rng;
 use synod_sim::linear::{Answer, Kind, Operation};
 use xtask::Verdict;
 use xtask::tools::installed;
 
 use crate::torture::cluster::Cluster;
-use crate::torture::control::{Engine, IDS, Options, Request};
+use crate::torture::control::{IDS, Options, Request};
 use crate::torture::sandbox::{self, Output};
 use crate::torture::{disk, link};
 pub(crate) use args::Args;
 use args::Plant;
-use groups::Opened;
 use journal::{Journal, Recorder, group_of};
+use load::Load;
+use nemesis::Nemesis;
 use scene::RECOVERY_TIMEOUT;
 
 /// Small, so that nodes often take and fetch snapshots.
 const SNAPSHOT_AFTER_COMMANDS: u64 = 400;
 const KEEP_ENTRIES: u64 = 100;
+/// With an operator. The longer faults outlast both, so that replicas move and the autopilot removes nodes.
+const REPLACE_AFTER: Duration = Duration::from_secs(5);
+const SETTLING: Duration = Duration::from_secs(3);
 /// How many keys one request of the last reads has.
 const KEYS_PER_READ: usize = 500;
-
-type Threads = Vec<std::thread::JoinHandle<Result<()>>>;
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
     args.check()?;
@@ -56,29 +63,28 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         link::check_tools()?;
         installed("strace", "strace")?;
         libfaketime()?;
+        args.operator.then(site::synodctl_path).transpose()?;
         return Output::claim(&args.name())?.repeat_inside();
     };
     let mut cluster = start(args, &directory)?;
     let names = groups::names(args);
-    let opened = args.groups.map(|_| Opened::create(&cluster, &names, clients::COUNT)).transpose()?;
+    groups::create(&cluster, &names)?;
     let recorder = Recorder::new(Stage::new(args.length()?));
     let stage = recorder.stage.clone();
     stage.say(format_args!(
-        "started {} nodes with TLS; their logs are in {}",
-        args.nodes,
+        "started {}; their logs are in {}",
+        describe(args, &cluster),
         directory.display()
     ));
 
     let mut rng = Rng::new(args.seed);
-    let mut load = start_load(args, &cluster, &recorder, &mut rng)?;
-    load.extend(opened.into_iter().flat_map(|it| start_group_load(args, it, &recorder, &mut rng)));
-    let faults = nemesis::run(&mut cluster, &recorder, &args.kinds(), &names, &mut rng)?;
+    let mut load = Load::start(args, &cluster, &recorder, &mut rng)?;
+    let faults = match args.operator {
+        true => maintenance::run(args, Nemesis::new(&mut cluster, &recorder, &names), &mut load, &mut rng)?,
+        false => nemesis::run(&mut cluster, &recorder, &args.kinds(), &names, &mut rng)?,
+    };
     let span = stage.at();
-    stage.call_off();
-    while !load.iter().all(std::thread::JoinHandle::is_finished) {
-        cluster.wait(Duration::from_millis(100))?;
-    }
-    load.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a client has panicked"))?)?;
+    load.stop(&mut cluster)?;
     stage.finish();
 
     let mut journal = std::mem::take(&mut *recorder.journal());
@@ -89,7 +95,10 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     collect(&mut cluster, &mut journal)?;
     let begun = Instant::now();
-    let checks = checks::all(&journal, args.engine, args.groups.is_some());
+    let mut checks = checks::all(&journal, args.engine(), args.groups().is_some());
+    if args.operator {
+        checks.extend(checks::of_operator(&journal));
+    }
     let run = report::Run {
         args,
         span,
@@ -111,64 +120,48 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 }
 
 fn start(args: &Args, directory: &Path) -> Result<Cluster> {
+    let setup = args.setup();
     let options = Options {
-        engine: args.engine,
+        engine: args.engine(),
         snapshot_after_commands: Some(SNAPSHOT_AFTER_COMMANDS),
         keep_entries: Some(KEEP_ENTRIES),
+        replace_after: setup.map(|_| REPLACE_AFTER),
+        autopilot: setup.filter(|it| it.has_autopilot).map(|_| SETTLING),
+        is_plaintext: setup.is_some_and(|it| !it.has_tls),
+        serves_probes: args.operator,
         makes_ids: true,
-        has_groups: args.groups.is_some(),
+        has_groups: args.groups().is_some(),
         drops_node_number: args.plant == Some(Plant::SharedNodeNumber),
         ..Options::default()
     };
-    let mut cluster = Cluster::create(directory, args.nodes, options)?;
+    let mut cluster = Cluster::create(directory, args.nodes, if args.operator { 2 } else { 1 }, options)?;
     cluster.preload = Some(libfaketime()?);
     cluster.start_members()?;
-    let started = cluster.within(RECOVERY_TIMEOUT, |it| it.formation())?;
-    started.with_context(|| format!("the cluster doesn't start; see {}", directory.display()))?;
+    let form = |cluster: &mut Cluster| {
+        let started = cluster.within(RECOVERY_TIMEOUT, |it| it.formation())?;
+        started.with_context(|| format!("the cluster doesn't start; see {}", directory.display()))
+    };
+    form(&mut cluster)?;
+    if let Some(setup) = setup.filter(|it| it.has_learner || it.has_autopilot) {
+        let spare = cluster.spare;
+        cluster.node(spare).is_learner = setup.has_learner;
+        cluster.members.push(spare);
+        cluster.start(spare)?;
+        form(&mut cluster)?;
+    }
     Ok(cluster)
 }
 
-/// Each thread has a runtime of its own, and ends soon after the stage is called off.
-fn start_load(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Threads> {
-    let (mut seeds, mut threads) = (cluster.hosts(), Vec::new());
-    let mut remote = || {
-        seeds.rotate_left(1);
-        cluster.remote(&seeds)
-    };
-    let (engine, plant) = (args.engine, args.plant);
-    let in_default = plant.filter(|_| args.groups.is_none());
-    for id in 0..clients::COUNT {
-        let client = clients::Worker::new(id, &remote()?, engine, in_default, recorder.clone(), rng.fork(id));
-        threads.push(std::thread::spawn(move || client.run()));
+fn describe(args: &Args, cluster: &Cluster) -> String {
+    let security = if cluster.options.is_plaintext { "without" } else { "with" };
+    let mut parts = vec![format!("{} nodes of {} {security} TLS", cluster.members.len(), args.engine())];
+    parts.extend(args.groups().map(|count| format!("{count} groups")));
+    if let Some(setup) = args.setup() {
+        parts.extend(setup.has_learner.then(|| "a learner".to_owned()));
+        parts.extend(setup.has_autopilot.then(|| "the autopilot".to_owned()));
+        parts.extend(args.kinds().contains(&kind::Kind::FullDisk).then(|| "full disks".to_owned()));
     }
-    if engine != Engine::Registers {
-        for id in 0..locks::COUNT {
-            let (remote, recorder) = (remote()?, recorder.clone());
-            threads.push(std::thread::spawn(move || locks::run(id, &remote, plant, &recorder)));
-        }
-        for _ in 0..watches::COUNT {
-            let (remote, recorder) = (remote()?, recorder.clone());
-            threads
-                .push(std::thread::spawn(move || watches::run(remote.client(), None, in_default, &recorder)));
-        }
-    }
-    Ok(threads)
-}
-
-/// The same for the further groups.
-fn start_group_load(args: &Args, opened: Opened, recorder: &Recorder, rng: &mut Rng) -> Threads {
-    let (Opened { workers, watched, churn }, plant, mut threads) = (opened, args.plant, Vec::new());
-    for (id, (remote, groups)) in (clients::COUNT..).zip(workers) {
-        let worker = clients::Worker::new(id, &remote, args.engine, plant, recorder.clone(), rng.fork(id));
-        threads.push(std::thread::spawn(move || worker.in_groups(groups).run()));
-    }
-    for (name, client) in watched {
-        let recorder = recorder.clone();
-        threads.push(std::thread::spawn(move || watches::run(client, Some(&name), plant, &recorder)));
-    }
-    let recorder = recorder.clone();
-    threads.push(std::thread::spawn(move || groups::churn(2 * clients::COUNT, &churn, &recorder)));
-    threads
+    parts.join(", ")
 }
 
 /// Reads every key on every member. These reads become part of the history.

@@ -1,4 +1,4 @@
-//! Nodes with TLS on hosts of their own, and what systemd does for them: a process that ends is started again.
+//! Nodes on hosts of their own, and what systemd does for them: a process that ends is started again.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use synod::{Remote, Role, Tls};
 
-use crate::torture::control::{Engine, Options, Request, Settings, Status};
+use crate::torture::control::{AUTOPILOT_VOTERS, Engine, Options, Request, Settings, Status};
 use crate::torture::disk;
 use crate::torture::host::Host;
 
@@ -31,11 +31,13 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) options: Options,
     pub(crate) members: Vec<Host>,
-    /// The host without a member.
+    /// A host without a member, unless an operator has used it.
     pub(crate) spare: Host,
     founders: Vec<Host>,
     /// libfaketime, if clocks can be set.
     pub(crate) preload: Option<PathBuf>,
+    /// A node may exit at any time with an error for which this is true.
+    pub(crate) is_excused: fn(&Options, &str) -> bool,
     /// What no healthy cluster does.
     pub(crate) problems: Vec<String>,
 }
@@ -45,6 +47,10 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// Only for registers.
     pub(crate) number: u64,
+    /// Its configuration has `votes = false`.
+    pub(crate) is_learner: bool,
+    /// Whether a process has exited by itself since somebody last reset this.
+    pub(crate) has_failed: bool,
     /// Whether the current fault is a reason to exit.
     pub(crate) may_exit: bool,
     /// The output of each process that has exited during the current fault.
@@ -59,12 +65,12 @@ pub(crate) type Formation = BTreeMap<Host, Status>;
 
 impl Cluster {
     /// Creates the hosts, and starts no node yet.
-    pub(crate) fn create(directory: &Path, size: u8, options: Options) -> Result<Self> {
+    pub(crate) fn create(directory: &Path, size: u8, spares: u8, options: Options) -> Result<Self> {
         let (members, spare) = (Vec::from_iter((1..=size).map(Host)), Host(size + 1));
         let mut network = Network::create(directory.to_owned(), Family::Ipv4)?;
         network.add_own_host(&Host::CLIENT.to_string())?;
         let mut nodes = BTreeMap::new();
-        for host in members.iter().copied().chain([spare]) {
+        for host in (1..=size + spares).map(Host) {
             network.add_host(&host.to_string())?;
             disk::mount(host)?;
             nodes.insert(host, Node { number: host.0.into(), ..Node::default() });
@@ -76,19 +82,24 @@ impl Cluster {
         for (name, _) in &names {
             credentials.write(&network.directory(name), name, Role::Peer, Phase::OnlyOld)?;
         }
-        let (founders, problems) = (members.clone(), Vec::new());
-        let cluster = Self { nodes, network, options, members, spare, founders, preload: None, problems };
+        let (founders, problems, is_excused) = (members.clone(), Vec::new(), |_: &_, _: &_| false);
+        let cluster =
+            Self { nodes, network, options, members, spare, founders, preload: None, is_excused, problems };
         cluster.hosts().into_iter().try_for_each(|host| cluster.set_clock(host, 0))?;
         Ok(cluster)
     }
 
-    /// The members and the spare.
+    /// The members and the spares.
     pub(crate) fn hosts(&self) -> Vec<Host> {
         self.nodes.keys().copied().collect()
     }
 
     pub(crate) fn node(&mut self, host: Host) -> &mut Node {
         self.nodes.entry(host).or_default()
+    }
+
+    pub(crate) fn is_learner(&self, host: Host) -> bool {
+        self.nodes.get(&host).is_some_and(|it| it.is_learner)
     }
 
     pub(crate) fn process(&mut self, host: Host) -> Result<&mut Process> {
@@ -105,8 +116,15 @@ impl Cluster {
 
     /// A client with a session and connections of its own.
     pub(crate) fn remote(&self, seeds: &[Host]) -> Result<Remote> {
-        let tls = Tls::from_secret_file(self.directory(Host::CLIENT).join(SECRET))?;
-        Ok(Remote::connect_tls(tls, addresses(seeds)))
+        Ok(match self.secret(Host::CLIENT) {
+            Some(secret) => Remote::connect_tls(Tls::from_secret_file(secret)?, addresses(seeds)),
+            None => Remote::connect(addresses(seeds)),
+        })
+    }
+
+    /// `None` without TLS.
+    pub(crate) fn secret(&self, host: Host) -> Option<PathBuf> {
+        (!self.options.is_plaintext).then(|| self.directory(host).join(SECRET))
     }
 
     /// Writes a line into the logs of all nodes, because their own clocks may be wrong.
@@ -193,19 +211,26 @@ impl Cluster {
         }
     }
 
-    /// Succeeds if every member can write and read, and they all know each other as the only members, and as voters.
+    /// Succeeds if every member can write and read, and they all know each other as the only members, with the right votes.
     pub(crate) fn formation(&self) -> Result<Formation> {
         // This is cheap, and usually fails first.
         self.members.iter().try_for_each(|host| host.ask::<Status>(&Request::Status).map(drop))?;
         let probe = |host: &Host| Ok((*host, host.ask(&Request::Probe)?));
         let formation: Formation = self.members.iter().map(probe).collect::<Result<_>>()?;
-        let mut voters = Vec::from_iter(formation.values().map(|it| (it.id, true)));
-        voters.sort_unstable();
+        let has_autopilot = self.options.autopilot.is_some();
+        let votes = |host: &Host, own: &Status| match has_autopilot {
+            true => own.members.contains(&(own.id, true)),
+            false => !self.is_learner(*host),
+        };
+        let mut members = Vec::from_iter(formation.iter().map(|(host, it)| (it.id, votes(host, it))));
+        members.sort_unstable();
+        let voters = members.iter().filter(|(_, votes)| *votes).count();
+        ensure!(!has_autopilot || voters == AUTOPILOT_VOTERS, "the autopilot keeps {voters} voters");
         for (host, status) in &formation {
             ensure!(status.is_joined, "{host} is still joining");
             ensure!(
-                status.members == voters,
-                "{host} knows the members {:?}, not {voters:?}",
+                status.members == members,
+                "{host} knows the members {:?}, not {members:?}",
                 status.members
             );
         }
@@ -213,7 +238,7 @@ impl Cluster {
     }
 
     fn supervise(&mut self, host: Host) -> Result<()> {
-        let log = self.log(host);
+        let (log, options, is_excused) = (self.log(host), self.options.clone(), self.is_excused);
         let node = self.node(host);
         if node.restart_at.is_some_and(|at| at <= Instant::now()) {
             return self.start(host);
@@ -226,8 +251,10 @@ impl Cluster {
         file.seek(SeekFrom::Start(node.log_offset))?;
         file.read_to_string(&mut output)?;
         // An error of the node gives status 2. Anything else is a crash.
-        let is_expected = node.may_exit && status.code() == Some(2);
+        let is_expected =
+            (node.may_exit || is_excused(&options, last_line(&output))) && status.code() == Some(2);
         let problem = format!("{host} has ended ({status}): {}", last_line(&output));
+        node.has_failed = true;
         node.exits.push(output);
         if !is_expected && !self.problems.contains(&problem) {
             self.problems.push(problem);
@@ -248,11 +275,12 @@ impl Cluster {
             options: self.options.clone(),
             data: host.data(),
             control: host.control(),
-            secret: Some(directory.join(SECRET)),
+            secret: self.secret(host),
             directory,
             address: host.address(),
             gateway: None,
             peers: addresses(peers),
+            votes: !self.is_learner(host),
             number: self.node(host).number,
         };
         command.arg(std::env::current_exe()?).arg("node").arg(json!(settings).to_string());
@@ -270,6 +298,6 @@ pub(crate) fn last_line(output: &str) -> &str {
     output.lines().rfind(|line| !line.starts_with("====")).unwrap_or("it said nothing")
 }
 
-fn addresses(hosts: &[Host]) -> Vec<String> {
+pub(crate) fn addresses(hosts: &[Host]) -> Vec<String> {
     hosts.iter().map(|host| host.address().to_string()).collect()
 }

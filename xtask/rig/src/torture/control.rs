@@ -1,4 +1,4 @@
-//! How a node is started, and what an operator can ask it. Requests are lines of JSON on a Unix socket, which no network fault touches.
+//! How a node is started, and what the checks can ask it. Requests are lines of JSON on a Unix socket, which no network fault touches.
 
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -37,6 +37,12 @@ pub(crate) struct Options {
     pub(crate) heartbeat_interval: Option<Duration>,
     pub(crate) snapshot_after_commands: Option<u64>,
     pub(crate) keep_entries: Option<u64>,
+    pub(crate) replace_after: Option<Duration>,
+    /// The `settling` of an autopilot that keeps [`AUTOPILOT_VOTERS`].
+    pub(crate) autopilot: Option<Duration>,
+    pub(crate) is_plaintext: bool,
+    /// Whether nodes serve `/livez` and `/readyz` on [`PROBE_PORT`].
+    pub(crate) serves_probes: bool,
     /// Whether nodes make ids, and append them to [`IDS`].
     pub(crate) makes_ids: bool,
     /// Whether nodes host further groups, of the kind [`KIND`].
@@ -44,6 +50,9 @@ pub(crate) struct Options {
     /// A planted fault: all ids get the node number 0.
     pub(crate) drops_node_number: bool,
 }
+
+pub(crate) const AUTOPILOT_VOTERS: usize = 3;
+pub(crate) const PROBE_PORT: u16 = 7080;
 
 /// The kind of all further groups.
 pub(crate) const KIND: &str = "store";
@@ -65,6 +74,7 @@ pub(crate) struct Settings {
     pub(crate) gateway: Option<SocketAddr>,
     /// The current members, or the founders of registers.
     pub(crate) peers: Vec<String>,
+    pub(crate) votes: bool,
     /// Only for registers.
     pub(crate) number: u64,
 }
@@ -75,11 +85,13 @@ pub(crate) enum Request {
     Status,
     /// The same, after a write and a linearizable read through this node.
     Probe,
+    /// The id of its cluster, if the node is ready.
+    ReadyIn,
     /// The values of these keys, from linearizable reads of this node.
     Read(Vec<String>),
     /// The same in a further group. A node that has a replica reads from that.
     ReadIn { group: String, keys: Vec<String> },
-    /// A write and a linearizable read through this node in each of these groups.
+    /// A write and a linearizable read through this node in each of these groups. The answer has a line for each group that fails.
     ProbeGroups(Vec<String>),
     /// The list of groups. It wakes none of them.
     Groups,
@@ -104,7 +116,7 @@ pub(crate) struct Status {
 
 pub(crate) fn ask<T: DeserializeOwned>(socket: &Path, request: &Request) -> Result<T> {
     let seconds = match request {
-        Request::Status | Request::Probe | Request::Groups => 3,
+        Request::Status | Request::Probe | Request::ReadyIn | Request::Groups => 3,
         Request::ProbeGroups(_) => 20,
         Request::Replace { .. } | Request::Read(_) | Request::ReadIn { .. } => 60,
     };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
@@ -15,7 +15,8 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod::groups::Groups;
-use synod::{ChangeError, Consistency, Locks, Node, Protocol, Registers, Replica, Tls};
+use synod::membership::autopilot::Goal;
+use synod::{ChangeError, Consistency, Locks, Node, Plaintext, Protocol, Registers, Replica, Tls};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -23,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::torture::app::{Command, EXECUTED, GetAll, Sequence, Store};
-use crate::torture::control::{Engine, IDS, KIND, Request, Settings, Status};
+use crate::torture::control::{AUTOPILOT_VOTERS, Engine, IDS, KIND, PROBE_PORT, Request, Settings, Status};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// For each of the three steps. All groups take them at once.
@@ -74,7 +75,12 @@ pub(crate) async fn run(settings: &Settings) -> Result<()> {
 async fn start_log(settings: &Settings, protocol: Protocol, tls: Option<Tls>) -> Result<Running> {
     let own = &settings.options;
     let builder = Node::builder(settings.data.clone(), Store::default()).options(|options| {
-        (options.protocol, options.tls) = (protocol, tls);
+        (options.protocol, options.tls, options.votes) = (protocol, tls, settings.votes);
+        options.autopilot = own.autopilot.map(|settling| Goal { voters: AUTOPILOT_VOTERS, settling });
+        if own.is_plaintext {
+            options.plaintext = Plaintext::AcceptTheRisk;
+        }
+        options.groups.replace_after = own.replace_after.unwrap_or(options.groups.replace_after);
         options.groups.max_log_bytes = GROUP_LOG_BYTES;
         let (consensus, driver) = (&mut options.consensus, &mut options.driver);
         consensus.election_timeout = own.election_timeout.unwrap_or(consensus.election_timeout);
@@ -86,6 +92,9 @@ async fn start_log(settings: &Settings, protocol: Protocol, tls: Option<Tls>) ->
     let builder = if own.has_groups { builder.group_kind(KIND, Store::default) } else { builder };
     let node =
         builder.listen(settings.address).advertise(settings.address).bootstrap(&settings.peers).await?;
+    if own.serves_probes {
+        synod::http::serve(SocketAddr::new(settings.address.ip(), PROBE_PORT), &node).await?;
+    }
     if own.makes_ids {
         let mask = if own.drops_node_number { !NODE_NUMBER_BITS } else { u64::MAX };
         tokio::spawn(make_ids(node.locks().with_term(ID_LEASE), settings.directory.join(IDS), mask));
@@ -123,7 +132,7 @@ async fn make_ids(locks: Locks, path: PathBuf, mask: u64) {
     }
 }
 
-async fn probe_groups(groups: &Groups, names: Vec<String>) -> Result<()> {
+async fn probe_groups(groups: &Groups, names: Vec<String>) -> Vec<String> {
     let mut probes = JoinSet::new();
     for name in names {
         let groups = groups.clone().with_timeout(GROUP_PROBE_TIMEOUT);
@@ -134,7 +143,7 @@ async fn probe_groups(groups: &Groups, names: Vec<String>) -> Result<()> {
         };
         probes.spawn(async move { probe(&name).await.context(name) });
     }
-    probes.join_all().await.into_iter().try_for_each(|probed| probed.map(drop))
+    probes.join_all().await.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
 }
 
 #[derive(Deserialize)]
@@ -175,6 +184,11 @@ impl Running {
                 timeout(PROBE_TIMEOUT, self.probe()).await.context("a write and a read take too long")??;
                 json!(self.status().await?)
             }
+            (Request::ReadyIn, Self::Log(node)) => {
+                node.check_ready().await.map_err(|why| anyhow!(why))?;
+                json!(format!("{:x}", node.place().cluster.0))
+            }
+            (Request::ReadyIn, Self::Registers(..)) => bail!("registers have no readiness"),
             (Request::Read(keys), Self::Log(node)) => {
                 let read =
                     move |store: &Store| json!(Vec::from_iter(keys.iter().map(|it| store.values.get(it))));
@@ -192,7 +206,7 @@ impl Running {
                 json!(node.groups().open::<Store>(&group).await?.ask(&GetAll(keys)).await?)
             }
             (Request::ProbeGroups(names), Self::Log(node)) => {
-                json!(probe_groups(&node.groups(), names).await?)
+                json!(probe_groups(&node.groups(), names).await)
             }
             (Request::Groups, Self::Log(node)) => {
                 json!(node.groups().with_timeout(PROBE_TIMEOUT).list().await?)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 
-use super::kind::Kind;
+use super::kind::{Kind, Procedure};
 use crate::torture::control::Engine;
 
 #[derive(clap::Args)]
@@ -16,16 +16,23 @@ pub(crate) struct Args {
     /// Decides the faults and the requests. Their timing differs from run to run.
     #[arg(long, default_value_t = 1)]
     pub(super) seed: u64,
-    /// How the nodes agree.
-    #[arg(long, value_enum, default_value_t)]
-    pub(super) engine: Engine,
+    /// How the nodes agree [default: raft].
+    #[arg(long, value_enum)]
+    engine: Option<Engine>,
     /// Number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=7))]
     pub(super) nodes: u8,
     /// Also use this many further groups, of both protocols. Two are busy, the others are mostly idle, and one more is created and deleted
     /// again and again. Planted faults of reads, writes and watches are then only in these groups.
     #[arg(long, value_parser = clap::value_parser!(u8).range(4..=64), value_name = "N")]
-    pub(super) groups: Option<u8>,
+    groups: Option<u8>,
+    /// Let an operator follow the manual while the faults strike. The seed then also decides about TLS, a learner or the autopilot, and
+    /// full disks, and gives the defaults of --engine and --groups.
+    #[arg(long)]
+    pub(super) operator: bool,
+    /// Only these procedures of the operator [default: all].
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "NAMES", requires = "operator")]
+    procedures: Vec<Procedure>,
     /// Only these kinds of faults [default: all].
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     faults: Vec<Kind>,
@@ -49,17 +56,54 @@ pub(super) enum Plant {
     WatchGap,
     /// All nodes make ids with the same node number.
     SharedNodeNumber,
+    /// The operator ignores `can-stop` and `/readyz`, and replaces the next node once the last one votes.
+    HastyOperator,
+    /// The operator starts an empty node whose `bootstrap` lists only itself.
+    SecondCluster,
+}
+
+/// What the seed decides in a run with an operator. Any 24 seeds in a row have every combination of these and the protocol.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Setup {
+    pub(super) has_tls: bool,
+    pub(super) has_full_disks: bool,
+    pub(super) has_learner: bool,
+    pub(super) has_autopilot: bool,
 }
 
 impl Args {
     pub(super) fn check(&self) -> Result<()> {
         self.length()?;
         ensure!(!self.kinds().is_empty(), "no kind of fault is left");
-        let is_possible =
-            self.engine != Engine::Registers || matches!(self.plant, None | Some(Plant::LostWrite));
+        let is_registers = self.engine() == Engine::Registers;
+        let is_possible = !is_registers || matches!(self.plant, None | Some(Plant::LostWrite));
         ensure!(is_possible, "registers have no stale reads, locks, watches or ids: plant lost-write");
-        ensure!(self.engine != Engine::Registers || self.groups.is_none(), "registers have no groups");
+        ensure!(!is_registers || !self.operator, "registers have no probes and no synodctl");
+        ensure!(!is_registers || self.groups.is_none(), "registers have no groups");
+        let needs_operator = matches!(self.plant, Some(Plant::HastyOperator | Plant::SecondCluster));
+        ensure!(self.operator || !needs_operator, "this planted fault needs --operator");
         Ok(())
+    }
+
+    pub(super) fn setup(&self) -> Option<Setup> {
+        self.operator.then_some(Setup {
+            has_tls: self.seed / 2 % 2 == 0,
+            has_full_disks: self.seed / 4 % 2 == 1,
+            has_learner: self.seed % 3 == 1,
+            has_autopilot: self.seed % 3 == 2,
+        })
+    }
+
+    pub(super) fn engine(&self) -> Engine {
+        self.engine.unwrap_or(if self.operator && self.seed % 2 == 0 { Engine::Paxos } else { Engine::Raft })
+    }
+
+    pub(super) fn groups(&self) -> Option<u8> {
+        self.groups.or(u8::try_from(4 + self.seed % 5 * 3).ok().filter(|_| self.operator))
+    }
+
+    pub(super) fn procedures(&self) -> Vec<Procedure> {
+        if self.procedures.is_empty() { Procedure::value_variants() } else { &self.procedures }.to_vec()
     }
 
     pub(super) fn length(&self) -> Result<Duration> {
@@ -72,27 +116,38 @@ impl Args {
     pub(super) fn kinds(&self) -> Vec<Kind> {
         let is_wanted =
             |it: &Kind| (self.faults.is_empty() || self.faults.contains(it)) && !self.without.contains(it);
-        Kind::value_variants().iter().copied().filter(is_wanted).collect()
+        let fits = |it: &Kind| match (it, self.setup()) {
+            // These need a spare host, which the operator may be using.
+            (Kind::Copy | Kind::Replace, Some(_)) => false,
+            (Kind::FullDisk, Some(setup)) => setup.has_full_disks || self.faults.contains(it),
+            _ => true,
+        };
+        Kind::value_variants().iter().copied().filter(is_wanted).filter(fits).collect()
     }
 
     /// Of the directory for its files.
     pub(super) fn name(&self) -> String {
         let plant = self.plant.map(|it| format!("-{}", name(&it))).unwrap_or_default();
-        let groups = if self.groups.is_some() { "-groups" } else { "" };
-        format!("{}{groups}-{}{plant}", self.engine, self.seed)
+        let mode = match (self.operator, self.groups) {
+            (true, _) => "-operator",
+            (false, Some(_)) => "-groups",
+            (false, None) => "",
+        };
+        format!("{}{mode}-{}{plant}", self.engine(), self.seed)
     }
 
     pub(super) fn command(&self) -> String {
-        let Self { minutes, seed, engine, nodes, .. } = self;
+        let (Self { minutes, seed, nodes, .. }, engine) = (self, self.engine());
         let mut command = format!(
             "cargo xtask torture --minutes {minutes} --seed {seed} --engine {engine} --nodes {nodes}"
         );
         command.extend(self.groups.map(|count| format!(" --groups {count}")));
-        for (flag, kinds) in [("faults", &self.faults), ("without", &self.without)] {
-            if !kinds.is_empty() {
-                command += &format!(" --{flag} {}", Vec::from_iter(kinds.iter().map(name)).join(","));
-            }
-        }
+        command.extend(self.operator.then_some(" --operator"));
+        command.extend([
+            list("procedures", &self.procedures),
+            list("faults", &self.faults),
+            list("without", &self.without),
+        ]);
         command + &self.plant.map(|it| format!(" --plant {}", name(&it))).unwrap_or_default()
     }
 }
@@ -100,4 +155,34 @@ impl Args {
 /// As on the command line.
 pub(super) fn name(value: &impl ValueEnum) -> String {
     value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+}
+
+/// An option with its values, or nothing if there are none.
+fn list(flag: &str, values: &[impl ValueEnum]) -> String {
+    let names = Vec::from_iter(values.iter().map(name)).join(",");
+    if values.is_empty() { names } else { format!(" --{flag} {names}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    #[test]
+    fn any_24_seeds_in_a_row_have_every_setup() {
+        let drawn = (7..31).map(|seed| {
+            let args = Cli::parse_from(["torture", "--operator", "--seed", &seed.to_string()]).args;
+            (args.engine() == Engine::Raft, args.setup())
+        });
+        assert_eq!(BTreeSet::from_iter(drawn).len(), 24);
+    }
 }

@@ -37,6 +37,30 @@ pub(super) fn all(journal: &Journal, engine: Engine, has_groups: bool) -> Vec<Ch
     checks
 }
 
+/// The further checks of a run with an operator.
+pub(super) fn of_operator(journal: &Journal) -> Vec<Check> {
+    let (procedures, problems) = (journal.procedures.values().sum(), journal.operator_problems.clone());
+    vec![
+        Check::new("procedures finish", procedures, "procedures", problems),
+        Check::new("no group stuck", journal.probed_groups, "groups", journal.stuck_groups.clone()),
+        one_cluster(journal),
+    ]
+}
+
+fn one_cluster(journal: &Journal) -> Check {
+    let mut clusters = Vec::from_iter(&journal.clusters);
+    clusters.sort_by_key(|(_, (first, _))| *first);
+    let pairs = clusters.iter().zip(clusters.iter().skip(1));
+    let overlaps = pairs.filter(|((_, (_, last)), (_, (first, _)))| last >= first);
+    let overlaps =
+        overlaps.map(|((one, _), (next, _))| format!("{one} was ready after {next} had become ready"));
+    let (count, restores) = (clusters.len(), journal.restores.len());
+    let surplus =
+        (count > restores + 1).then(|| format!("{count} clusters were ready after {restores} restores"));
+    let what = format!("clusters seen ready, with {restores} restores");
+    Check::new("one ready cluster", count, &what, overlaps.chain(surplus).collect())
+}
+
 fn linearizable(journal: &Journal) -> Check {
     let problem = linear::check(&[journal.history.as_slice(), &journal.last_reads].concat()).err();
     let answered = journal.history.iter().filter(|it| it.complete.is_some()).count();
@@ -157,6 +181,10 @@ mod tests {
             guarded: vec![(1, 1), (2, 2)],
             ids: vec![(7, Host(1)), (8, Host(2))],
             recoveries: 1,
+            procedures: [("restore".into(), 1)].into(),
+            restores: vec![3],
+            clusters: [("b".into(), (1, 2)), ("a".into(), (4, 5))].into(),
+            probed_groups: 1,
             ..Journal::default()
         }
     }
@@ -165,7 +193,8 @@ mod tests {
         let mut journal = good();
         change(&mut journal);
         all(&journal, Engine::Raft, true)
-            .iter()
+            .into_iter()
+            .chain(of_operator(&journal))
             .filter(|it| !it.problems.is_empty())
             .map(|it| it.name)
             .collect()
@@ -188,6 +217,10 @@ mod tests {
         assert_eq!(failed(|it| it.ids.push((7, Host(3)))), ["ids unique"]);
         assert_eq!(failed(|it| it.deletion_problems.push("it is back".into())), ["deletions final"]);
         assert_eq!(failed(|it| it.node_problems.push("db-1 has ended".into())), ["nodes healthy"]);
+        assert_eq!(failed(|it| it.operator_problems.push("never ready".into())), ["procedures finish"]);
+        assert_eq!(failed(|it| it.stuck_groups.push("group-0".into())), ["no group stuck"]);
+        assert_eq!(failed(|it| it.clusters.extend([("b".into(), (1, 6))])), ["one ready cluster"]);
+        assert_eq!(failed(|it| it.clusters.extend([("c".into(), (6, 7))])), ["one ready cluster"]);
     }
 
     #[test]
@@ -205,6 +238,6 @@ mod tests {
 
     #[test]
     fn an_empty_journal_proves_nothing() {
-        assert_eq!(failed(|it| *it = Journal::default()).len(), 7);
+        assert_eq!(failed(|it| *it = Journal::default()).len(), 10);
     }
 }

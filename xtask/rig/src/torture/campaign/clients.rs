@@ -68,9 +68,10 @@ impl Worker {
             groups: groups::Clients::new(),
             timeout,
             plant,
+            // A client that is restarted must not repeat a value.
+            written: recorder.stage.nanos() / 1_000_000,
             recorder,
             rng,
-            written: 0,
             seen: None,
         }
     }

@@ -14,6 +14,7 @@ use super::journal::{Recorder, reason};
 use crate::torture::app::{Command, Get, Sequence, Store};
 use crate::torture::cluster::{Cluster, Formation};
 use crate::torture::control::{KIND, Request};
+use crate::torture::host::Host;
 
 /// The first groups are never idle. There is one for each protocol.
 pub(super) const BUSY: u64 = 2;
@@ -30,7 +31,7 @@ pub(super) fn name(number: u64) -> String {
 }
 
 pub(super) fn names(args: &Args) -> Vec<String> {
-    (0..args.groups.map_or(0, u64::from)).map(name).collect()
+    (0..args.groups().map_or(0, u64::from)).map(name).collect()
 }
 
 /// By the names of their groups.
@@ -45,19 +46,20 @@ pub(super) struct Opened {
     pub(super) churn: Remote,
 }
 
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn create(cluster: &Cluster, names: &[String]) -> Result<()> {
+    let groups = cluster.remote(&cluster.hosts())?.groups();
+    for (number, name) in names.iter().enumerate() {
+        groups.create(name, spec(number)).await.with_context(|| format!("cannot create {name}"))?;
+    }
+    Ok(())
+}
+
 impl Opened {
-    /// Creates the groups first.
     #[tokio::main(flavor = "current_thread")]
-    pub(super) async fn create(cluster: &Cluster, names: &[String], workers: u64) -> Result<Self> {
+    pub(super) async fn new(cluster: &Cluster, names: &[String], workers: u64) -> Result<Self> {
         let connect = || cluster.remote(&cluster.hosts());
         let churn = connect()?;
-        for (number, name) in names.iter().enumerate() {
-            churn
-                .groups()
-                .create(name, spec(number))
-                .await
-                .with_context(|| format!("cannot create {name}"))?;
-        }
         let watched = open(&connect()?, &Vec::from_iter((0..BUSY).map(name))).await?;
         let mut opened = Self { workers: Vec::new(), watched, churn };
         for _ in 0..workers {
@@ -80,9 +82,17 @@ async fn open(remote: &Remote, names: &[String]) -> Result<Clients> {
 /// Succeeds if every member can write and read in these groups, and all groups have all their replicas. Only then may a node lose its data.
 pub(super) fn ensure_healthy(cluster: &mut Cluster, formation: &Formation, names: &[String]) -> Result<()> {
     ensure_replicated(formation)?;
-    formation.keys().try_for_each(|host| host.ask::<()>(&Request::ProbeGroups(names.to_vec())))?;
+    for host in formation.keys() {
+        let stuck = stuck(*host, names)?;
+        ensure!(stuck.is_empty(), "{host}: {}", stuck.join("; "));
+    }
     cluster.wait(QUIET)?;
     ensure_replicated(formation)
+}
+
+/// A line for each of these groups in which the host can't write and read.
+pub(super) fn stuck(host: Host, names: &[String]) -> Result<Vec<String>> {
+    host.ask(&Request::ProbeGroups(names.to_vec()))
 }
 
 /// Creates, uses and deletes groups that all have the same name. `id` is that of this client.
@@ -91,6 +101,8 @@ pub(super) async fn churn(id: u64, remote: &Remote, recorder: &Recorder) -> Resu
     recorder.journal().last_writes.insert(id, 0);
     let groups = remote.groups().with_timeout(Duration::from_secs(3));
     let mut churn = Churn { id, groups, recorder, deleted: Vec::new() };
+    // A backup may have the last group of an earlier client.
+    churn.repeat(async || churn.groups.delete(TEMPORARY).await).await;
     while churn.cycle().await.is_some() {}
     let end = Instant::now() + DELETION_TIMEOUT;
     for (group, client) in &churn.deleted {
@@ -107,7 +119,7 @@ pub(super) async fn churn(id: u64, remote: &Remote, recorder: &Recorder) -> Resu
             }
         }
     }
-    recorder.journal().deletions = churn.deleted.len();
+    recorder.journal().deletions += churn.deleted.len();
     Ok(())
 }
 

@@ -34,6 +34,16 @@ pub(super) struct Journal {
     /// How often the cluster was found healthy.
     pub(super) recoveries: usize,
     pub(super) node_problems: Vec<String>,
+    /// How often the operator has finished each procedure.
+    pub(super) procedures: BTreeMap<String, usize>,
+    pub(super) operator_problems: Vec<String>,
+    /// When the operator had restored each backup.
+    pub(super) restores: Vec<u64>,
+    /// By the id of each cluster: when one of its nodes was first and last seen to be ready.
+    pub(super) clusters: BTreeMap<String, (u64, u64)>,
+    /// How many groups were probed at the end.
+    pub(super) probed_groups: usize,
+    pub(super) stuck_groups: Vec<String>,
 }
 
 /// What is known about the order of one group's commands.
@@ -84,6 +94,11 @@ pub(super) struct Recorder {
 }
 
 impl Journal {
+    /// False if no lock was granted after the last restore.
+    pub(super) fn grants_locks(&self) -> bool {
+        self.restores.last().is_none_or(|restored| self.tenures.iter().any(|it| it.from > *restored))
+    }
+
     pub(super) fn log(&mut self, group: Option<&str>) -> &mut Log {
         self.logs.entry(group.map(Into::into)).or_default()
     }
@@ -92,6 +107,11 @@ impl Journal {
 impl Recorder {
     pub(super) fn new(stage: Stage) -> Self {
         Self { stage, journal: Arc::default() }
+    }
+
+    /// For threads that are called off on their own.
+    pub(super) fn fork(&self) -> Self {
+        Self { stage: self.stage.fork(), journal: Arc::clone(&self.journal) }
     }
 
     pub(super) fn journal(&self) -> MutexGuard<'_, Journal> {

@@ -1,4 +1,4 @@
-//! The kinds of faults, and which of them may overlap.
+//! The kinds of faults, which of them may overlap, and the procedures of the operator.
 
 use std::time::Duration;
 
@@ -40,6 +40,24 @@ pub(super) enum Kind {
     Replace,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(super) enum Procedure {
+    /// Three nodes in turn get an empty disk.
+    Replace,
+    /// A node gets a new name and host.
+    Rename,
+    /// A node is drained, restarted and undrained.
+    Drain,
+    /// A node is added.
+    Grow,
+    /// A node is removed, while it runs or after it has stopped.
+    Shrink,
+    /// All nodes restart in turn, the leader last.
+    Upgrade,
+    /// All nodes lose their data after a backup.
+    Restore,
+}
+
 /// A fault that has happened. Times count from the start of the run.
 pub(super) struct Fault {
     pub(super) kind: Kind,
@@ -57,6 +75,11 @@ impl Kind {
     /// A copy whose original is unreachable can't be told from a node that has moved.
     pub(super) fn allows_second(self) -> bool {
         !matches!(self, Self::KillAll | Self::Copy)
+    }
+
+    /// Whether it leaves all data and all members in place.
+    pub(super) fn passes(self) -> bool {
+        !matches!(self, Self::BitFlip | Self::Wipe | Self::Copy | Self::Replace)
     }
 
     pub(super) fn is_of_network(self) -> bool {

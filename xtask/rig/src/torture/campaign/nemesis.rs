@@ -28,7 +28,7 @@ pub(super) fn run(
     groups: &[String],
     rng: &mut Rng,
 ) -> Result<Vec<Fault>> {
-    let (mut nemesis, mut deck) = (Nemesis { cluster, recorder, groups, faults: Vec::new() }, Vec::new());
+    let (mut nemesis, mut deck) = (Nemesis::new(cluster, recorder, groups), Vec::new());
     while let Some(formation) = nemesis.recover()? {
         if recorder.stage.left().is_zero() {
             break;
@@ -45,14 +45,18 @@ pub(super) fn run(
     Ok(nemesis.faults)
 }
 
-struct Nemesis<'a> {
-    cluster: &'a mut Cluster,
-    recorder: &'a Recorder,
+pub(super) struct Nemesis<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) recorder: &'a Recorder,
     groups: &'a [String],
-    faults: Vec<Fault>,
+    pub(super) faults: Vec<Fault>,
 }
 
-impl Nemesis<'_> {
+impl<'a> Nemesis<'a> {
+    pub(super) fn new(cluster: &'a mut Cluster, recorder: &'a Recorder, groups: &'a [String]) -> Self {
+        Self { cluster, recorder, groups, faults: Vec::new() }
+    }
+
     fn round(
         &mut self,
         formation: &Formation,
@@ -69,20 +73,19 @@ impl Nemesis<'_> {
             begun.push(self.inject(formation, second, other, rng)?);
         }
         self.wait(Duration::from_millis(rng.between(1000, 3500)))?;
-        for (mut fault, heal) in begun.into_iter().rev() {
-            self.cluster.mark(&format!(
-                "{:.2} s: ending {}",
-                self.recorder.stage.at().as_secs_f64(),
-                name(&fault.kind)
-            ))?;
-            heal(self.cluster).with_context(|| format!("cannot end {}", name(&fault.kind)))?;
-            fault.end = self.recorder.stage.at();
-            self.faults.push(fault);
-        }
+        begun.into_iter().rev().try_for_each(|it| self.end(it))
+    }
+
+    pub(super) fn end(&mut self, (mut fault, heal): (Fault, Heal)) -> Result<()> {
+        let (kind, now) = (name(&fault.kind), self.recorder.stage.at());
+        self.cluster.mark(&format!("{:.2} s: ending {kind}", now.as_secs_f64()))?;
+        heal(self.cluster).with_context(|| format!("cannot end {kind}"))?;
+        fault.end = self.recorder.stage.at();
+        self.faults.push(fault);
         Ok(())
     }
 
-    fn inject(
+    pub(super) fn inject(
         &mut self,
         formation: &Formation,
         kind: Kind,
@@ -99,7 +102,7 @@ impl Nemesis<'_> {
     }
 
     /// `None` if the cluster doesn't become healthy, or a client doesn't find back to it.
-    fn recover(&mut self) -> Result<Option<Formation>> {
+    pub(super) fn recover(&mut self) -> Result<Option<Formation>> {
         let (recorder, names, since) = (self.recorder, self.groups, self.recorder.stage.nanos());
         self.wait(CALM)?;
         let formation = self.cluster.within(RECOVERY_TIMEOUT, |cluster| {
@@ -107,6 +110,7 @@ impl Nemesis<'_> {
             for (client, last) in &recorder.journal().last_writes {
                 ensure!(*last > since, "client {client} can't write");
             }
+            ensure!(recorder.journal().grants_locks(), "no lock was granted since the restore");
             if !names.is_empty() {
                 groups::ensure_healthy(cluster, &formation, names)?;
             }
@@ -133,14 +137,14 @@ impl Nemesis<'_> {
         Ok(formation.ok())
     }
 
-    fn wait(&mut self, time: Duration) -> Result<()> {
+    pub(super) fn wait(&mut self, time: Duration) -> Result<()> {
         self.recorder.stage.tick(self.recorder.journal().history.len() as u64);
         self.cluster.wait(time)
     }
 }
 
 /// The leader is hit more often than the others.
-fn choose(formation: &Formation, spared: Option<Host>, rng: &mut Rng) -> Result<Host> {
+pub(super) fn choose(formation: &Formation, spared: Option<Host>, rng: &mut Rng) -> Result<Host> {
     let hosts = formation.keys().copied().chain(leader(formation)).filter(|host| Some(*host) != spared);
     pick(&Vec::from_iter(hosts), rng).copied().context("there are no members")
 }

@@ -38,6 +38,10 @@ impl Run<'_> {
             check.problems.iter().take(MAX_PROBLEMS).for_each(|problem| println!("  {problem}"));
         }
         self.print_faults();
+        if !self.journal.procedures.is_empty() {
+            println!("\n  procedure          count");
+            self.journal.procedures.iter().for_each(|(name, count)| println!("  {name:19}{count:5}"));
+        }
         self.print_operations();
         println!("\n  check              verdict   evidence");
         for Check { name, evidence, problems } in self.checks {
@@ -80,7 +84,7 @@ impl Run<'_> {
             println!("  {what:17}{count:7}");
         }
         let groups = self.journal.history.iter().filter_map(|it| group_of(&it.key));
-        if let Some(count) = self.args.groups {
+        if let Some(count) = self.args.groups() {
             println!("  {:17}{:7}", format!("in the {count} groups"), groups.count());
         }
         for (what, reasons) in [("refused", &self.journal.refusals), ("retried", &self.journal.retries)] {

@@ -131,6 +131,7 @@ impl System {
             address: self.peer(node),
             gateway: Some(self.gateway(node)),
             peers: self.peers().into(),
+            votes: true,
             number: node.into(),
         };
         let mut command = Command::new(std::env::current_exe()?);

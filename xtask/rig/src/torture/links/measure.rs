@@ -89,7 +89,7 @@ fn prepare(directory: &Path, row: &Row) -> Result<(Cluster, Host, Vec<Host>)> {
         keep_entries: row.by_snapshot.then_some(1),
         ..Options::default()
     };
-    let mut cluster = Cluster::create(directory, if row.is_new { 2 } else { 3 }, options)?;
+    let mut cluster = Cluster::create(directory, if row.is_new { 2 } else { 3 }, 1, options)?;
     cluster.start_members()?;
     let formation =
         cluster.within(SETUP_TIMEOUT, |it| it.formation())?.context("the cluster doesn't start")?;

@@ -1,0 +1,297 @@
+//! All that the operator can see and do: the probes, `synodctl`, and a service manager on each host. Faults strike whenever the operator waits.
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+use std::{env, fmt};
+
+use anyhow::{Result, ensure};
+use rustix::process::Signal;
+use synod::transport::rng::Rng;
+
+use super::args::Args;
+use super::kind::{Fault, Kind};
+use super::load::Load;
+use super::nemesis::{Nemesis, choose};
+use super::scene::{Heal, RECOVERY_TIMEOUT};
+use crate::process::{Process, append};
+use crate::torture::cluster::{Formation, addresses};
+use crate::torture::control::{PROBE_PORT, Request, Status};
+use crate::torture::disk::pick;
+use crate::torture::host::Host;
+
+/// No further fault begins once a step has taken this long. The step then has [`RECOVERY_TIMEOUT`] to finish.
+const FAULTS_PER_STEP: Duration = Duration::from_secs(15);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A probe or a command has said no. Any other error is the fault of this program.
+#[derive(Debug)]
+pub(super) struct NotYet(pub(super) String);
+
+pub(super) struct Site<'a, 'b> {
+    args: &'a Args,
+    nemesis: &'a mut Nemesis<'b>,
+    load: &'a mut Load,
+    rng: Rng,
+    /// The current fault, and its victim.
+    fault: Option<(Host, (Fault, Heal))>,
+    /// When that fault ends, or the next one begins.
+    next_change: Instant,
+    /// No fault begins after this.
+    last_strike: Instant,
+    has_clients: bool,
+}
+
+/// `cargo xtask torture` builds it next to this program.
+pub(super) fn synodctl_path() -> Result<PathBuf> {
+    let path = env::current_exe()?.with_file_name("synodctl");
+    ensure!(path.exists(), "{} is missing: cargo build --package synodctl", path.display());
+    Ok(path)
+}
+
+impl<'a, 'b> Site<'a, 'b> {
+    pub(super) fn new(args: &'a Args, nemesis: &'a mut Nemesis<'b>, load: &'a mut Load, rng: Rng) -> Self {
+        let now = Instant::now();
+        Self { args, nemesis, load, rng, fault: None, next_change: now, last_strike: now, has_clients: true }
+    }
+
+    /// The hosts in `bootstrap`.
+    pub(super) fn hosts(&self) -> Vec<Host> {
+        self.nemesis.cluster.members.clone()
+    }
+
+    /// A host that isn't in `bootstrap`.
+    pub(super) fn unused_host(&self) -> Option<Host> {
+        self.nemesis.cluster.hosts().into_iter().find(|it| !self.hosts().contains(it))
+    }
+
+    /// Whether its configuration has `votes = false`.
+    pub(super) fn is_learner(&self, host: Host) -> bool {
+        self.nemesis.cluster.is_learner(host)
+    }
+
+    /// Whether the time for the run is up.
+    pub(super) fn is_closing(&self) -> bool {
+        self.nemesis.recorder.stage.left().is_zero()
+    }
+
+    /// Whether the service manager has had to restart its node since the last call.
+    pub(super) fn has_failed(&mut self, host: Host) -> bool {
+        std::mem::take(&mut self.nemesis.cluster.node(host).has_failed)
+    }
+
+    pub(super) fn backup_file(&self) -> PathBuf {
+        let number = self.nemesis.recorder.journal().restores.len() + 1;
+        self.nemesis.cluster.directory(Host::CLIENT).join(format!("{number}.backup"))
+    }
+
+    /// Succeeds if the status is 200.
+    pub(super) fn probe(&self, host: Host, path: &str) -> Result<()> {
+        let get = || {
+            let mut stream =
+                TcpStream::connect_timeout(&SocketAddr::new(host.ip(), PROBE_PORT), PROBE_TIMEOUT)?;
+            stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
+            stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+            let mut response = String::new();
+            stream.read_to_string(&mut response).map(|_| response)
+        };
+        let response = get().map_err(|error| NotYet(format!("{path} of {host}: {error}")))?;
+        let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
+        ensure!(response.split(' ').nth(1) == Some("200"), NotYet(format!("{path} of {host}: {body}")));
+        Ok(())
+    }
+
+    /// The standard output, if the exit status is 0.
+    pub(super) fn synodctl(&mut self, words: &[&str]) -> Result<String> {
+        let (cluster, line) = (&self.nemesis.cluster, format!("synodctl {}", words.join(" ")));
+        let [out, error] = ["stdout", "stderr"].map(|it| cluster.directory(Host::CLIENT).join(it));
+        let mut command = Command::new(synodctl_path()?);
+        command.env_clear().env("SYNOD_BOOTSTRAP", addresses(&cluster.members).join(","));
+        command.envs(cluster.secret(Host::CLIENT).map(|it| ("SYNOD_TLS_SECRET_FILE", it)));
+        command
+            .args(words)
+            .args(["--timeout", "3s"])
+            .stdout(File::create(&out)?)
+            .stderr(File::create(&error)?);
+        let status = self.outlast(Process::attached(&mut command, &line)?, &line)?;
+        let (out, error) = (fs::read_to_string(out)?, fs::read_to_string(error)?);
+        self.note(&format!("{line}: {status}\n{out}{error}"))?;
+        if !matches!(status.code(), Some(0 | 1)) {
+            self.nemesis.cluster.problems.push(format!("{line} has ended ({status}): {}", error.trim()));
+        }
+        ensure!(status.success(), NotYet(format!("{line}: {}", error.trim())));
+        Ok(out)
+    }
+
+    /// Adds a host to `bootstrap` everywhere, and starts an empty node there.
+    pub(super) fn add_host(&mut self, host: Host, is_learner: bool) -> Result<()> {
+        self.nemesis.cluster.node(host).is_learner = is_learner;
+        self.nemesis.cluster.members.push(host);
+        self.wipe(host)?;
+        self.start(host)
+    }
+
+    /// Its node will exit when it hears of its removal.
+    pub(super) fn expect_exit(&mut self, host: Host) {
+        self.nemesis.cluster.node(host).may_exit = true;
+    }
+
+    /// Empties a host, and takes it out of `bootstrap` everywhere.
+    pub(super) fn remove_host(&mut self, host: Host) -> Result<()> {
+        self.wipe(host)?;
+        self.nemesis.cluster.members.retain(|it| *it != host);
+        Ok(())
+    }
+
+    pub(super) fn start(&mut self, host: Host) -> Result<()> {
+        self.note(&format!("starting {host}"))?;
+        self.nemesis.cluster.start(host)
+    }
+
+    /// With SIGTERM, which must lead to a clean exit. A node that is still starting is killed.
+    pub(super) fn stop(&mut self, host: Host) -> Result<()> {
+        self.release(host)?;
+        self.note(&format!("stopping {host}"))?;
+        let is_serving = host.ask::<Status>(&Request::Status).is_ok();
+        let process = self.nemesis.cluster.node(host).process.take();
+        self.nemesis.cluster.kill(host);
+        if let Some(mut process) = process.filter(|_| is_serving) {
+            process.signal(Signal::TERM)?;
+            let status = self.outlast(process, &format!("{host}, after SIGTERM,"))?;
+            if !status.success() && !self.nemesis.cluster.node(host).may_exit {
+                self.nemesis.cluster.problems.push(format!("{host} doesn't stop cleanly ({status})"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills the node if it runs, and empties its data directory.
+    pub(super) fn wipe(&mut self, host: Host) -> Result<()> {
+        self.release(host)?;
+        self.note(&format!("emptying {host}"))?;
+        self.nemesis.cluster.node(host).has_failed = false;
+        self.nemesis.cluster.wipe(host)
+    }
+
+    /// The clients finish their checks, for which no fault may be in the way.
+    pub(super) fn stop_clients(&mut self) -> Result<()> {
+        self.end_fault()?;
+        self.has_clients = false;
+        self.load.stop(self.nemesis.cluster)
+    }
+
+    /// From now on, one more cluster may become ready, and it must grant locks.
+    pub(super) fn count_restore(&mut self) {
+        let recorder = self.nemesis.recorder;
+        recorder.journal().restores.push(recorder.stage.nanos());
+    }
+
+    pub(super) fn start_clients(&mut self) -> Result<()> {
+        self.end_fault()?;
+        let load = Load::start(self.args, self.nemesis.cluster, self.nemesis.recorder, &mut self.rng);
+        *self.load = load.map_err(|error| NotYet(format!("the clients can't start: {error:#}")))?;
+        self.has_clients = true;
+        Ok(())
+    }
+
+    pub(super) fn say(&mut self, procedure: &str, what: &str) -> Result<()> {
+        let stage = &self.nemesis.recorder.stage;
+        stage.say(format_args!("OPERATOR      {procedure} {what}"));
+        self.nemesis
+            .cluster
+            .mark(&format!("{:.2} s: operator: {procedure} {what}", stage.at().as_secs_f64()))?;
+        self.note(&format!("{procedure} {what}"))
+    }
+
+    /// Begins a step, during which faults strike or not. Returns when it must be finished.
+    pub(super) fn begin_step(&mut self, has_faults: bool) -> Result<Instant> {
+        self.last_strike = Instant::now() + if has_faults { FAULTS_PER_STEP } else { Duration::ZERO };
+        if !has_faults {
+            self.end_fault()?;
+        }
+        Ok(self.last_strike + RECOVERY_TIMEOUT)
+    }
+
+    pub(super) fn wait(&mut self, time: Duration) -> Result<()> {
+        self.nemesis.wait(time)?;
+        match Instant::now() {
+            now if now < self.next_change => Ok(()),
+            _ if self.fault.is_some() => self.end_fault(),
+            now if now < self.last_strike && !self.is_closing() => self.strike(),
+            _ => Ok(()),
+        }
+    }
+
+    fn outlast(&mut self, mut process: Process, what: &str) -> Result<ExitStatus> {
+        let end = Instant::now() + RECOVERY_TIMEOUT;
+        loop {
+            if let Some(status) = process.ended()? {
+                return Ok(status);
+            }
+            ensure!(Instant::now() < end, NotYet(format!("{what} still runs after {RECOVERY_TIMEOUT:?}")));
+            self.wait(POLL_INTERVAL)?;
+        }
+    }
+
+    /// Begins a fault that passes, unless a node is down: its end would start a node that the operator has stopped.
+    fn strike(&mut self) -> Result<()> {
+        let hosts = self.hosts();
+        if hosts.iter().any(|host| self.nemesis.cluster.node(*host).process.is_none()) {
+            return Ok(());
+        }
+        // A node that is still starting doesn't answer.
+        let status = |host: Host| (host, host.ask::<Status>(&Request::Status).unwrap_or_default());
+        let formation = Formation::from_iter(hosts.into_iter().map(status));
+        let victim = choose(&formation, None, &mut self.rng)?;
+        let is_settled = formation.get(&victim).is_some_and(|it| it.is_joined)
+            && !self.nemesis.cluster.node(victim).may_exit;
+        let weight = |kind: Kind| match kind {
+            Kind::Stop | Kind::FailingDisk => usize::from(is_settled),
+            // The manual demands right clocks for a restore.
+            Kind::ClockJump => usize::from(self.has_clients),
+            Kind::FullDisk => 4,
+            _ => usize::from(kind.passes()),
+        };
+        let kinds = Vec::from_iter(self.args.kinds().into_iter().flat_map(|it| vec![it; weight(it)]));
+        if let Some(kind) = pick(&kinds, &mut self.rng) {
+            self.fault = Some((victim, self.nemesis.inject(&formation, *kind, victim, &mut self.rng)?));
+        }
+        let longest_ms = if self.rng.below(4) == 0 { 8000 } else { 3000 };
+        self.next_change = Instant::now() + Duration::from_millis(self.rng.between(500, longest_ms));
+        Ok(())
+    }
+
+    fn end_fault(&mut self) -> Result<()> {
+        let Some((_, begun)) = self.fault.take() else { return Ok(()) };
+        self.nemesis.end(begun)?;
+        self.next_change = Instant::now() + Duration::from_millis(self.rng.between(500, 4000));
+        Ok(())
+    }
+
+    /// Ends a fault that controls the process of this host, because the operator does so now.
+    fn release(&mut self, host: Host) -> Result<()> {
+        let controls = self.fault.as_ref().is_some_and(|(victim, (fault, _))| match fault.kind {
+            Kind::Kill | Kind::Stop | Kind::Pause | Kind::FailingDisk => *victim == host,
+            kind => kind == Kind::KillAll,
+        });
+        if controls { self.end_fault() } else { Ok(()) }
+    }
+
+    /// Appends to the transcript.
+    fn note(&self, what: &str) -> Result<()> {
+        let mut log = append(&self.nemesis.cluster.directory(Host::CLIENT).join("operator.log"))?;
+        Ok(writeln!(log, "{:.2} s: {}", self.nemesis.recorder.stage.at().as_secs_f64(), what.trim_end())?)
+    }
+}
+
+impl fmt::Display for NotYet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for NotYet {}
