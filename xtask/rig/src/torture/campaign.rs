@@ -4,13 +4,14 @@
 //! |---|---|
 //! | load | `load` starts `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
 //! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, and `accidents` those that lose data or members |
-//! | with `--operator` | `maintenance` schedules the procedures of the `operator`, who sees the cluster only through a `site` |
+//! | with `--operator` | `maintenance` schedules the procedures of the `operator`, who sees the cluster only through a `site`; a `disaster` costs groups their majority |
 //! | result | `checks`, `report` |
 
 mod accidents;
 mod args;
 mod checks;
 mod clients;
+mod disaster;
 mod faults;
 mod groups;
 mod journal;
@@ -135,7 +136,8 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
         ..Options::default()
     };
     let mut cluster = Cluster::create(directory, args.nodes, if args.operator { 2 } else { 1 }, options)?;
-    cluster.preload = Some(libfaketime()?);
+    // It reads a file for each look at a clock.
+    cluster.preload = args.kinds().contains(&kind::Kind::ClockJump).then(libfaketime).transpose()?;
     cluster.start_members()?;
     let form = |cluster: &mut Cluster| {
         let started = cluster.within(RECOVERY_TIMEOUT, |it| it.formation())?;

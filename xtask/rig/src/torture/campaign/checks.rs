@@ -40,9 +40,10 @@ pub(super) fn all(journal: &Journal, engine: Engine, has_groups: bool) -> Vec<Ch
 /// The further checks of a run with an operator.
 pub(super) fn of_operator(journal: &Journal) -> Vec<Check> {
     let (procedures, problems) = (journal.procedures.values().sum(), journal.operator_problems.clone());
+    let groups = format!("groups, after {} recoveries of a group", journal.recovered_groups);
     vec![
         Check::new("procedures finish", procedures, "procedures", problems),
-        Check::new("no group stuck", journal.probed_groups, "groups", journal.stuck_groups.clone()),
+        Check::new("no group stuck", journal.probed_groups, &groups, journal.stuck_groups.clone()),
         one_cluster(journal),
     ]
 }

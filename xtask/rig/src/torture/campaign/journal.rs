@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use crate::stage::Stage;
 use synod_sim::linear::Operation;
@@ -39,6 +40,10 @@ pub(super) struct Journal {
     pub(super) operator_problems: Vec<String>,
     /// When the operator had restored each backup.
     pub(super) restores: Vec<u64>,
+    /// How many groups the operator has recovered.
+    pub(super) recovered_groups: usize,
+    /// From when until when the operator had stopped the clients.
+    pub(super) pauses: Vec<(Duration, Duration)>,
     /// By the id of each cluster: when one of its nodes was first and last seen to be ready.
     pub(super) clusters: BTreeMap<String, (u64, u64)>,
     /// How many groups were probed at the end.

@@ -56,6 +56,10 @@ pub(super) enum Procedure {
     Upgrade,
     /// All nodes lose their data after a backup.
     Restore,
+    /// A group is deleted after a backup, and restored alone.
+    RestoreGroup,
+    /// Two of five hosts are lost, and with them the majority of some groups.
+    RecoverGroups,
 }
 
 /// A fault that has happened. Times count from the start of the run.

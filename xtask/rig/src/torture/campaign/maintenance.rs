@@ -38,8 +38,10 @@ pub(super) fn run(
         Vec::from_iter(nemesis.cluster.hosts().into_iter().map(|it| watch_readiness(it, &recorder)));
     let accidents = Vec::from_iter(args.kinds().into_iter().filter(|it| !it.passes()));
     let (mut deck, mut is_stuck) = (Vec::new(), false);
+    // However slow the host is, one procedure runs.
+    let goes_on = || !recorder.stage.left().is_zero() || recorder.journal().procedures.is_empty();
     while let Some(formation) = nemesis.recover()? {
-        if is_stuck || recorder.stage.left().is_zero() {
+        if is_stuck || !goes_on() {
             break;
         }
         let mut procedures = Vec::new();
@@ -59,12 +61,11 @@ pub(super) fn run(
             start_alone(nemesis.cluster)?;
         }
         let mut operator = Operator::new(Site::new(args, &mut nemesis, load, rng.fork(0)), args, rng);
-        let done =
-            procedures.into_iter().take_while(|_| !recorder.stage.left().is_zero()).try_for_each(|it| {
-                operator.follow(it).map_err(|error| error.context(name(&it)))?;
-                *recorder.journal().procedures.entry(name(&it)).or_default() += 1;
-                Ok(())
-            });
+        let done = procedures.into_iter().take_while(|_| goes_on()).try_for_each(|it| {
+            operator.follow(it).map_err(|error| error.context(name(&it)))?;
+            *recorder.journal().procedures.entry(name(&it)).or_default() += 1;
+            Ok(())
+        });
         for error in [done, operator.finish()].into_iter().filter_map(Result::err) {
             if !error.is::<NotYet>() {
                 return Err(error);

@@ -3,7 +3,7 @@
 //! A round has one fault, and usually a second one that overlaps it. After it, the cluster must become healthy, so a failure points to its
 //! cause. The first faults are drawn without replacement, so a short run has many kinds.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use synod::transport::rng::Rng;
@@ -19,6 +19,8 @@ use crate::torture::host::Host;
 
 /// Between two rounds.
 const CALM: Duration = Duration::from_millis(500);
+/// How often a slow recovery says what it waits for.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Ends early if the cluster doesn't recover.
 pub(super) fn run(
@@ -105,7 +107,7 @@ impl<'a> Nemesis<'a> {
     pub(super) fn recover(&mut self) -> Result<Option<Formation>> {
         let (recorder, names, since) = (self.recorder, self.groups, self.recorder.stage.nanos());
         self.wait(CALM)?;
-        let formation = self.cluster.within(RECOVERY_TIMEOUT, |cluster| {
+        let healthy = |cluster: &mut Cluster| {
             let formation = cluster.formation()?;
             for (client, last) in &recorder.journal().last_writes {
                 ensure!(*last > since, "client {client} can't write");
@@ -115,6 +117,15 @@ impl<'a> Nemesis<'a> {
                 groups::ensure_healthy(cluster, &formation, names)?;
             }
             Ok(formation)
+        };
+        let mut next_report = Instant::now() + REPORT_INTERVAL;
+        let formation = self.cluster.within(RECOVERY_TIMEOUT, |cluster| {
+            healthy(cluster).inspect_err(|error| {
+                if Instant::now() > next_report {
+                    recorder.stage.say(format_args!("waiting       {error:#}"));
+                    next_report = Instant::now() + REPORT_INTERVAL;
+                }
+            })
         })?;
         if let Err(error) = &formation {
             self.cluster

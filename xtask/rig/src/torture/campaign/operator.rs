@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
+use synod::groups::GroupAtRisk;
 use synod::transport::rng::Rng;
 
 use super::args::{Args, Plant};
@@ -14,6 +15,8 @@ use crate::torture::host::Host;
 
 /// "A cluster with fewer than three voters can spare no voter."
 const MIN_VOTERS: usize = 3;
+/// So many nodes can lose two, and keep the default group.
+const NODES_FOR_A_LOSS: usize = 5;
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -34,6 +37,19 @@ struct Member {
     address: String,
     voter: bool,
     leader: bool,
+}
+
+/// The parts of `synodctl status --json` that are about groups.
+#[derive(Deserialize)]
+struct Status {
+    /// Missing if no node could tell.
+    groups: Option<Summary>,
+}
+
+#[derive(Deserialize)]
+struct Summary {
+    at_risk: Vec<GroupAtRisk>,
+    error: Option<String>,
 }
 
 impl<'a, 'b> Operator<'a, 'b> {
@@ -57,6 +73,8 @@ impl<'a, 'b> Operator<'a, 'b> {
             Procedure::Shrink => self.shrink(),
             Procedure::Upgrade => self.upgrade(),
             Procedure::Restore => self.restore(),
+            Procedure::RestoreGroup => self.restore_group(),
+            Procedure::RecoverGroups => self.recover_groups(),
         }
     }
 
@@ -80,9 +98,6 @@ impl<'a, 'b> Operator<'a, 'b> {
             self.stop(host)?;
             self.site.wipe(host)?;
             self.start(host)?;
-            if self.site.is_closing() {
-                break;
-            }
         }
         Ok(())
     }
@@ -153,24 +168,18 @@ impl<'a, 'b> Operator<'a, 'b> {
             })?;
             self.stop(host)?;
             self.start(host)?;
-            if self.site.is_closing() {
-                break;
-            }
         }
         Ok(())
     }
 
-    /// `docs/operations.md`, "Back up", and `synod/ctl/README.md`, "Restore". The clients stop first, so the backup must have all their writes.
+    /// `docs/operations.md`, "Back up", and `synod/ctl/README.md`, "Restore".
     fn restore(&mut self) -> Result<()> {
         let hosts = self.site.hosts();
         let first =
             self.any(&Vec::from_iter(hosts.iter().copied().filter(|it| !self.site.is_learner(*it))))?;
-        let (file, data) =
-            (self.site.backup_file().display().to_string(), first.data().display().to_string());
+        let data = first.data().display().to_string();
         self.site.say("restore", &format!("on {first}"))?;
-        self.site.stop_clients()?;
-        self.repeat(|it| it.site.synodctl(&["backup", &file]))?;
-        self.site.synodctl(&["verify", &file])?;
+        let file = self.back_up()?;
         hosts.iter().try_for_each(|host| self.site.wipe(*host))?;
         self.repeat(|it| it.site.synodctl(&["restore", &file, &data]))?;
         self.site.count_restore();
@@ -184,6 +193,59 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.repeat(|it| it.site.synodctl(&["resume-locks", "--after", "0s"])).map(drop)
     }
 
+    /// `docs/groups.md`, "Restore a group".
+    fn restore_group(&mut self) -> Result<()> {
+        let name = pick(&self.site.groups(), &mut self.rng).context("there is no group")?.clone();
+        self.site.say("restore-group", &name)?;
+        let file = self.back_up()?;
+        self.repeat(|it| {
+            let restored = it.site.synodctl(&["group", "restore", &name, &file]);
+            if restored.as_ref().is_err_and(anyhow::Error::is::<NotYet>) {
+                // An interrupted restore leaves no leader, and is only repeated.
+                it.site.synodctl(&["group", "show", &name])?;
+                it.site.synodctl(&["group", "delete", &name, "--yes"])?;
+            }
+            restored
+        })?;
+        self.repeat(|it| {
+            let is_listed = it.groups_at_risk()?.iter().any(|it| it.name == name);
+            ensure!(!is_listed, NotYet(format!("synodctl status still lists {name}")));
+            Ok(())
+        })?;
+        self.repeat(|it| it.site.start_clients())
+    }
+
+    /// `docs/groups.md`, "Recover a group".
+    fn recover_groups(&mut self) -> Result<()> {
+        while self.site.hosts().len() < NODES_FOR_A_LOSS {
+            self.grow()?;
+        }
+        let lost @ [one, other] = self.site.lose_two_hosts()?;
+        self.site.say("recover-groups", &format!("after the loss of {one} and {other}"))?;
+        for host in lost {
+            self.remove_members(host, &["--force"])?;
+        }
+        self.repeat(|it| {
+            let at_risk = it.groups_at_risk()?;
+            for group in at_risk.iter().filter(|it| it.is_quorum_lost) {
+                it.site.synodctl(&["group", "recover", &group.name, "--yes"])?;
+                it.site.count_recovery();
+            }
+            ensure!(at_risk.is_empty(), NotYet(format!("synodctl status still lists {at_risk:?}")));
+            Ok(())
+        })?;
+        self.repeat(|it| it.site.start_clients())
+    }
+
+    /// The clients stop first, so the file must have all their writes.
+    fn back_up(&mut self) -> Result<String> {
+        self.site.stop_clients()?;
+        let file = self.site.backup_file();
+        self.repeat(|it| it.site.synodctl(&["backup", &file]))?;
+        self.site.synodctl(&["verify", &file])?;
+        Ok(file)
+    }
+
     /// A node that is removed stops, so this asks `can-stop` too.
     fn remove(&mut self, host: Host, stops_first: bool) -> Result<()> {
         self.await_permission(host)?;
@@ -193,14 +255,19 @@ impl<'a, 'b> Operator<'a, 'b> {
             self.site.stop(host)?;
             self.site.remove_host(host)?;
         }
-        self.repeat(|it| {
-            let members = it.members_at(host)?;
-            members
-                .iter()
-                .try_for_each(|old| it.site.synodctl(&["members", "remove", &old.id.to_string()]).map(drop))
-        })?;
+        self.remove_members(host, &[])?;
         self.leaving = None;
         self.site.remove_host(host)
+    }
+
+    /// The node of this host, and its former selves.
+    fn remove_members(&mut self, host: Host, options: &[&str]) -> Result<()> {
+        self.repeat(|it| {
+            for old in it.members_at(host)? {
+                it.site.synodctl(&[&["members", "remove", &old.id.to_string()], options].concat())?;
+            }
+            Ok(())
+        })
     }
 
     fn stop(&mut self, host: Host) -> Result<()> {
@@ -272,6 +339,14 @@ impl<'a, 'b> Operator<'a, 'b> {
 
     fn members(&mut self) -> Result<Vec<Member>> {
         Ok(serde_json::from_str(&self.site.synodctl(&["members", "list", "--json"])?)?)
+    }
+
+    fn groups_at_risk(&mut self) -> Result<Vec<GroupAtRisk>> {
+        let Status { groups } = serde_json::from_str(&self.site.synodctl(&["status", "--json"])?)?;
+        let groups = groups.ok_or_else(|| NotYet("synodctl status shows no groups".to_owned()))?;
+        groups
+            .error
+            .map_or(Ok(groups.at_risk), |error| Err(NotYet(format!("synodctl status: {error}")).into()))
     }
 
     /// The hosts without which enough voters are left.

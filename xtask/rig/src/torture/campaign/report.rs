@@ -53,7 +53,7 @@ impl Run<'_> {
     }
 
     fn print_faults(&self) {
-        let (mut kinds, outages) = (BTreeMap::new(), outages(&self.journal.history, self.span));
+        let (mut kinds, outages) = (BTreeMap::new(), outages(self.journal, self.span));
         for fault in self.faults {
             let (count, longest) = kinds.entry(fault.kind).or_insert((0, Duration::ZERO));
             let begun = outages.iter().filter(|(from, until)| *until > fault.begin && *from < fault.end);
@@ -107,10 +107,13 @@ impl Run<'_> {
     }
 }
 
-/// The intervals in which the default group acknowledged no write, and those in which no other group did.
-fn outages(history: &[linear::Operation], span: Duration) -> Vec<(Duration, Duration)> {
+/// The intervals in which the default group acknowledged no write, and those in which no other group did, while the clients ran.
+fn outages(Journal { history, pauses, .. }: &Journal, span: Duration) -> Vec<(Duration, Duration)> {
     let (default, others): (Vec<_>, Vec<_>) = history.iter().partition(|it| group_of(&it.key).is_none());
-    [gaps(&default, span), if others.is_empty() { Vec::new() } else { gaps(&others, span) }].concat()
+    let mut all =
+        [gaps(&default, span), if others.is_empty() { Vec::new() } else { gaps(&others, span) }].concat();
+    all.retain(|(from, until)| !pauses.iter().any(|(stop, start)| until > stop && from < start));
+    all
 }
 
 fn gaps(history: &[&linear::Operation], span: Duration) -> Vec<(Duration, Duration)> {

@@ -17,6 +17,7 @@ use super::kind::{Fault, Kind};
 use super::load::Load;
 use super::nemesis::{Nemesis, choose};
 use super::scene::{Heal, RECOVERY_TIMEOUT};
+use super::{disaster, groups};
 use crate::process::{Process, append};
 use crate::torture::cluster::{Formation, addresses};
 use crate::torture::control::{PROBE_PORT, Request, Status};
@@ -43,7 +44,8 @@ pub(super) struct Site<'a, 'b> {
     next_change: Instant,
     /// No fault begins after this.
     last_strike: Instant,
-    has_clients: bool,
+    /// Since when the clients are stopped.
+    paused_at: Option<Duration>,
 }
 
 /// `cargo xtask torture` builds it next to this program.
@@ -56,7 +58,7 @@ pub(super) fn synodctl_path() -> Result<PathBuf> {
 impl<'a, 'b> Site<'a, 'b> {
     pub(super) fn new(args: &'a Args, nemesis: &'a mut Nemesis<'b>, load: &'a mut Load, rng: Rng) -> Self {
         let now = Instant::now();
-        Self { args, nemesis, load, rng, fault: None, next_change: now, last_strike: now, has_clients: true }
+        Self { args, nemesis, load, rng, fault: None, next_change: now, last_strike: now, paused_at: None }
     }
 
     /// The hosts in `bootstrap`.
@@ -74,19 +76,20 @@ impl<'a, 'b> Site<'a, 'b> {
         self.nemesis.cluster.is_learner(host)
     }
 
-    /// Whether the time for the run is up.
-    pub(super) fn is_closing(&self) -> bool {
-        self.nemesis.recorder.stage.left().is_zero()
-    }
-
     /// Whether the service manager has had to restart its node since the last call.
     pub(super) fn has_failed(&mut self, host: Host) -> bool {
         std::mem::take(&mut self.nemesis.cluster.node(host).has_failed)
     }
 
-    pub(super) fn backup_file(&self) -> PathBuf {
-        let number = self.nemesis.recorder.journal().restores.len() + 1;
-        self.nemesis.cluster.directory(Host::CLIENT).join(format!("{number}.backup"))
+    /// The groups that the clients use.
+    pub(super) fn groups(&self) -> Vec<String> {
+        groups::names(self.args)
+    }
+
+    /// A new name at each call, because `synodctl` overwrites nothing.
+    pub(super) fn backup_file(&self) -> String {
+        let name = format!("{}.backup", self.nemesis.recorder.stage.at().as_millis());
+        self.nemesis.cluster.directory(Host::CLIENT).join(name).display().to_string()
     }
 
     /// Succeeds if the status is 200.
@@ -180,8 +183,30 @@ impl<'a, 'b> Site<'a, 'b> {
     /// The clients finish their checks, for which no fault may be in the way.
     pub(super) fn stop_clients(&mut self) -> Result<()> {
         self.end_fault()?;
-        self.has_clients = false;
+        self.paused_at.get_or_insert(self.nemesis.recorder.stage.at());
         self.load.stop(self.nemesis.cluster)
+    }
+
+    /// Stops the clients of a healthy cluster, and destroys two of its hosts.
+    pub(super) fn lose_two_hosts(&mut self) -> Result<[Host; 2]> {
+        self.end_fault()?;
+        let is_healthy = self.nemesis.recover()?.is_some();
+        ensure!(is_healthy, NotYet("the cluster isn't healthy before the loss".to_owned()));
+        self.stop_clients()?;
+        let (names, rng) = (self.groups(), &mut self.rng);
+        let victims = self.nemesis.cluster.within(RECOVERY_TIMEOUT, |cluster| {
+            let formation = cluster.formation()?;
+            disaster::catch_up(&formation, &names)?;
+            disaster::victims(&formation, &names, rng)
+        })?;
+        let victims = victims.map_err(|error| NotYet(format!("before the loss: {error:#}")))?;
+        victims.iter().for_each(|host| self.nemesis.cluster.kill(*host));
+        victims.iter().try_for_each(|host| self.remove_host(*host))?;
+        Ok(victims)
+    }
+
+    pub(super) fn count_recovery(&mut self) {
+        self.nemesis.recorder.journal().recovered_groups += 1;
     }
 
     /// From now on, one more cluster may become ready, and it must grant locks.
@@ -194,7 +219,8 @@ impl<'a, 'b> Site<'a, 'b> {
         self.end_fault()?;
         let load = Load::start(self.args, self.nemesis.cluster, self.nemesis.recorder, &mut self.rng);
         *self.load = load.map_err(|error| NotYet(format!("the clients can't start: {error:#}")))?;
-        self.has_clients = true;
+        let recorder = self.nemesis.recorder;
+        recorder.journal().pauses.extend(self.paused_at.take().map(|from| (from, recorder.stage.at())));
         Ok(())
     }
 
@@ -221,7 +247,7 @@ impl<'a, 'b> Site<'a, 'b> {
         match Instant::now() {
             now if now < self.next_change => Ok(()),
             _ if self.fault.is_some() => self.end_fault(),
-            now if now < self.last_strike && !self.is_closing() => self.strike(),
+            now if now < self.last_strike && !self.nemesis.recorder.stage.left().is_zero() => self.strike(),
             _ => Ok(()),
         }
     }
@@ -252,7 +278,7 @@ impl<'a, 'b> Site<'a, 'b> {
         let weight = |kind: Kind| match kind {
             Kind::Stop | Kind::FailingDisk => usize::from(is_settled),
             // The manual demands right clocks for a restore.
-            Kind::ClockJump => usize::from(self.has_clients),
+            Kind::ClockJump => usize::from(self.paused_at.is_none()),
             Kind::FullDisk => 4,
             _ => usize::from(kind.passes()),
         };
