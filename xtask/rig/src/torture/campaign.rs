@@ -138,9 +138,13 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
     let mut cluster = Cluster::create(directory, args.nodes, if args.operator { 2 } else { 1 }, options)?;
     // It reads a file for each look at a clock.
     cluster.preload = args.kinds().contains(&kind::Kind::ClockJump).then(libfaketime).transpose()?;
+    if args.operator {
+        cluster.is_excused = maintenance::is_excused;
+    }
     cluster.start_members()?;
     let form = |cluster: &mut Cluster| {
-        let started = cluster.within(RECOVERY_TIMEOUT, |it| it.formation())?;
+        let started =
+            cluster.within(RECOVERY_TIMEOUT, |it| it.rejoin_removed().and_then(|()| it.formation()))?;
         started.with_context(|| format!("the cluster doesn't start; see {}", directory.display()))
     };
     form(&mut cluster)?;

@@ -186,6 +186,20 @@ impl Cluster {
         Ok(())
     }
 
+    /// Does what the error of a member says that the autopilot has removed: it starts again with an empty data directory.
+    pub(crate) fn rejoin_removed(&mut self) -> Result<()> {
+        for host in self.members.clone() {
+            let exit =
+                self.nodes.get(&host).filter(|it| it.restart_at.is_some()).and_then(|it| it.exits.last());
+            if exit.is_some_and(|output| is_removed_by_autopilot(&self.options, last_line(output))) {
+                self.mark(&format!("{host} was removed, so it joins again"))?;
+                self.wipe(host)?;
+                self.start(host)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Supervises the nodes for a while.
     pub(crate) fn wait(&mut self, time: Duration) -> Result<()> {
         let end = Instant::now() + time;
@@ -296,6 +310,11 @@ pub(crate) fn leader(formation: &Formation) -> Option<Host> {
 /// The last thing that a process has said.
 pub(crate) fn last_line(output: &str) -> &str {
     output.lines().rfind(|line| !line.starts_with("====")).unwrap_or("it said nothing")
+}
+
+/// Whether a node has exited with this line because it was down for longer than the autopilot waits.
+pub(crate) fn is_removed_by_autopilot(options: &Options, line: &str) -> bool {
+    options.autopilot.is_some() && line.contains("was removed from the cluster")
 }
 
 pub(crate) fn addresses(hosts: &[Host]) -> Vec<String> {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 
 use super::scene::{Injected, RECOVERY_TIMEOUT, Scene};
-use crate::torture::cluster::{Cluster, last_line};
+use crate::torture::cluster::{Cluster, is_removed_by_autopilot, last_line};
 use crate::torture::control::{Engine, Request, Status};
 use crate::torture::disk;
 use crate::torture::host::Host;
@@ -31,7 +31,7 @@ pub(super) fn bit_flip(scene: &mut Scene<'_>) -> Result<Injected> {
             cluster.start(host)?;
         }
         let Some(output) = refusal(cluster, host)? else { return Ok(()) };
-        if !output.contains(&name) {
+        if !output.contains(&name) && !is_removed_by_autopilot(&cluster.options, last_line(&output)) {
             cluster.problems.push(format!("{host} doesn't name the damaged {name}: {}", last_line(&output)));
         }
         cluster.mark(&format!("{host} refuses to start, so it is replaced"))?;

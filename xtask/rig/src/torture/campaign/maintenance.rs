@@ -17,7 +17,7 @@ use super::load::Load;
 use super::nemesis::{Nemesis, choose};
 use super::operator::Operator;
 use super::site::{NotYet, Site};
-use crate::torture::cluster::Cluster;
+use crate::torture::cluster::{Cluster, is_removed_by_autopilot};
 use crate::torture::control::{Options, Request};
 use crate::torture::disk::pick;
 use crate::torture::host::Host;
@@ -32,7 +32,6 @@ pub(super) fn run(
     load: &mut Load,
     rng: &mut Rng,
 ) -> Result<Vec<Fault>> {
-    nemesis.cluster.is_excused = is_excused;
     let recorder = nemesis.recorder.fork();
     let watchers =
         Vec::from_iter(nemesis.cluster.hosts().into_iter().map(|it| watch_readiness(it, &recorder)));
@@ -82,9 +81,8 @@ pub(super) fn run(
 }
 
 /// The autopilot removes nodes that were down for long, and a node can't start on a full disk. A running node must survive one.
-fn is_excused(options: &Options, error: &str) -> bool {
-    (options.autopilot.is_some() && error.contains("was removed from the cluster"))
-        || (error.contains("No space left on device") && !error.contains("the node has stopped"))
+pub(super) fn is_excused(options: &Options, error: &str) -> bool {
+    is_removed_by_autopilot(options, error) || error.contains("no space left on the device. A new log needs")
 }
 
 fn watch_readiness(host: Host, recorder: &Recorder) -> JoinHandle<()> {

@@ -108,6 +108,7 @@ impl<'a> Nemesis<'a> {
         let (recorder, names, since) = (self.recorder, self.groups, self.recorder.stage.nanos());
         self.wait(CALM)?;
         let healthy = |cluster: &mut Cluster| {
+            cluster.rejoin_removed()?;
             let formation = cluster.formation()?;
             for (client, last) in &recorder.journal().last_writes {
                 ensure!(*last > since, "client {client} can't write");

@@ -195,6 +195,7 @@ impl<'a, 'b> Site<'a, 'b> {
         self.stop_clients()?;
         let (names, rng) = (self.groups(), &mut self.rng);
         let victims = self.nemesis.cluster.within(RECOVERY_TIMEOUT, |cluster| {
+            cluster.rejoin_removed()?;
             let formation = cluster.formation()?;
             disaster::catch_up(&formation, &names)?;
             disaster::victims(&formation, &names, rng)
