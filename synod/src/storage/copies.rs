@@ -53,6 +53,12 @@ impl Lineage {
         Self { original: Some(original), ..Self::load(identity)? }.save(identity)
     }
 
+    /// Call this before the directory gets another node id. A peer knows by id whom it has told its progress. If a new id already remembers
+    /// some, the peer concludes that an earlier process has told it, takes itself for an old copy, and stops for good.
+    pub(crate) fn forget_peers(identity: &mut Identity) -> Result<(), StoreError> {
+        Self { peers: Vec::new(), ..Self::load(identity)? }.save(identity)
+    }
+
     pub(crate) fn progress(&self) -> Progress {
         let mut progress = Progress::default();
         progress.own = self.own;

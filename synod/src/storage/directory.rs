@@ -155,6 +155,9 @@ impl Directory {
     }
 
     pub(crate) fn set_place(&mut self, place: Place) -> Result<(), StartError> {
+        if self.record.place.is_some_and(|old| old.id != place.id) {
+            Lineage::forget_peers(&mut self.record.identity)?;
+        }
         self.record.place = Some(place);
         Ok(self.record.save()?)
     }

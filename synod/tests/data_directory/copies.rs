@@ -8,7 +8,9 @@ use futures_util::future::try_join_all;
 use synod::membership::gossip::State;
 use synod::testing::MemoryNetwork;
 use synod::transport::ids::NodeId;
+use synod::transport::store::StateStore as _;
 use synod::{Consistency, Node, Protocol, Registers, Replica, Start, StartError};
+use synod_wal::FileStateStore;
 use tempfile::TempDir;
 
 use super::lost::copy;
@@ -102,6 +104,31 @@ async fn a_copy_of_a_running_node_is_refused_however_often_it_starts() {
     copies_of_running_nodes_are_refused(Protocol::Raft, 3).await;
     copies_of_running_nodes_are_refused(Protocol::Paxos, 3).await;
     copies_of_running_nodes_are_refused(Protocol::Raft, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member_for_a_copy() {
+    for protocol in [Protocol::Raft, Protocol::Paxos] {
+        let (site, mut nodes) = Site::start(protocol, 3).await;
+        let joiner = soon(site.builder("3", 3).start(Start::join([address(0)]))).await.unwrap();
+        // The members tell it their progress meanwhile.
+        pass(Duration::from_secs(15)).await;
+        let old = joiner.place().id;
+        joiner.stop().await;
+        drop(joiner);
+        soon(nodes[0].admin().remove(old.get())).await.unwrap();
+        // The record of a join that hasn't caught up yet: its version, the seeds, whether it wants a vote, and whether it has the data.
+        let unfinished = postcard::to_extend(&(vec![address(0)], true, false), vec![1]).unwrap();
+        let identity = site.data.path().join("3/identity");
+        FileStateStore::open(identity).unwrap().set("joining", &unfinished).unwrap();
+
+        nodes.push(site.restart("3", 3).await.unwrap());
+        assert_ne!(nodes[3].place().id, old);
+        pass(Duration::from_secs(15)).await;
+        for node in &nodes {
+            soon(node.call(&1)).await.unwrap();
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
