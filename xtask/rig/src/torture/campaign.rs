@@ -52,9 +52,10 @@ use scene::RECOVERY_TIMEOUT;
 /// Small, so that nodes often take and fetch snapshots.
 const SNAPSHOT_AFTER_COMMANDS: u64 = 400;
 const KEEP_ENTRIES: u64 = 100;
-/// With an operator. The longer faults outlast both, so that replicas move and the autopilot removes nodes.
+/// With an operator. The longer faults outlast this and [`SETTLING`], so that replicas move and the autopilot removes nodes.
 const REPLACE_AFTER: Duration = Duration::from_secs(5);
-const SETTLING: Duration = Duration::from_secs(3);
+/// It must be longer than the start of a node on a busy host, or no node can join.
+const SETTLING: Duration = Duration::from_secs(8);
 /// How many keys one request of the last reads has.
 const KEYS_PER_READ: usize = 500;
 

@@ -287,7 +287,7 @@ impl<'a, 'b> Site<'a, 'b> {
         if let Some(kind) = pick(&kinds, &mut self.rng) {
             self.fault = Some((victim, self.nemesis.inject(&formation, *kind, victim, &mut self.rng)?));
         }
-        let longest_ms = if self.rng.below(4) == 0 { 8000 } else { 3000 };
+        let longest_ms = if self.rng.below(4) == 0 { 12_000 } else { 3000 };
         self.next_change = Instant::now() + Duration::from_millis(self.rng.between(500, longest_ms));
         Ok(())
     }
