@@ -248,9 +248,15 @@ impl<'a, 'b> Site<'a, 'b> {
         match Instant::now() {
             now if now < self.next_change => Ok(()),
             _ if self.fault.is_some() => self.end_fault(),
-            now if now < self.last_strike && !self.nemesis.recorder.stage.left().is_zero() => self.strike(),
+            now if now < self.last_strike && self.wants_faults() => self.strike(),
             _ => Ok(()),
         }
+    }
+
+    /// Until the time is up. However slow the host is, one fault strikes during a procedure.
+    fn wants_faults(&self) -> bool {
+        !self.nemesis.recorder.stage.left().is_zero()
+            || !self.nemesis.faults.iter().any(|it| it.kind.passes())
     }
 
     fn outlast(&mut self, mut process: Process, what: &str) -> Result<ExitStatus> {
