@@ -142,6 +142,8 @@ fn start(args: &Args, directory: &Path) -> Result<Cluster> {
     if args.operator {
         cluster.is_excused = maintenance::is_excused;
     }
+    // This also creates the logs of the spare hosts, which are read at the end.
+    cluster.mark("starting the cluster")?;
     cluster.start_members()?;
     let form = |cluster: &mut Cluster| {
         let started =

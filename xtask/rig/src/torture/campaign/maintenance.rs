@@ -82,7 +82,9 @@ pub(super) fn run(
 
 /// The autopilot removes nodes that were down for long, and a node can't start on a full disk. A running node must survive one.
 pub(super) fn is_excused(options: &Options, error: &str) -> bool {
-    is_removed_by_autopilot(options, error) || error.contains("no space left on the device. A new log needs")
+    let of_a_start =
+        ["no space left on the device. A new log needs", "doesn't accept this node: the store is full"];
+    is_removed_by_autopilot(options, error) || of_a_start.iter().any(|it| error.contains(it))
 }
 
 fn watch_readiness(host: Host, recorder: &Recorder) -> JoinHandle<()> {
