@@ -180,6 +180,10 @@ synod_plant::faults! {
     ReadyBesideFormerVoter = "ready-beside-former-voter" breaks "an operator who waits for readiness loses no group"
         edit("cluster::readiness::is_serving", "members.votes(old)", "false");
 
+    /// A restored node starts without asking whether a peer runs another cluster.
+    IgnoreRivals = "ignore-rivals" breaks "two clusters are never ready"
+        edit("cluster::entry::exclude_rivals", "rivals.exclude(launch, lobby).await", "Ok::<(), StartError>(())");
+
     /// Lets an operator stop a node whichever groups need it.
     UncheckedStop = "unchecked-stop" breaks "an operator who asks first loses no group"
         edit("services::redundancy::can_stop", "require_unneeded(&survey.census, &nodes, Doubt::Distrust)", "Ok(())");

@@ -1,4 +1,4 @@
-//! The simulation with many groups. A run is a random series of episodes, and the cluster must settle after each.
+//! The simulation with many groups. A run has two episodes, and the cluster must settle after each.
 //!
 //! It has three to five nodes and three groups of either protocol, each with a remote and a local client. It checks that:
 //!
@@ -9,10 +9,13 @@
 //! - a replica that was erased or lost never runs again, and a new group begins empty under a new id
 //! - no replica fails unless it is damaged
 //! - an [operator] who knows only the manual loses no group, with an autopilot or with learners
+//! - after [disasters], that operator gets back every write that the backup or the survivor has
+//! - nodes of two clusters are never ready together
 //!
 //! Each replica has a `MemoryStorage` of its own, so the shared log isn't simulated here: `transport/wal/check` covers it.
 
 mod cluster;
+mod disasters;
 mod episodes;
 mod gauges;
 mod operator;
@@ -34,35 +37,28 @@ pub(crate) use gauges::Gauges;
 use settle::{await_preferred_leaders, settle};
 use tenants::{NAMES, Tenants};
 
-const EPISODES: usize = 2;
-
 pub(crate) async fn simulate(seed: u64, gauges: Gauges) -> Result<Report, String> {
     shard::forget();
     let history = History::new();
-    let mut cluster = Cluster::new(seed, has_autopilot(seed), history.clone(), gauges);
+    let mut cluster = Cluster::new(seed, Episode::has_autopilot(seed), history.clone(), gauges);
     let mut tenants = Tenants::new(&mut cluster);
-    let ended = timeout(RECOVERY * 20, play(&mut cluster, &mut tenants, Episode::first_of(seed)))
+    let episodes = [Episode::first_of(seed), Episode::second_of(seed)];
+    let ended = timeout(RECOVERY * 20, play(&mut cluster, &mut tenants, episodes))
         .await
         .unwrap_or_else(|_| Err("the run doesn't end".to_owned()));
     let verdict = history.lock().verdict();
     verdict.and(tenants.verdict()).and(ended).map(|()| history.lock().report())
 }
 
-/// Every other run that begins with the operator has one.
-pub(crate) fn has_autopilot(seed: u64) -> bool {
-    Episode::first_of(seed).is_manual() && seed % 2 == 1
-}
-
-async fn play(cluster: &mut Cluster, tenants: &mut Tenants, mut episode: Episode) -> Result<(), String> {
+async fn play(cluster: &mut Cluster, tenants: &mut Tenants, episodes: [Episode; 2]) -> Result<(), String> {
     cluster.found().await?;
     for name in NAMES {
         tenants.create(name).await?;
     }
-    for _ in 0..EPISODES {
+    for episode in episodes {
         settle(cluster, tenants).await?;
         cluster.history.lock().count(episode.name());
         episode.play(cluster, tenants).await?;
-        episode = Episode::draw(cluster);
     }
     settle(cluster, tenants).await?;
     await_preferred_leaders(cluster).await?;

@@ -60,6 +60,19 @@ impl History {
         })))
     }
 
+    /// The history of a ledger that was restored with this content.
+    pub(crate) fn beginning_with(content: &[u64]) -> Self {
+        let history = Self::new();
+        let mut events = history.lock();
+        for number in content.iter().max().into_iter().flat_map(|last| 0..=*last) {
+            let outcome = content.iter().position(|write| *write == number).map(|at| Ok(at + 1));
+            events.writes.push(Write { after: 0, token: None, outcome });
+        }
+        events.length = content.len();
+        drop(events);
+        history
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, Events> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -156,6 +169,16 @@ impl Events {
         }
         let tokens = ledger.iter().filter_map(|write| self.writes.get(usize::try_from(*write).ok()?)?.token);
         if tokens.is_sorted() { Ok(()) } else { Err("a holder wrote after its successor".to_owned()) }
+    }
+
+    /// Forgets what a restore or a recovery has lost: everything after the first `kept` writes.
+    pub(crate) fn rewind(&mut self, kept: usize) {
+        for write in &mut self.writes {
+            write.outcome.take_if(|outcome| outcome.as_ref().is_ok_and(|position| *position > kept));
+        }
+        self.reads.retain(|(length, _)| *length <= kept);
+        self.watched.retain(|(position, _)| *position <= kept);
+        self.length = kept;
     }
 
     fn begin_write(&mut self, token: Option<u64>) -> usize {

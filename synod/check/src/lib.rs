@@ -74,7 +74,8 @@ pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> 
     if let Some(episode) = groups::Episode::revealing(fault) {
         let needs_autopilot = matches!(fault, Fault::UncheckedAutopilot | Fault::ReadyBesideFormerVoter);
         let mut seeds = seeds.filter(|seed| {
-            groups::Episode::first_of(*seed) == episode && groups::has_autopilot(*seed) == needs_autopilot
+            groups::Episode::first_of(*seed) == episode
+                && groups::Episode::has_autopilot(*seed) == needs_autopilot
         });
         return seeds.find_map(|seed| Some((seed, run_groups(seed, Some(fault)).err()?)));
     }

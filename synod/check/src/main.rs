@@ -111,6 +111,10 @@ fn sweep(flags: &Flags) -> bool {
             let mut totals = totals.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             counters.into_iter().for_each(|(name, count)| *totals.entry(name).or_default() += count);
             progress.inc(1);
+            // A log file shows no progress bar.
+            if progress.is_hidden() && progress.position() % 250 == 0 {
+                eprintln!("{} of {seeds} runs after {} s", progress.position(), progress.elapsed().as_secs());
+            }
         }
     };
     let threads = flags.jobs.or(std::thread::available_parallelism().ok()).map_or(1, usize::from);

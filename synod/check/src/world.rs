@@ -63,6 +63,16 @@ impl Process {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 
+    pub(crate) fn error(&self) -> Option<String> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()?
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+    }
+
     pub(crate) fn take_error(&self) -> Option<StartError> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take_if(|state| state.is_err())?.err()
     }

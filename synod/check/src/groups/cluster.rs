@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use synod_transport::rng::Rng;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -16,11 +17,13 @@ use crate::history::History;
 use crate::ledger::Ledger;
 use crate::planted::groups::Groups;
 use crate::planted::testing::MemoryNetwork;
-use crate::planted::{MemoryStorage, Node, Remote, Start};
+use crate::planted::{MemoryStorage, Node, NodeBuilder, Remote, Start, StartError};
 use crate::world::{ELECTION_TIMEOUT, LedgerNode, Process, RECOVERY, VOTERS, address};
 
 /// The first three vote in the default group, and the others come and go.
 pub(super) const MAX_HOSTS: usize = 5;
+/// How often the nodes are asked for their cluster.
+const SPLIT_POLL: Duration = Duration::from_millis(50);
 
 pub(super) struct Cluster {
     pub(super) rng: Rng,
@@ -36,15 +39,19 @@ pub(super) struct Cluster {
     /// The nodes on which a replica may fail, because it is damaged.
     pub(super) damaged: Arc<Mutex<BTreeSet<u64>>>,
     pub(super) entrances: Entrances,
+    pub(super) stores: Stores,
+    pub(super) settings: Settings,
     hosts: [Host; MAX_HOSTS],
-    stores: Stores,
-    settings: Settings,
 }
 
 pub(super) struct Host {
     pub(super) network: MemoryNetwork,
     pub(super) storage: MemoryStorage,
     pub(super) process: Process,
+    /// The option `votes` of its node.
+    pub(super) votes: bool,
+    /// While this is set, nothing starts on it.
+    pub(super) is_absent: bool,
     /// Cancelled when the process crashes.
     life: CancellationToken,
     /// Whether its disk has a node that has finished starting.
@@ -61,6 +68,11 @@ impl Entrances {
         Some((process.node()?.groups(), life))
     }
 
+    fn nodes(&self) -> Vec<LedgerNode> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().filter_map(|(process, _)| process.node()).collect()
+    }
+
     fn set(&self, at: usize, host: &Host) {
         if let Some(entrance) = self.0.lock().unwrap_or_else(PoisonError::into_inner).get_mut(at) {
             *entrance = (host.process.clone(), host.life.clone());
@@ -72,11 +84,12 @@ impl Cluster {
     pub(super) fn new(seed: u64, has_autopilot: bool, history: History, gauges: Gauges) -> Self {
         let (mut rng, network) = (Rng::new(seed), MemoryNetwork::seeded(seed));
         network.set_latency(Duration::from_millis(rng.between(1, 15)));
-        let hosts = [(); MAX_HOSTS].map(|()| {
+        let hosts = std::array::from_fn(|at| {
             let life = CancellationToken::new();
             life.cancel();
             let (network, storage) = (network.host(), MemoryStorage::new());
-            Host { network, storage, process: Process::default(), life, has_joined: false }
+            let (process, votes) = (Process::default(), at < VOTERS || has_autopilot);
+            Host { network, storage, process, votes, is_absent: false, life, has_joined: false }
         });
         Self {
             settings: Settings::choose(&mut rng, has_autopilot, &history),
@@ -94,7 +107,7 @@ impl Cluster {
         }
     }
 
-    /// Starts the first hosts, and watches for replicas that fail.
+    /// Starts the first hosts, and watches for replicas that fail and for a second cluster.
     pub(super) async fn found(&mut self) -> Result<(), String> {
         let (gauges, damaged, history) =
             (self.gauges.clone(), Arc::clone(&self.damaged), self.history.clone());
@@ -109,8 +122,11 @@ impl Cluster {
                 }
             }
         });
-        self.launch(0, Start::Found);
-        self.running(0).await?;
+        tokio::spawn(watch_for_split(self.entrances.clone(), self.history.clone()));
+        if !self.settings.has_list {
+            self.launch(0, Start::Found);
+            self.running(0).await?;
+        }
         self.recover().await.map(drop)
     }
 
@@ -139,7 +155,9 @@ impl Cluster {
     pub(super) fn restart(&mut self, at: usize) {
         self.crash(at);
         let start = if self.host(at).has_joined { Start::Existing } else { Start::Join(seeds()) };
-        self.launch(at, start);
+        if !self.host(at).is_absent {
+            self.launch(at, start);
+        }
     }
 
     pub(super) fn crash(&mut self, at: usize) {
@@ -159,12 +177,16 @@ impl Cluster {
         (self.host(at).storage, self.host(at).has_joined) = (MemoryStorage::new(), false);
     }
 
-    /// Waits until a start has returned.
     pub(super) async fn running(&mut self, at: usize) -> Result<LedgerNode, String> {
+        self.started(at).await?.map_err(|error| format!("host {at} can't start: {error}"))
+    }
+
+    /// Waits until a start has returned.
+    pub(super) async fn started(&mut self, at: usize) -> Result<Result<LedgerNode, StartError>, String> {
         let (process, deadline) = (self.host(at).process.clone(), Instant::now() + RECOVERY);
         while Instant::now() < deadline {
             if let Some(started) = process.node().map(Ok).or_else(|| process.take_error().map(Err)) {
-                return started.map_err(|error| format!("host {at} can't start: {error}"));
+                return Ok(started);
             }
             sleep(Duration::from_millis(20)).await;
         }
@@ -235,29 +257,59 @@ impl Cluster {
         }
     }
 
-    fn launch(&mut self, at: usize, start: Start) {
-        let (stores, settings, entrances) = (self.stores.clone(), self.settings, self.entrances.clone());
+    /// The configuration of a host's node.
+    pub(super) fn builder(&mut self, at: usize) -> NodeBuilder<Ledger> {
+        let (stores, settings) = (self.stores.clone(), self.settings);
         let host = self.host(at);
-        host.life = CancellationToken::new();
-        entrances.set(at, host);
-        let (storage, process, life) = (host.storage.clone(), host.process.clone(), host.life.clone());
-        stores.inspect(at, &storage);
+        let storage = host.storage.clone();
         let new_shard = move || {
             stores.inspect(at, &storage);
             Shard::default()
         };
-        let builder = Node::builder(host.storage.clone(), Ledger::default())
-            .options(|it| settings.apply(it, at < VOTERS))
+        Node::builder(host.storage.clone(), Ledger::default())
+            .options(|it| settings.apply(it, host.votes))
             .group_kind(KIND, new_shard)
             .network(host.network.clone())
-            .listen(address_of(at));
+            .listen(address_of(at))
+    }
+
+    fn launch(&mut self, at: usize, start: Start) {
+        let voters = Vec::from_iter((0..self.size).filter(|at| self.host(*at).votes).map(address_of));
+        let (builder, list) = (self.builder(at), self.settings.has_list.then_some(voters));
+        let (stores, entrances) = (self.stores.clone(), self.entrances.clone());
+        let host = self.host(at);
+        host.life = CancellationToken::new();
+        entrances.set(at, host);
+        stores.inspect(at, &host.storage);
+        let (process, life) = (host.process.clone(), host.life.clone());
+        let starting = async move {
+            match list {
+                Some(list) => builder.bootstrap(list).await,
+                None => builder.start(start).await,
+            }
+        };
         tokio::spawn(async move {
             tokio::select! {
                 biased;
                 () = life.cancelled() => {}
-                started = builder.start(start) => process.replace(Some(started)),
+                started = starting => process.replace(Some(started)),
             }
         });
+    }
+}
+
+/// Nodes of two clusters are never ready together.
+async fn watch_for_split(entrances: Entrances, history: History) {
+    let cluster = |node: &LedgerNode| node.place().cluster;
+    loop {
+        sleep(SPLIT_POLL).await;
+        let nodes = entrances.nodes();
+        if BTreeSet::from_iter(nodes.iter().map(cluster)).len() > 1 {
+            let probes =
+                nodes.iter().map(async |node| node.check_ready().await.is_ok().then(|| cluster(node)));
+            let ready = BTreeSet::from_iter(join_all(probes).await.into_iter().flatten());
+            history.lock().expect(ready.len() <= 1, || format!("{} clusters are ready", ready.len()));
+        }
     }
 }
 

@@ -6,15 +6,16 @@ use futures_util::future::{join, join_all};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, MAX_HOSTS};
-use super::operator;
 use super::settings::REPLACE_AFTER;
-use super::settle::{eventually, settle};
+use super::settle::{await_sleep, eventually, settle};
 use super::stores::replicas;
 use super::tenants::{NAMES, Tenants};
+use super::{disasters, operator};
 use crate::Fault;
 use crate::world::{ELECTION_TIMEOUT, RECOVERY, VOTERS};
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The operator's episodes come last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Episode {
     Chaos,
     Sleep,
@@ -31,10 +32,15 @@ pub(crate) enum Episode {
     Roll,
     LongOutage,
     MissingVolume,
+    Scale,
+    RecoverGroup,
+    RestoreGroup,
+    Restore,
+    RecoverCluster,
 }
 
 impl Episode {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 20] = [
         Self::Chaos,
         Self::Sleep,
         Self::Churn,
@@ -50,6 +56,11 @@ impl Episode {
         Self::Roll,
         Self::LongOutage,
         Self::MissingVolume,
+        Self::Scale,
+        Self::RecoverGroup,
+        Self::RestoreGroup,
+        Self::Restore,
+        Self::RecoverCluster,
     ];
 
     /// The episode with which a run begins.
@@ -58,16 +69,27 @@ impl Episode {
         Self::ALL.get(at).copied().unwrap_or(Self::Chaos)
     }
 
+    /// Of the runs that begin with one of the operator's episodes, every other one has an autopilot.
+    pub(crate) fn has_autopilot(seed: u64) -> bool {
+        let count = Self::ALL.len() as u64;
+        Self::first_of(seed).is_manual() && (seed / count + seed % count) % 2 == 1
+    }
+
+    /// The second episode. The first 15 seeds have all episodes between them, and later seeds go through all pairs.
+    ///
     /// Only an operator knows what to do about the nodes that an autopilot removes.
-    pub(super) fn draw(cluster: &mut Cluster) -> Self {
-        let has_autopilot = cluster.has_autopilot();
+    pub(super) fn second_of(seed: u64) -> Self {
+        let has_autopilot = Self::has_autopilot(seed);
         let fitting = Vec::from_iter(Self::ALL.into_iter().filter(|it| it.is_manual() || !has_autopilot));
-        fitting.get(cluster.pick(fitting.len())).copied().unwrap_or(Self::Roll)
+        // Two rounds have the same pairs, because one of them may have an autopilot.
+        let distance = (seed / (2 * Self::ALL.len() as u64) + 5) % fitting.len() as u64;
+        let mut following = fitting.into_iter().cycle().skip_while(|it| *it != Self::first_of(seed));
+        following.nth(usize::try_from(distance).unwrap_or(0)).unwrap_or(Self::Roll)
     }
 
     /// Whether it belongs to the [operator].
-    pub(super) fn is_manual(self) -> bool {
-        matches!(self, Self::ReplaceWhenReady | Self::Roll | Self::LongOutage | Self::MissingVolume)
+    fn is_manual(self) -> bool {
+        self >= Self::ReplaceWhenReady
     }
 
     /// The episode that is likely to reveal a fault, if that is one of groups.
@@ -82,6 +104,7 @@ impl Episode {
             Fault::UncheckedStop => Some(Self::Roll),
             Fault::UncheckedRemoval | Fault::UncheckedAutopilot => Some(Self::LongOutage),
             Fault::UncheckedSuccessor => Some(Self::MissingVolume),
+            Fault::IgnoreRivals => Some(Self::Restore),
             _ => None,
         }
     }
@@ -103,6 +126,11 @@ impl Episode {
             Self::Roll => "episodes in which nodes are replaced or restarted during faults",
             Self::LongOutage => "episodes in which two nodes of a group are down for long",
             Self::MissingVolume => "episodes in which a node starts without the only copy of a group",
+            Self::Scale => "episodes in which the operator adds, drains and removes nodes",
+            Self::RecoverGroup => "episodes in which a group is recovered from its last replica",
+            Self::RestoreGroup => "episodes in which a group is restored from a backup",
+            Self::Restore => "episodes in which the cluster is restored from a backup",
+            Self::RecoverCluster => "episodes in which the cluster is recovered from its last node",
         }
     }
 
@@ -122,6 +150,11 @@ impl Episode {
             Self::Roll => operator::roll(cluster, tenants, faults).await,
             Self::LongOutage => operator::long_outage(cluster, tenants).await,
             Self::MissingVolume => operator::missing_volume(cluster, tenants).await,
+            Self::Scale => operator::scale(cluster, faults).await,
+            Self::RecoverGroup => disasters::recover_group(cluster, tenants, faults).await,
+            Self::RestoreGroup => disasters::restore_group(cluster, tenants, faults).await,
+            Self::Restore => disasters::restore(cluster, tenants, at % VOTERS, faults).await,
+            Self::RecoverCluster => disasters::recover_cluster(cluster, tenants, at % VOTERS, faults).await,
             Self::LostDisk | Self::LostLog | Self::DamagedReplica => {
                 self.lose_data(cluster, tenants, at).await?;
                 cluster.disturb(faults).await
@@ -161,12 +194,7 @@ async fn fail_asleep(cluster: &mut Cluster, tenants: &Tenants, at: usize) -> Res
     let (ids, groups) = (cluster.recover().await?, cluster.running(at).await?.groups());
     let local =
         join_all(tenants.live().map(async |it| Some((&it.group, it.group.open(&groups).await?)))).await;
-    tenants.is_idle.send_replace(true);
-    eventually(async || match ids.iter().find(|id| cluster.gauges.count(**id, &["awake"]) != Some(0.0)) {
-        Some(id) => Err(format!("node {id} has replicas that don't fall asleep")),
-        None => Ok(()),
-    })
-    .await?;
+    await_sleep(cluster, tenants, &ids).await?;
     let is_isolated = fail(cluster, at);
     cluster.pause(1500).await;
     tenants.serve(3).await?;

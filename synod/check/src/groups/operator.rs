@@ -1,4 +1,4 @@
-//! An operator who knows only `docs/operations.md`. It follows the written steps, and sees what the probes and `synodctl` show: whether a node
+//! An operator who knows only `docs/operations.md` and `docs/groups.md`. It follows the written steps, and sees what the probes and `synodctl` show: whether a node
 //! is ready or has stopped, and the answers of `Admin` and `Groups`.
 
 use std::time::Duration;
@@ -21,6 +21,10 @@ const POLL: Duration = Duration::from_millis(50);
 enum Signal {
     Ready,
     CanStop,
+    /// `synodctl drain` succeeds, and then `can-stop`.
+    Drained,
+    /// `synodctl members remove` succeeds.
+    Removed,
 }
 
 /// Replaces every node, and waits only for `/readyz`. Nothing else fails meanwhile.
@@ -28,6 +32,7 @@ pub(super) async fn replace_when_ready(cluster: &mut Cluster, tenants: &mut Tena
     tenants.make_redundant().await?;
     settle(cluster, tenants).await?;
     for at in 0..cluster.size {
+        cluster.history.lock().count("nodes that the operator has replaced");
         cluster.wipe(at);
         cluster.restart(at);
         wait(cluster, at, Signal::Ready, 0).await?;
@@ -42,52 +47,65 @@ pub(super) async fn roll(cluster: &mut Cluster, tenants: &mut Tenants, faults: u
     for at in (first..).take(VOTERS).map(|at| at % cluster.size).collect::<Vec<_>>() {
         wait(cluster, at, Signal::CanStop, faults).await?;
         if cluster.pick(4) > 0 {
+            cluster.history.lock().count("nodes that the operator has replaced");
             cluster.wipe(at);
+        } else {
+            cluster.history.lock().count("nodes that the operator has restarted");
         }
         cluster.restart(at);
         if !is_hasty {
             wait(cluster, at, Signal::Ready, faults).await?;
         }
     }
-    await_all(cluster).await
+    await_all(cluster, 0).await
+}
+
+/// Adds voters or learners, drains and replaces a node, and removes nodes again, while faults strike. Groups may have a single replica.
+pub(super) async fn scale(cluster: &mut Cluster, faults: usize) -> Result<(), String> {
+    let (before, adds_voters) = (cluster.size, cluster.pick(2) == 0);
+    for at in before..MAX_HOSTS {
+        cluster.host(at).votes |= adds_voters;
+        cluster.size += 1;
+        cluster.history.lock().count("nodes that the operator has added");
+        cluster.restart(at);
+        wait(cluster, at, Signal::Ready, faults).await?;
+    }
+    let drained = cluster.pick(cluster.size);
+    wait(cluster, drained, Signal::Drained, faults).await?;
+    cluster.history.lock().count("nodes that the operator has drained");
+    cluster.wipe(drained);
+    cluster.restart(drained);
+    wait(cluster, drained, Signal::Ready, faults).await?;
+    for at in (before.min(VOTERS + cluster.pick(2))..MAX_HOSTS).rev() {
+        await_all(cluster, 0).await?;
+        cluster.size = at;
+        wait(cluster, at, Signal::Removed, faults).await?;
+        cluster.history.lock().count("nodes that the operator has removed");
+        cluster.wipe(at);
+        cluster.host(at).votes = cluster.has_autopilot();
+    }
+    await_all(cluster, 0).await
 }
 
 /// Two nodes of a group are down for long. The autopilot, or else the operator, tries to remove both. Then those that are still members return.
 pub(super) async fn long_outage(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
-    cluster.size = MAX_HOSTS;
-    tenants.make_redundant().await?;
-    settle(cluster, tenants).await?;
-    let ids = cluster.recover().await?;
-    let members = admin(cluster).overview().await.map_err(|error| error.to_string())?.members;
-    // The default group keeps a majority.
-    let voters = |nodes: &[u64]| members.iter().filter(|it| it.votes && nodes.contains(&it.id)).count();
-    let groups = cluster.groups().list().await.map_err(|error| error.to_string())?;
-    let nodes = groups.iter().map(|it| Vec::from_iter(it.replicas.iter().filter_map(|it| it.node)));
-    let pairs = nodes.flat_map(|it| Vec::from_iter(it.windows(2).map(<[u64]>::to_vec)));
-    let down = pairs.filter(|pair| voters(pair) < 2).min_by_key(|pair| voters(pair)).unwrap_or_default();
-    let hosts = Vec::from_iter((0..).zip(&ids).filter(|(_, id)| down.contains(id)).map(|(at, _)| at));
-    hosts.iter().for_each(|at| cluster.crash(*at));
+    let down = choose_majority(cluster, tenants).await?;
+    down.iter().for_each(|(at, _)| cluster.crash(*at));
     sleep(if cluster.has_autopilot() { SETTLING * 4 } else { ELECTION_TIMEOUT }).await;
-    for id in down.into_iter().filter(|_| !cluster.has_autopilot()) {
+    for (_, id) in down.into_iter().filter(|_| !cluster.has_autopilot()) {
         match admin(cluster).remove(id).await {
             Ok(()) => {}
             Err(AdminError::Refused(_)) => cluster.history.lock().count("removals that were refused"),
             Err(error) => return Err(format!("node {id} can't be removed: {error}")),
         }
     }
-    await_all(cluster).await
+    await_all(cluster, 0).await
 }
 
 /// The only copy of a group is on a volume that isn't mounted. Its node starts empty and serves, but the cluster doesn't give up the volume.
 pub(super) async fn missing_volume(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
     let [name, ..] = NAMES;
-    tenants.make_redundant().await?;
-    tenants.delete(name).await?;
-    tenants.create_with(name, 1).await?;
-    settle(cluster, tenants).await?;
-    let (ids, group) =
-        (cluster.recover().await?, cluster.groups().get(name).await.map_err(|it| it.to_string())?);
-    let at = ids.iter().position(|id| group.replicas.iter().all(|it| it.node == Some(*id))).unwrap_or(0);
+    let at = keep_one_copy(cluster, tenants, name).await?;
     cluster.wipe(at);
     cluster.restart(at);
     wait(cluster, at, Signal::Ready, 0).await?;
@@ -99,22 +117,63 @@ pub(super) async fn missing_volume(cluster: &mut Cluster, tenants: &mut Tenants)
     tenants.create(name).await
 }
 
-/// Ends all faults, and waits until all nodes are ready.
-async fn await_all(cluster: &mut Cluster) -> Result<(), String> {
+/// Leaves the group `name` as the only one with a single replica, and returns the host of that replica.
+pub(super) async fn keep_one_copy(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+    name: &'static str,
+) -> Result<usize, String> {
+    tenants.make_redundant().await?;
+    tenants.delete(name).await?;
+    tenants.create_with(name, 1).await?;
+    settle(cluster, tenants).await?;
+    let (ids, group) =
+        (cluster.recover().await?, cluster.groups().get(name).await.map_err(|it| it.to_string())?);
+    let at = ids.iter().position(|id| group.replicas.iter().all(|it| it.node == Some(*id)));
+    at.ok_or_else(|| format!("a group isn't on one of the nodes {ids:?}: {group:?}"))
+}
+
+/// Grows the cluster, and returns the hosts and ids of two nodes that a group needs, but the default group doesn't.
+pub(super) async fn choose_majority(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+) -> Result<Vec<(usize, u64)>, String> {
+    cluster.size = MAX_HOSTS;
+    tenants.make_redundant().await?;
+    settle(cluster, tenants).await?;
+    let ids = cluster.recover().await?;
+    let members = admin(cluster).overview().await.map_err(|error| error.to_string())?.members;
+    let voters = |nodes: &[u64]| members.iter().filter(|it| it.votes && nodes.contains(&it.id)).count();
+    let groups = cluster.groups().list().await.map_err(|error| error.to_string())?;
+    let nodes = groups.iter().map(|it| Vec::from_iter(it.replicas.iter().filter_map(|it| it.node)));
+    let pairs = nodes.flat_map(|it| Vec::from_iter(it.windows(2).map(<[u64]>::to_vec)));
+    let pair = pairs.filter(|pair| voters(pair) < 2).min_by_key(|pair| voters(pair));
+    let pair = pair.ok_or_else(|| format!("only voters have replicas: {groups:?}"))?;
+    Ok((0..).zip(ids).filter(|(_, id)| pair.contains(id)).collect())
+}
+
+/// Waits until each node was ready, while up to so many faults strike for each. Without faults, it ends earlier ones at once.
+pub(super) async fn await_all(cluster: &mut Cluster, faults: usize) -> Result<(), String> {
     for at in 0..cluster.size {
-        wait(cluster, at, Signal::Ready, 0).await?;
+        wait(cluster, at, Signal::Ready, faults).await?;
     }
     Ok(())
 }
 
-fn admin(cluster: &Cluster) -> Admin {
+pub(super) fn admin(cluster: &Cluster) -> Admin {
     cluster.operator.admin().with_timeout(RECOVERY)
 }
 
-/// Waits for a host, while up to so many faults strike.
-async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, mut faults: usize) -> Result<(), String> {
+/// Repeats a step until it succeeds, while up to so many faults strike. The last fault may outlast this.
+pub(super) async fn repeat<T>(
+    cluster: &mut Cluster,
+    mut faults: usize,
+    mut step: impl AsyncFnMut(&mut Cluster) -> Result<T, String>,
+) -> Result<T, String> {
     let (mut deadline, mut heals_at) = (Instant::now() + RECOVERY * 2, Instant::now());
     loop {
+        // Waiting would hide the cause.
+        cluster.history.lock().verdict()?;
         if faults > 0 && cluster.pick(3) == 0 {
             faults -= 1;
             cluster.strike().await;
@@ -125,26 +184,36 @@ async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, mut faults: usiz
             cluster.heal();
         }
         replace_removed(cluster).await;
-        match look(cluster, at, signal).await {
-            Ok(()) => return Ok(()),
-            Err(why) if Instant::now() > deadline => {
-                return Err(format!("host {at} never shows {signal:?}: {why}"));
-            }
-            Err(why) => tracing::debug!(at, ?signal, "waiting: {why}"),
+        match step(cluster).await {
+            Err(why) if Instant::now() <= deadline => tracing::debug!("waiting: {why}"),
+            outcome => return outcome,
         }
         sleep(POLL).await;
     }
 }
 
+async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, faults: usize) -> Result<(), String> {
+    repeat(cluster, faults, async |cluster| {
+        look(cluster, at, signal).await.map_err(|why| format!("host {at} doesn't show {signal:?}: {why}"))
+    })
+    .await
+}
+
 async fn look(cluster: &mut Cluster, at: usize, signal: Signal) -> Result<(), String> {
-    let node = cluster.host(at).process.node().ok_or("it hasn't started")?;
+    let process = &cluster.host(at).process;
+    let node = process.node().ok_or_else(|| process.error().unwrap_or("it hasn't started".to_owned()))?;
+    let (id, admin) = (node.place().id.get(), admin(cluster).with_timeout(ELECTION_TIMEOUT));
     match signal {
-        Signal::Ready => node.check_ready().await,
-        Signal::CanStop => {
-            let admin = cluster.operator.admin().with_timeout(ELECTION_TIMEOUT);
-            admin.can_stop(&[node.place().id.get()]).await.map_err(|error| error.to_string())
+        Signal::Ready => return node.check_ready().await,
+        Signal::CanStop => admin.can_stop(&[id]).await,
+        Signal::Drained => {
+            let drained = cluster.groups().with_timeout(ELECTION_TIMEOUT).drain(id).await;
+            drained.map_err(|error| error.to_string())?;
+            admin.can_stop(&[id]).await
         }
+        Signal::Removed => admin.remove(id).await,
     }
+    .map_err(|error| error.to_string())
 }
 
 /// A node that has stopped and is no member any more needs an empty data directory.

@@ -24,6 +24,8 @@ pub(super) struct Settings {
     has_frequent_snapshots: bool,
     has_single_moves: bool,
     pub(super) has_autopilot: bool,
+    /// Whether the nodes start with `bootstrap`, as in the manual, or with `Start`.
+    pub(super) has_list: bool,
 }
 
 impl Settings {
@@ -35,6 +37,7 @@ impl Settings {
             has_frequent_snapshots: rng.below(3) == 0,
             has_single_moves: rng.below(4) == 0,
             has_autopilot,
+            has_list: rng.below(2) == 0,
         };
         tracing::info!(?settings);
         if settings.has_leases {
@@ -46,11 +49,14 @@ impl Settings {
         if settings.has_autopilot {
             history.lock().count("runs with an autopilot");
         }
+        if settings.has_list {
+            history.lock().count("runs that begin with `bootstrap`");
+        }
         settings
     }
 
     pub(super) fn apply(self, options: &mut NodeOptions, votes: bool) {
-        (options.protocol, options.votes) = (self.protocol, votes || self.has_autopilot);
+        (options.protocol, options.votes) = (self.protocol, votes);
         options.autopilot = self.has_autopilot.then_some(Goal { voters: VOTERS, settling: SETTLING });
         options.consensus.election_timeout = ELECTION_TIMEOUT;
         options.consensus.heartbeat_interval = HEARTBEAT_INTERVAL;

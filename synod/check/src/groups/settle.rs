@@ -46,6 +46,16 @@ pub(super) async fn await_preferred_leaders(cluster: &Cluster) -> Result<(), Str
     .await
 }
 
+/// Lets the users pause, and waits until all replicas sleep.
+pub(super) async fn await_sleep(cluster: &Cluster, tenants: &Tenants, ids: &[u64]) -> Result<(), String> {
+    tenants.is_idle.send_replace(true);
+    eventually(async || match ids.iter().find(|id| cluster.gauges.count(**id, &["awake"]) != Some(0.0)) {
+        Some(id) => Err(format!("node {id} has replicas that don't fall asleep")),
+        None => Ok(()),
+    })
+    .await
+}
+
 /// Returns the last error if the time is up.
 pub(super) async fn eventually(mut check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
     let deadline = Instant::now() + RECOVERY;

@@ -67,6 +67,11 @@ pub(super) fn applied(group: u64) -> Result<Vec<u64>, String> {
     APPLIED.with_borrow(|all| all.get(&group).cloned().unwrap_or(Ok(Vec::new())))
 }
 
+/// Lets a group continue from an earlier content.
+pub(super) fn rewind(group: u64, content: Vec<u64>) {
+    APPLIED.with_borrow_mut(|all| all.insert(group, Ok(content)));
+}
+
 /// Begins a run.
 pub(super) fn forget() {
     APPLIED.with_borrow_mut(BTreeMap::clear);

@@ -41,6 +41,14 @@ impl Stores {
         }
     }
 
+    /// A restored cluster numbers its replicas anew, and begins with these.
+    pub(super) fn restored(&self, at: usize, storage: &MemoryStorage) {
+        let mut seen = self.lock();
+        seen.ever = replicas(storage).into_keys().collect();
+        let restored = seen.ever.clone();
+        seen.present.insert(at, restored);
+    }
+
     fn lock(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }

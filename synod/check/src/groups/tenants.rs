@@ -1,5 +1,6 @@
 //! The groups that a run has created, and what must hold for each.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::try_join_all;
@@ -10,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, Entrances, seeds};
-use super::shard::{KIND, Shard, applied};
+use super::shard::{KIND, Shard, applied, rewind};
 use super::users::{Group, User};
 use crate::history::History;
 use crate::ledger::Content;
@@ -39,7 +40,9 @@ pub(super) struct Tenant {
     pub(super) group: Group,
     pub(super) replicas: u8,
     /// The operator's.
-    pub(super) client: Client<Shard>,
+    client: Client<Shard>,
+    /// Whether the group has ended with an earlier cluster.
+    is_left_behind: bool,
 }
 
 impl Tenant {
@@ -60,7 +63,24 @@ impl Tenant {
             .map_err(|error| format!("group {id} can't be read: {error}"))
     }
 
+    /// The group must have a content that it had before, with at least `floor` writes. Its history continues from there.
+    async fn continue_in(&mut self, groups: &Groups, floor: usize) -> Result<(), String> {
+        self.client = self.group.open(groups).await.ok_or("it can't be opened")?.with_timeout(RECOVERY);
+        let content =
+            self.client.ask(&Content).await.map_err(|error| format!("it can't be read: {error}"))?;
+        check_saved(&content, self.group.id, floor)?;
+        let mut events = self.group.history.lock();
+        events.check(&applied(self.group.id)?)?;
+        (content.len()..events.length).for_each(|_| events.count("writes that were too late to be saved"));
+        events.rewind(content.len());
+        rewind(self.group.id, content);
+        Ok(())
+    }
+
     async fn audit(&self) -> Result<(), String> {
+        if self.is_left_behind {
+            return self.group.history.lock().check(&applied(self.group.id)?);
+        }
         let content = match (self.group.is_deleted.load(Relaxed), self.client.ask(&Content).await) {
             (false, Ok(content)) => content,
             (true, Err(CallError::Refused(_))) => applied(self.group.id)?,
@@ -104,14 +124,38 @@ impl Tenants {
     }
 
     pub(super) async fn delete(&mut self, name: &str) -> Result<(), String> {
-        let Some(tenant) = self.live().find(|it| it.group.name == name) else { return Ok(()) };
-        tenant.group.is_deleted.store(true, Relaxed);
-        tracing::info!("deleting group {}", tenant.group.id);
+        let Some(id) = self.give_up(name) else { return Ok(()) };
+        tracing::info!("deleting group {id}");
         self.history.lock().count("groups that were deleted");
         match self.operator.delete(name).await {
             Ok(true) => Ok(()),
-            other => Err(format!("deleting group {} returned {other:?}", tenant.group.id)),
+            other => Err(format!("deleting group {id} returned {other:?}")),
         }
+    }
+
+    /// From now on, the group may refuse its users, and it must be gone at the end. Returns its id.
+    pub(super) fn give_up(&self, name: &str) -> Option<u64> {
+        let Tenant { group, .. } = self.live().find(|it| it.group.name == name)?;
+        group.is_deleted.store(true, Relaxed);
+        Some(group.id)
+    }
+
+    /// Starts users for a group that was restored with at least `floor` writes of the group `old`.
+    pub(super) async fn adopt(
+        &mut self,
+        name: &'static str,
+        restored: &GroupInfo,
+        old: u64,
+        floor: usize,
+    ) -> Result<(), String> {
+        let failed = |why: String| format!("the restored group {}: {why}", restored.id);
+        let client = self.operator.open::<Shard>(name).await.map_err(|error| failed(error.to_string()))?;
+        let content = client.with_timeout(RECOVERY).ask(&Content).await;
+        let content = content.map_err(|error| failed(error.to_string()))?;
+        check_saved(&content, old, floor).map_err(failed)?;
+        let history = History::beginning_with(&content);
+        rewind(restored.id, content);
+        self.admit(name, restored, history).await
     }
 
     /// A late duplicate of a request creates a group with a new id, if its name is free again.
@@ -146,12 +190,45 @@ impl Tenants {
         })
     }
 
-    /// Compares the history of each group with its final content, and adds its counters to `total`.
-    pub(super) async fn audit(&mut self, total: &History) -> Result<(), String> {
+    /// How many writes each group is known to have, by its id.
+    pub(super) fn acknowledged(&self) -> BTreeMap<u64, usize> {
+        self.live().map(|it| (it.group.id, it.group.history.lock().length)).collect()
+    }
+
+    pub(super) async fn stop_users(&mut self) -> Result<(), String> {
         self.users.abort_all();
         while let Some(ended) = self.users.join_next().await {
             ended.or_else(|error| if error.is_cancelled() { Ok(()) } else { Err(error.to_string()) })?;
         }
+        Ok(())
+    }
+
+    /// Starts the users again in a new cluster, which must have at least the writes in `saved`. The other groups are left behind.
+    pub(super) async fn reconnect(
+        &mut self,
+        cluster: &Cluster,
+        saved: &BTreeMap<u64, usize>,
+    ) -> Result<(), String> {
+        self.operator = cluster.groups();
+        self.remote = Remote::connect_on(cluster.clients.clone(), seeds()).groups();
+        let mut continued = Vec::new();
+        for tenant in &mut self.all {
+            let id = tenant.group.id;
+            let Some(floor) = saved.get(&id) else {
+                tenant.is_left_behind = true;
+                continue;
+            };
+            let outcome = tenant.continue_in(&self.operator, *floor).await;
+            outcome.map_err(|why| format!("group {id} in the new cluster: {why}"))?;
+            continued.push(tenant.group.clone());
+        }
+        continued.iter().for_each(|group| self.start_users(group));
+        Ok(())
+    }
+
+    /// Compares the history of each group with its final content, and adds its counters to `total`.
+    pub(super) async fn audit(&mut self, total: &History) -> Result<(), String> {
+        self.stop_users().await?;
         for tenant in &self.all {
             tenant.audit().await.map_err(|why| format!("group {}: {why}", tenant.group.id))?;
             total.lock().absorb(tenant.group.history.lock().report());
@@ -161,13 +238,29 @@ impl Tenants {
 
     pub(super) async fn create_with(&mut self, name: &'static str, replicas: u8) -> Result<(), String> {
         let protocol = if self.rng.below(2) == 0 { Protocol::Raft } else { Protocol::Paxos };
-        let id = self.request(name, GroupSpec::new(KIND).protocol(protocol).replicas(replicas)).await?;
-        tracing::info!(name, id, replicas, %protocol, "created a group");
+        let created = self.request(name, GroupSpec::new(KIND).protocol(protocol).replicas(replicas)).await?;
+        tracing::info!(name, created.id, replicas, %protocol, "created a group");
+        self.admit(name, &created, History::new()).await
+    }
+
+    async fn admit(&mut self, name: &'static str, info: &GroupInfo, history: History) -> Result<(), String> {
+        let (id, replicas) = (info.id, info.wanted_replicas);
         if self.all.iter().any(|it| it.group.id >= id) {
             return Err(format!("a new group has the id {id}, which isn't above all earlier ones"));
         }
-        let group = Group { id, name, history: History::new(), is_deleted: Default::default() };
+        let group = Group { id, name, history, is_deleted: Default::default() };
         let client = group.open(&self.operator).await.ok_or(format!("group {id} can't be opened"))?;
+        self.start_users(&group);
+        self.all.push(Tenant {
+            group,
+            replicas,
+            client: client.with_timeout(RECOVERY),
+            is_left_behind: false,
+        });
+        Ok(())
+    }
+
+    fn start_users(&mut self, group: &Group) {
         let [remote, local] = [(); 2].map(|()| User {
             group: group.clone(),
             rng: Rng::new(self.rng.next_u64()),
@@ -176,15 +269,13 @@ impl Tenants {
         });
         self.users.spawn(remote.call_remotely(self.remote.clone()));
         self.users.spawn(local.call_locally(self.entrances.clone()));
-        self.all.push(Tenant { group, replicas, client: client.with_timeout(RECOVERY) });
-        Ok(())
     }
 
-    async fn request(&self, name: &str, spec: GroupSpec) -> Result<u64, String> {
+    async fn request(&self, name: &str, spec: GroupSpec) -> Result<GroupInfo, String> {
         let deadline = Instant::now() + RECOVERY;
         loop {
             match self.operator.create(name, spec.clone()).await {
-                Ok(info) => return Ok(info.id),
+                Ok(info) => return Ok(info),
                 // Nodes are down or draining.
                 Err(GroupError::TooFewNodes { .. }) if Instant::now() < deadline => {
                     sleep(RECOVERY / 100).await;
@@ -197,4 +288,13 @@ impl Tenants {
             }
         }
     }
+}
+
+/// What a restore or a recovery brings back must be a content that the group has had, with at least `floor` writes.
+fn check_saved(content: &[u64], group: u64, floor: usize) -> Result<(), String> {
+    let before = applied(group)?;
+    if content.len() < floor || !before.starts_with(content) {
+        return Err(format!("it has {content:?} instead of at least {floor} writes of {before:?}"));
+    }
+    Ok(())
 }

@@ -1,0 +1,259 @@
+//! The operator's ways back, after more disks were lost than a quorum can spare.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use futures_util::future::join;
+use tokio::time::sleep;
+
+use super::cluster::{Cluster, seeds};
+use super::operator::{admin, await_all, choose_majority, keep_one_copy, repeat};
+use super::settle::await_sleep;
+use super::tenants::{NAMES, Tenants};
+use crate::planted::backup::BackupError;
+use crate::planted::groups::{GroupError, GroupInfo};
+use crate::planted::{Remote, StartError};
+use crate::world::{ELECTION_TIMEOUT, VOTERS};
+
+/// A group loses two of its three disks. Its replicas were asleep, so the survivor has every write, and the recovery may lose none.
+pub(super) async fn recover_group(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+    faults: usize,
+) -> Result<(), String> {
+    let lost = choose_majority(cluster, tenants).await?;
+    let (ids, are_absent) = (cluster.recover().await?, cluster.pick(2) == 0);
+    tenants.is_idle.send_replace(true);
+    // The gauges may not show the last calls yet.
+    sleep(ELECTION_TIMEOUT * 2).await;
+    await_sleep(cluster, tenants, &ids).await?;
+    for (at, _) in &lost {
+        cluster.wipe(*at);
+        cluster.host(*at).is_absent = are_absent;
+    }
+    tenants.is_idle.send_replace(false);
+    for (_, id) in &lost {
+        remove_by_force(cluster, *id, faults).await?;
+    }
+    for name in repeat(cluster, faults, async |cluster| lost_groups(cluster).await).await? {
+        repeat(cluster, faults, async |cluster| {
+            let recovered = cluster.groups().with_timeout(ELECTION_TIMEOUT * 4).recover(&name).await;
+            recovered.map_err(|error| format!("the group {name:?} can't be recovered: {error}"))
+        })
+        .await?;
+        cluster.history.lock().count("groups that were recovered");
+    }
+    lost.iter().for_each(|(at, _)| cluster.host(*at).is_absent = false);
+    await_all(cluster, 0).await
+}
+
+/// Some time after a backup, a group loses its only disk, or the operator wants its earlier content back. The other groups may lose nothing.
+pub(super) async fn restore_group(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+    faults: usize,
+) -> Result<(), String> {
+    let ([name, ..], is_lost) = (NAMES, cluster.pick(2) == 0);
+    let lost = if is_lost { Some(keep_one_copy(cluster, tenants, name).await?) } else { None };
+    let directory = tempfile::tempdir().map_err(|error| format!("no directory for a backup: {error}"))?;
+    let (backup, saved) = (directory.path().join("backup"), tenants.acknowledged());
+    // Faults could move the only replica.
+    back_up(cluster, &backup, if is_lost { 0 } else { faults }).await?;
+    cluster.pause(1000).await;
+    let old = cluster.groups().get(name).await.map_err(|error| error.to_string())?.id;
+    if let Some(at) = lost {
+        let id = cluster.id(at).await?;
+        tenants.give_up(name);
+        cluster.wipe(at);
+        remove_by_force(cluster, id, faults).await?;
+    } else {
+        match cluster.groups().restore(name, &backup, |_, _| ()).await {
+            Err(BackupError::Restore(_, GroupError::Refused(_))) => tenants.delete(name).await?,
+            other => return Err(format!("the restore of a group that has replicas returned {other:?}")),
+        }
+    }
+    let group = repeat(cluster, faults, async |cluster| try_restore(cluster, name, &backup).await).await?;
+    cluster.history.lock().count("groups that were restored");
+    repeat(cluster, faults, async |cluster| {
+        let report = admin(cluster).with_timeout(ELECTION_TIMEOUT * 4).redundancy().await;
+        let at_risk = report.map_err(|error| format!("no status: {error}"))?.at_risk;
+        at_risk.iter().find(|it| it.name == name).map_or(Ok(()), |it| Err(format!("the status lists {it:?}")))
+    })
+    .await?;
+    await_all(cluster, 0).await?;
+    tenants.adopt(name, &group, old, saved.get(&old).copied().unwrap_or(0)).await
+}
+
+/// All disks are lost some time after a backup. The operator restores it on host `at`, and sometimes makes a mistake that the nodes must refuse.
+pub(super) async fn restore(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+    at: usize,
+    faults: usize,
+) -> Result<(), String> {
+    let directory = tempfile::tempdir().map_err(|error| format!("no directory for a backup: {error}"))?;
+    let (backup, saved) = (directory.path().join("backup"), tenants.acknowledged());
+    back_up(cluster, &backup, faults).await?;
+    cluster.pause(1000).await;
+    tenants.stop_users().await?;
+    cluster.settings.has_list = true;
+    if cluster.pick(3) == 0 {
+        restore_beside_old_cluster(cluster, at, &backup).await?;
+    }
+    (0..cluster.size).for_each(|at| cluster.wipe(at));
+    if cluster.pick(3) == 0 {
+        restore_everywhere(cluster, &backup).await?;
+    } else {
+        restore_on(cluster, at, &backup).await?;
+    }
+    resume(cluster, tenants, &saved, faults).await
+}
+
+/// All disks but that of host `survivor` are lost. The other nodes start empty, before or after its recovery.
+pub(super) async fn recover_cluster(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+    survivor: usize,
+    faults: usize,
+) -> Result<(), String> {
+    let (id, mut saved) = (cluster.id(survivor).await?, tenants.acknowledged());
+    let groups = cluster.groups().list().await.map_err(|error| error.to_string())?;
+    let elsewhere = groups.into_iter().filter(|it| it.replicas.iter().all(|it| it.node != Some(id)));
+    let (gone_ids, gone): (BTreeSet<_>, BTreeSet<_>) = elsewhere.map(|it| (it.id, it.name)).unzip();
+    saved.retain(|id, _| !gone_ids.contains(id));
+    // Without faults, every replica has those writes by then.
+    sleep(ELECTION_TIMEOUT * 2).await;
+    tenants.stop_users().await?;
+    cluster.settings.has_list = true;
+    (0..cluster.size).filter(|at| *at != survivor).for_each(|at| cluster.wipe(at));
+    if cluster.pick(2) == 0 {
+        cluster.heal();
+        cluster.pause(2000).await;
+    }
+    cluster.crash(survivor);
+    let recovered = cluster.builder(survivor).recover().await;
+    recovered.map_err(|error| format!("host {survivor} can't be recovered: {error}"))?;
+    resume(cluster, tenants, &saved, faults).await?;
+    let reported = lost_groups(cluster).await?;
+    if reported != gone {
+        return Err(format!("the status shows the groups {reported:?} as lost instead of {gone:?}"));
+    }
+    for name in NAMES.into_iter().filter(|name| reported.contains(*name)) {
+        tenants.delete(name).await?;
+        tenants.create(name).await?;
+    }
+    Ok(())
+}
+
+async fn remove_by_force(cluster: &mut Cluster, id: u64, faults: usize) -> Result<(), String> {
+    repeat(cluster, faults, async |cluster| {
+        let removed = admin(cluster).with_timeout(ELECTION_TIMEOUT).forced().remove(id).await;
+        removed.map_err(|error| format!("node {id} can't be removed by force: {error}"))
+    })
+    .await
+}
+
+/// An attempt that seemed to fail may have left a replica. Then the next one is refused, and the operator deletes the group.
+async fn try_restore(cluster: &Cluster, name: &str, backup: &Path) -> Result<GroupInfo, String> {
+    let groups = cluster.groups().with_timeout(ELECTION_TIMEOUT * 4);
+    let restored = groups.restore(name, backup, |_, _| ()).await;
+    if matches!(restored, Err(BackupError::Restore(_, GroupError::Refused(_))))
+        && groups.get(name).await.is_ok_and(|it| it.replicas.iter().any(|it| it.node.is_some()))
+    {
+        cluster.history.lock().count("restored groups that were deleted for another attempt");
+        groups.delete(name).await.map_err(|error| format!("the group {name:?} can't be deleted: {error}"))?;
+    }
+    restored.map_err(|error| error.to_string())
+}
+
+/// The groups that `synodctl status` shows to have lost their quorum for good.
+async fn lost_groups(cluster: &Cluster) -> Result<BTreeSet<String>, String> {
+    let report = admin(cluster).with_timeout(ELECTION_TIMEOUT * 4).redundancy().await;
+    let at_risk = report.map_err(|error| format!("no status: {error}"))?.at_risk;
+    Ok(at_risk.into_iter().filter(|it| it.is_quorum_lost).map(|it| it.name).collect())
+}
+
+/// A backup may fail while faults strike, but not afterwards.
+async fn back_up(cluster: &mut Cluster, path: &Path, faults: usize) -> Result<(), String> {
+    let admin = admin(cluster);
+    let disturbance = async {
+        for _ in 0..faults {
+            cluster.pause(60).await;
+            cluster.strike().await;
+        }
+        cluster.pause(600 * faults as u64).await;
+        await_all(cluster, 0).await
+    };
+    let (taken, disturbed) = join(admin.backup(path), disturbance).await;
+    disturbed?;
+    if let Err(error) = taken {
+        tracing::info!(%error, "the backup has failed");
+        cluster.history.lock().count("backups that were repeated");
+        admin.backup(path).await.map_err(|error| format!("no backup: {error}"))?;
+    }
+    Ok(())
+}
+
+async fn restore_on(cluster: &mut Cluster, at: usize, backup: &Path) -> Result<(), String> {
+    let restored = cluster.builder(at).restore(backup).await;
+    restored.map_err(|error| format!("host {at} can't restore the backup: {error}"))?;
+    let storage = cluster.host(at).storage.clone();
+    cluster.stores.restored(at, &storage);
+    Ok(())
+}
+
+/// The operator forgets to stop the other nodes.
+async fn restore_beside_old_cluster(cluster: &mut Cluster, at: usize, backup: &Path) -> Result<(), String> {
+    cluster.wipe(at);
+    restore_on(cluster, at, backup).await?;
+    cluster.restart(at);
+    if is_refused(cluster, at).await? {
+        return Ok(());
+    }
+    // The watch for a second cluster has the better message, if it finds one.
+    sleep(ELECTION_TIMEOUT * 4).await;
+    Err(format!("the restored host {at} starts next to the old cluster"))
+}
+
+/// The operator restores on three hosts, as for etcd, and empties the data directories of the nodes that then refuse to start.
+async fn restore_everywhere(cluster: &mut Cluster, backup: &Path) -> Result<(), String> {
+    for at in 0..VOTERS {
+        restore_on(cluster, at, backup).await?;
+    }
+    let (first, most_ms) = (cluster.pick(VOTERS), 100 * cluster.rng.below(3));
+    for at in first..first + VOTERS {
+        cluster.restart(at % VOTERS);
+        cluster.pause(most_ms).await;
+    }
+    for at in 0..VOTERS {
+        if is_refused(cluster, at).await? {
+            cluster.wipe(at);
+        }
+    }
+    Ok(())
+}
+
+async fn is_refused(cluster: &mut Cluster, at: usize) -> Result<bool, String> {
+    match cluster.started(at).await? {
+        Ok(_) => Ok(false),
+        Err(StartError::OtherCluster(_)) => {
+            cluster.history.lock().count("restored nodes that refused to start");
+            Ok(true)
+        }
+        Err(error) => Err(format!("the restored host {at} can't start: {error}")),
+    }
+}
+
+/// Starts all nodes, and then the clients, which don't follow to a new cluster by themselves.
+async fn resume(
+    cluster: &mut Cluster,
+    tenants: &mut Tenants,
+    saved: &BTreeMap<u64, usize>,
+    faults: usize,
+) -> Result<(), String> {
+    cluster.operator = Remote::connect_on(cluster.network.host(), seeds());
+    cluster.heal();
+    await_all(cluster, faults.min(1)).await?;
+    await_all(cluster, 0).await?;
+    tenants.reconnect(cluster, saved).await
+}
