@@ -59,6 +59,7 @@ async fn play(cluster: &mut Cluster, tenants: &mut Tenants, episodes: [Episode; 
         settle(cluster, tenants).await?;
         cluster.history.lock().count(episode.name());
         episode.play(cluster, tenants).await?;
+        operator::await_autopilot(cluster).await?;
     }
     settle(cluster, tenants).await?;
     await_preferred_leaders(cluster).await?;

@@ -11,7 +11,7 @@ use super::operator::{admin, await_all, choose_majority, keep_one_copy, repeat};
 use super::settle::await_sleep;
 use super::tenants::{NAMES, Tenants};
 use crate::planted::backup::BackupError;
-use crate::planted::groups::{GroupError, GroupInfo};
+use crate::planted::groups::{GroupError, GroupInfo, ReplicaState};
 use crate::planted::{Remote, StartError};
 use crate::world::{ELECTION_TIMEOUT, VOTERS};
 
@@ -117,12 +117,10 @@ pub(super) async fn recover_cluster(
     faults: usize,
 ) -> Result<(), String> {
     let (id, mut saved) = (cluster.id(survivor).await?, tenants.acknowledged());
-    let groups = cluster.groups().list().await.map_err(|error| error.to_string())?;
+    let groups = repeat(cluster, 0, async |cluster| placement_at_rest(cluster).await).await?;
     let elsewhere = groups.into_iter().filter(|it| it.replicas.iter().all(|it| it.node != Some(id)));
     let (gone_ids, gone): (BTreeSet<_>, BTreeSet<_>) = elsewhere.map(|it| (it.id, it.name)).unzip();
     saved.retain(|id, _| !gone_ids.contains(id));
-    // Without faults, every replica has those writes by then.
-    sleep(ELECTION_TIMEOUT * 2).await;
     tenants.stop_users().await?;
     cluster.settings.has_list = true;
     (0..cluster.size).filter(|at| *at != survivor).for_each(|at| cluster.wipe(at));
@@ -143,6 +141,16 @@ pub(super) async fn recover_cluster(
         tenants.create(name).await?;
     }
     Ok(())
+}
+
+/// The groups, if no replica moves for a while. Without faults, every replica has all earlier writes by then.
+async fn placement_at_rest(cluster: &Cluster) -> Result<Vec<GroupInfo>, String> {
+    let list = async || cluster.groups().list().await.map_err(|error| error.to_string());
+    let before = list().await?;
+    sleep(ELECTION_TIMEOUT * 2).await;
+    let after = list().await?;
+    let is_active = after.iter().flat_map(|it| &it.replicas).all(|it| it.state == ReplicaState::Active);
+    if before == after && is_active { Ok(after) } else { Err(format!("replicas still move: {after:?}")) }
 }
 
 async fn remove_by_force(cluster: &mut Cluster, id: u64, faults: usize) -> Result<(), String> {

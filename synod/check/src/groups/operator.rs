@@ -160,6 +160,15 @@ pub(super) async fn await_all(cluster: &mut Cluster, faults: usize) -> Result<()
     Ok(())
 }
 
+/// An autopilot may be removing a node just as it returns from a long fault. That node is ready once more, and then the operator must replace it.
+pub(super) async fn await_autopilot(cluster: &mut Cluster) -> Result<(), String> {
+    if !cluster.has_autopilot() {
+        return Ok(());
+    }
+    sleep(ELECTION_TIMEOUT * 2).await;
+    await_all(cluster, 0).await
+}
+
 pub(super) fn admin(cluster: &Cluster) -> Admin {
     cluster.operator.admin().with_timeout(RECOVERY)
 }
