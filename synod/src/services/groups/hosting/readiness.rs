@@ -1,5 +1,7 @@
 //! Decides when a node that has started holds its share of the groups. From then on it stays ready, whatever happens to other nodes.
 
+use std::collections::BTreeSet;
+
 use synod_membership::placement::{Placement, State};
 use synod_membership::redundancy::{Condition, Replica};
 use synod_transport::ids::NodeId;
@@ -9,7 +11,7 @@ use super::controller::{self, Outlook};
 use super::host::Host;
 use crate::services::groups::catalog::{Assignment, Catalog, Record};
 use crate::services::groups::info::ReplicaState;
-use crate::services::redundancy::census::{Fate, worst_condition};
+use crate::services::redundancy::census::{Fate, Voters, worst_condition};
 use crate::services::redundancy::survey::{Survey, Trouble};
 use crate::storage::record::SharedRecord;
 
@@ -70,7 +72,7 @@ fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String>
             |&(node, fate): &(NodeId, Fate)| fate != Fate::Failed && judge(node, fate) == Replica::Lost;
         let needs_repair = voters
             .iter()
-            .any(|set| set.len() < record.definition.replicas.into() || set.iter().any(is_missing));
+            .any(|set| !is_spread(set, record.definition.replicas.into()) || set.iter().any(is_missing));
         let is_concerned = is_rebuilding || own().any(|(_, fate)| fate == Fate::Lost);
         if is_concerned && needs_repair && worst_condition(&voters, judge) == Condition::Available {
             // A move that lacks a quorum only waits for a node that is expected back.
@@ -88,9 +90,31 @@ fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String>
     (count > 0).then(|| format!("groups that still wait for a new replica: {count}"))
 }
 
+/// Whether there are enough voters, each on its own node. A repair that interrupts a move can put two on one node for a while.
+fn is_spread(voters: &Voters, wanted: usize) -> bool {
+    let nodes: BTreeSet<_> = voters.iter().map(|(node, _)| node).collect();
+    nodes.len() == voters.len() && voters.len() >= wanted
+}
+
 fn troubled<'a>(
     survey: &'a Survey,
     catalog: &'a Catalog,
 ) -> impl Iterator<Item = (u64, &'a Trouble, &'a Record)> {
     survey.troubled.iter().filter_map(|(id, trouble)| Some((*id, trouble, catalog.groups.get(id)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_with_two_voters_on_one_node_is_not_repaired() {
+        let is_spread_over =
+            |nodes: &[u64]| is_spread(&nodes.iter().map(|it| (NodeId::new(*it), Fate::Serving)).collect(), 3);
+        assert!(is_spread_over(&[3, 4, 5]));
+        assert!(is_spread_over(&[2, 3, 4, 5]));
+        assert!(!is_spread_over(&[3, 4]));
+        assert!(!is_spread_over(&[3, 4, 3]));
+        assert!(!is_spread_over(&[3, 4, 5, 3]));
+    }
 }
