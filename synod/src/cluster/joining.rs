@@ -152,14 +152,23 @@ impl Contact {
         }
         // What this node knows from its log may be outdated.
         let mut is_confirmed = false;
+        let mut probed = None;
         loop {
             let mut pause = group.election_timeout / 2;
+            // The next leader may undo an uncommitted vote of this node, or the removal of its former self.
+            let is_final = self.unfinished.is_none() || self.await_commit(pause).await;
             let (version, members) = (group.changes.version(), group.members());
             let me = members.get(group.place.id);
             // If an operator demotes this node later, it doesn't ask again.
-            self.wants_vote &= me.is_none_or(|me| me.seat == Seat::Learner);
-            is_confirmed &= me.is_some_and(|me| me.address == group.address);
+            self.wants_vote &= !is_final || me.is_none_or(|me| me.seat == Seat::Learner);
+            is_confirmed &= is_final && me.is_some_and(|me| me.address == group.address);
             let Some(request) = self.next_request(&members, is_confirmed) else {
+                // If the removal of its former self was undone, it has forgotten the name of that member.
+                let lacks_name = members.iter().any(|(_, it)| !group.changes.names.knows(it.store));
+                if self.unfinished.is_some() && lacks_name && probed.replace(version) != Some(version) {
+                    probe::round(&group, &self.router).await;
+                    continue;
+                }
                 self.finish_join().await;
                 let Some(()) = self.until_lonely().await else { return };
                 is_confirmed = false;
@@ -187,6 +196,13 @@ impl Contact {
                 return;
             }
         }
+    }
+
+    /// Whether this node learns in time that its latest configuration is committed.
+    async fn await_commit(&self, limit: Duration) -> bool {
+        let (changes, mut status) = (&self.group.changes, self.group.status.clone());
+        let committed = status.wait_for(|it| it.commit_index >= changes.version().index);
+        matches!(timeout(limit, committed).await, Ok(Ok(_)))
     }
 
     fn next_request(&self, members: &Configuration, is_confirmed: bool) -> Option<Request> {

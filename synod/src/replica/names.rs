@@ -59,7 +59,7 @@ impl Names {
     }
 
     /// Whether a member or a peer has said what this node advertises.
-    pub(super) fn knows(&self, store: StoreId) -> bool {
+    pub(crate) fn knows(&self, store: StoreId) -> bool {
         self.book.borrow().contains_key(&store.0)
     }
 

@@ -5,6 +5,7 @@ mod bootstrap;
 mod grown;
 mod hosts;
 mod identity;
+mod joins;
 mod limits;
 #[cfg(target_os = "linux")]
 mod memory;
