@@ -42,9 +42,9 @@ impl Workspace {
         Ok(Self { target: root.join("target"), is_release: true, ..Self::open(root)? })
     }
 
-    /// Builds the server and the client of `examples/kv`, and returns their directory.
-    pub(crate) fn build_kv(&self) -> Result<PathBuf> {
-        output(self.command("build").args(["--package", "synod-kv"]))?;
+    /// Builds the programs of a package, and returns their directory.
+    pub(crate) fn build(&self, package: &str) -> Result<PathBuf> {
+        output(self.command("build").args(["--package", package]))?;
         Ok(self.target.join("debug"))
     }
 

@@ -1,4 +1,4 @@
-//! Three `synod-kv` processes on the loopback interface, each of either version.
+//! Three `synod-kv` or `synod-shards` processes on the loopback interface, each of either version.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -9,6 +9,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+/// The example with groups. One program is both its server and its client.
+pub(crate) const SHARDS: &str = "synod-shards";
 /// Only reached if something is broken.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -48,9 +50,21 @@ impl Node {
 /// Runs the `synod-kv-client` in this directory, and returns its output.
 pub(crate) fn client(programs: &Path, nodes: &[Node], args: &[&str]) -> Result<String> {
     let mut command = Command::new(programs.join("synod-kv-client"));
-    let output =
-        command.args(nodes.iter().map(|node| format!("--node={}", node.address))).args(args).output()?;
-    ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    succeed(command.args(nodes.iter().map(|node| format!("--node={}", node.address))).args(args))
+}
+
+/// Runs the `synod-shards` in this directory as a client, and returns its output.
+pub(crate) fn shards_client(programs: &Path, nodes: &[Node], verb: &str, args: &[&str]) -> Result<String> {
+    succeed(Command::new(programs.join(SHARDS)).args([verb, &addresses(nodes)]).args(args))
+}
+
+fn addresses(nodes: &[Node]) -> String {
+    Vec::from_iter(nodes.iter().map(|node| node.address.to_string())).join(",")
+}
+
+fn succeed(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
@@ -105,8 +119,19 @@ impl Cluster {
         command.args(["--address", &node.address.to_string(), "--http", &node.http.to_string()]);
         command.args(["--protocol", self.protocol, "--data"]).arg(&node.data);
         command.args(cfg!(target_os = "linux").then_some("--exit-with-parent"));
+        self.launch(node, &mut command)
+    }
+
+    pub(crate) fn spawn_shards(&mut self, node: &Node, programs: &Path) -> Result<()> {
+        let mut command = Command::new(programs.join(SHARDS));
+        command.arg("serve").arg(&node.data).args([node.address.to_string(), addresses(&self.nodes)]);
+        self.launch(node, &mut command)
+    }
+
+    fn launch(&mut self, node: &Node, command: &mut Command) -> Result<()> {
         command.stderr(File::options().create(true).append(true).open(node.data.with_extension("log"))?);
-        self.running.push((node.clone(), command.spawn().context("cannot start synod-kv")?));
+        self.running
+            .push((node.clone(), command.spawn().with_context(|| format!("cannot start {command:?}"))?));
         Ok(())
     }
 

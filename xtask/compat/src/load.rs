@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::{Node, client, retry};
+use crate::cluster::{Node, client, retry, shards_client};
 
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -19,6 +19,8 @@ pub(crate) enum Writer<'a> {
     Http(&'a Node),
     /// With the `synod-kv-client` in this directory.
     Program(&'a Path, &'a [Node]),
+    /// With the `synod-shards` in this directory, which has no versions.
+    Shards(&'a Path, &'a [Node]),
 }
 
 impl Writer<'_> {
@@ -35,6 +37,7 @@ impl Writer<'_> {
                 .trim()
                 .trim_start_matches("version ")
                 .parse()?),
+            Self::Shards(programs, nodes) => shards_client(programs, nodes, "put", &[key, key]).map(|_| 0),
         }
     }
 }
@@ -92,6 +95,16 @@ impl<'a> Load<'a> {
             let (_, response) = node.request("GET", &format!("/kv/{key}?consistency=stale"), b"")?;
             let is_there = response.contains(&format!("etag: \"{version}\"")) && body(&response) == key;
             ensure!(is_there, "node {} has lost version {version} of {key}: {response}", node.id);
+        }
+        Ok(acknowledged.len())
+    }
+
+    /// Checks that the groups have every acknowledged write, and returns their number.
+    pub(crate) fn verify_shards(&self, programs: &Path, nodes: &[Node]) -> Result<usize> {
+        let acknowledged = self.acknowledged();
+        for (_, key, _) in acknowledged.iter() {
+            let value = retry(|| shards_client(programs, nodes, "get", &[key]))?;
+            ensure!(value.trim() == key, "the key {key} has the value {value:?}");
         }
         Ok(acknowledged.len())
     }

@@ -7,6 +7,7 @@ use std::{env, fs};
 use anyhow::{Context as _, Result};
 
 use crate::cargo::{Workspace, api_file, output};
+use crate::cluster::SHARDS;
 
 pub(crate) const LATEST: &str = "d5204a4";
 /// The releases that allow a rolling upgrade. 9390a1f has another handshake.
@@ -26,7 +27,12 @@ pub(crate) fn extract(root: &Path, commit: &str) -> Result<Workspace> {
 /// The directory with a release's `synod-kv` and `synod-kv-client`.
 pub(crate) fn programs(root: &Path, commit: &str) -> Result<PathBuf> {
     let files = ["synod-kv", "synod-kv-client"].map(String::from);
-    cached(commit, "programs", files, || extract(root, commit)?.build_kv())
+    cached(commit, "programs", files, || extract(root, commit)?.build("synod-kv"))
+}
+
+/// The directory with the latest release's `synod-shards`. Earlier releases have no groups.
+pub(crate) fn shards(root: &Path) -> Result<PathBuf> {
+    cached(LATEST, SHARDS, [SHARDS.to_owned()], || extract(root, LATEST)?.build(SHARDS))
 }
 
 /// The directory with the latest release's API. Its format depends on the toolchain.

@@ -5,35 +5,72 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::cargo::Workspace;
-use crate::cluster::{Cluster, Node, client, retry};
+use crate::cluster::{Cluster, Node, SHARDS, client, retry};
 use crate::load::{Load, Writer};
 use crate::release;
 
 /// A node takes a snapshot after 64 MiB of commands, which are 256 values of the largest size.
 const BULK_BYTES: usize = 256 << 10;
 const MOST_BULK_WRITES: usize = 2000;
+/// Rounds of writes before the first upgrade. That is enough for the release to create all 16 groups of `synod-shards`, or nearly all.
+const GROUP_ROUNDS: usize = 12;
 
 pub(crate) fn check(root: &Path) -> Result<bool> {
-    let new = Workspace::open(root)?.build_kv()?;
+    let workspace = Workspace::open(root)?;
+    let new = workspace.build("synod-kv")?;
     for commit in release::UPGRADABLE {
         let old = release::programs(root, commit)?;
         for protocol in ["raft", "paxos"] {
-            let folder = tempfile::tempdir()?;
-            match run(Cluster::new(folder.path(), protocol)?, &old, &new) {
-                Ok(writes) => {
-                    println!("{commit}, {protocol}: all three nodes have all {writes} acknowledged writes");
-                }
-                Err(error) => {
-                    println!(
-                        "{commit}, {protocol}: {error:#}\nThe logs and the data are in {}",
-                        folder.keep().display()
-                    );
-                    return Ok(false);
-                }
+            if !passes(commit, protocol, |cluster| run(cluster, &old, &new))? {
+                return Ok(false);
             }
         }
     }
-    Ok(true)
+    let (old, new) = (release::shards(root)?, workspace.build(SHARDS)?);
+    passes(&format!("{} with groups", release::LATEST), "raft", |cluster| run_groups(cluster, &old, &new))
+}
+
+/// Runs one upgrade in a new folder, which is kept if it fails.
+fn passes(name: &str, protocol: &'static str, run: impl FnOnce(Cluster) -> Result<usize>) -> Result<bool> {
+    let folder = tempfile::tempdir()?;
+    let outcome = run(Cluster::new(folder.path(), protocol)?);
+    match &outcome {
+        Ok(writes) => println!("{name}, {protocol}: the cluster has all {writes} acknowledged writes"),
+        Err(error) => {
+            println!(
+                "{name}, {protocol}: {error:#}\nThe logs and the data are in {}",
+                folder.keep().display()
+            );
+        }
+    }
+    Ok(outcome.is_ok())
+}
+
+/// Each group has a replica on each node. While one is down, a group only answers if the node that was changed last takes part in it.
+fn run_groups(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
+    let nodes = cluster.nodes.clone();
+    let [first, second, third] = nodes.as_slice() else { return Err(anyhow!("three nodes are needed")) };
+    nodes.iter().try_for_each(|node| cluster.spawn_shards(node, old))?;
+    let load = Load::new(Vec::from([old, new].map(|programs| Writer::Shards(programs, &nodes))));
+    load.during(|| {
+        (0..GROUP_ROUNDS).try_for_each(|_| load.wait_for_writes())?;
+        for (node, programs) in [(first, new), (second, new), (first, old), (third, new), (first, new)] {
+            println!("{}", describe(node, programs == old));
+            cluster.kill(node)?;
+            load.wait_for_writes()?;
+            load.verify_shards(programs, &nodes)?;
+            cluster.spawn_shards(node, programs)?;
+            load.wait_for_writes()?;
+        }
+        anyhow::Ok(())
+    })?;
+    nodes.iter().try_for_each(|node| cluster.kill(node))?;
+    [first, second].into_iter().try_for_each(|node| cluster.spawn_shards(node, new))?;
+    load.verify_shards(new, &nodes)
+}
+
+fn describe(node: &Node, is_old: bool) -> String {
+    format!("node {} to {}", node.id, if is_old { "the release" } else { "this version" })
 }
 
 fn run(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
@@ -48,11 +85,7 @@ fn run(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
     load.during(|| {
         load.wait_for_writes()?;
         let step = |cluster: &mut Cluster, node: &Node, programs: &Path, catch_up| {
-            let step = format!(
-                "node {} to {}",
-                node.id,
-                if programs == old { "the release" } else { "this version" }
-            );
+            let step = describe(node, programs == old);
             println!("{step}");
             replace(cluster, node, programs, catch_up).and_then(|()| load.wait_for_writes()).context(step)
         };
