@@ -84,7 +84,10 @@ pub(super) fn run(
 pub(super) fn is_excused(options: &Options, error: &str) -> bool {
     let of_a_start =
         ["no space left on the device. A new log needs", "doesn't accept this node: the store is full"];
-    is_removed_by_autopilot(options, error) || of_a_start.iter().any(|it| error.contains(it))
+    let of_a_restored_start = ["cannot recover the group", "the store is full"];
+    is_removed_by_autopilot(options, error)
+        || of_a_start.iter().any(|it| error.contains(it))
+        || of_a_restored_start.iter().all(|it| error.contains(it))
 }
 
 fn watch_readiness(host: Host, recorder: &Recorder) -> JoinHandle<()> {
