@@ -284,7 +284,8 @@ impl Cluster {
             command.envs([("DONT_FAKE_MONOTONIC", "1"), ("FAKETIME_NO_CACHE", "1")]);
             command.env("FAKETIME_TIMESTAMP_FILE", directory.join(CLOCK));
         }
-        let peers = if self.options.engine == Engine::Registers { &self.founders } else { &self.members };
+        let voters = Vec::from_iter(self.members.iter().copied().filter(|it| !self.is_learner(*it)));
+        let peers = if self.options.engine == Engine::Registers { &self.founders } else { &voters };
         let settings = Settings {
             options: self.options.clone(),
             data: host.data(),
