@@ -257,7 +257,9 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
         self.remove_members(host, &[])?;
         self.leaving = None;
-        self.site.remove_host(host)
+        self.site.remove_host(host)?;
+        // A node that had lost its disk may have joined under a new id meanwhile.
+        self.remove_members(host, &[])
     }
 
     /// The node of this host, and its former selves.
