@@ -49,7 +49,7 @@ impl Builtins {
 
     /// The name of a group that waits for its state from a backup.
     pub(crate) fn group_in_restore(&self) -> Option<&str> {
-        self.catalog.groups.values().find(|it| it.last_member == 0).map(|it| it.definition.name.as_str())
+        self.catalog.groups.values().find(|it| it.awaits_restore()).map(|it| it.definition.name.as_str())
     }
 
     fn change_catalog(&mut self, changes: Vec<Change>) {

@@ -69,6 +69,11 @@ impl Record {
         self.replicas.iter().find(|it| it.member == member)
     }
 
+    /// Whether a restore has created the group, and hasn't given it its first replica yet.
+    pub(crate) fn awaits_restore(&self) -> bool {
+        self.last_member == 0
+    }
+
     pub(crate) fn is_moving(&self) -> bool {
         self.replicas.iter().any(|it| matches!(it.state, ReplicaState::Joining | ReplicaState::Leaving))
     }

@@ -25,7 +25,7 @@ use crate::base::error::StartError;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::{GroupSpec, RestoreRequest};
 use crate::net::rpc::Response;
-use crate::services::groups::catalog::{Change, Definition, Key, MemberId, Record};
+use crate::services::groups::catalog::{Change, Definition, Key, Record};
 use crate::services::redundancy::census::Fate;
 use crate::storage::Snapshots;
 
@@ -164,7 +164,7 @@ impl Restorer {
         host.default.change_in(term, changes).await?;
         let created = host.catalog.read(|it| it.by_name(&name).map(|(id, record)| (id, record.clone())));
         let is_ours =
-            |(id, record): &(u64, Record)| *id > survey.census.catalog.last_id && record.last_member == 0;
+            |(id, record): &(u64, Record)| *id > survey.census.catalog.last_id && record.awaits_restore();
         created.filter(is_ours).ok_or_else(|| Response::NotDone("the group has changed meanwhile".to_owned()))
     }
 
@@ -182,7 +182,7 @@ impl Restorer {
 
     async fn finish(&mut self, id: u64) -> Result<(), Response> {
         let deleted = || Response::Refused("it was deleted meanwhile".to_owned());
-        if self.last_member(id).ok_or_else(deleted)? == 0 {
+        if self.is_awaited(id).ok_or_else(deleted)? {
             let factory = Arc::clone(&self.factory);
             self.with_upload(id, move |upload| upload.prepare(&factory)).await?;
             let _placing = self.host.surveyor.placing.lock().await;
@@ -191,7 +191,7 @@ impl Restorer {
                 .change(vec![Change::Add { group: id, host: self.host.id, replaces: None }])
                 .await?;
             // A change of a deleted group does nothing.
-            self.last_member(id).ok_or_else(deleted)?;
+            self.is_awaited(id).ok_or_else(deleted)?;
         }
         self.upload.take_if(|it| it.key.group() == id);
         Ok(())
@@ -223,11 +223,11 @@ impl Restorer {
             prepared => self.abandoned.extend(prepared.map(|it| it.key)),
         }
         for key in std::mem::take(&mut self.abandoned) {
-            match self.last_member(key.group()) {
+            match self.is_awaited(key.group()) {
                 None => self.erase(key, None).await,
-                Some(0) => self.abandoned.push(key),
+                Some(true) => self.abandoned.push(key),
                 // It is the keeper's now.
-                Some(_) => {}
+                Some(false) => {}
             }
         }
     }
@@ -244,9 +244,9 @@ impl Restorer {
         }
     }
 
-    /// Zero until the catalog lists the group's first replica, and `None` once the group is deleted.
-    fn last_member(&self, group: u64) -> Option<MemberId> {
-        self.host.catalog.read(|it| it.groups.get(&group).map(|it| it.last_member))
+    /// Whether the group still waits for its first replica, or `None` if it is deleted.
+    fn is_awaited(&self, group: u64) -> Option<bool> {
+        self.host.catalog.read(|it| it.groups.get(&group).map(Record::awaits_restore))
     }
 
     fn failure(&self, why: impl Display) -> Response {

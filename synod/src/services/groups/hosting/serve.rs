@@ -150,7 +150,7 @@ impl Host {
         let turn = self.redirects.fetch_add(1, Relaxed);
         let found = self.catalog.read(|catalog| {
             let record = match catalog.groups.get(&group) {
-                Some(record) if record.last_member == 0 => {
+                Some(record) if record.awaits_restore() => {
                     let why = "the group is being restored; if that was interrupted, repeat it";
                     return Err(Response::NotDone(why.to_owned()));
                 }
