@@ -87,8 +87,8 @@ pub use {
     synod_node::{Consistency, Handle, ProposeError, ReadError, Service, Status},
     synod_raft as raft,
     synod_service::{
-        self as service, App, CallError, Change, Client, CowMap, Diverged, Fence, Queries, Query, Replica,
-        State, Watch, WatchError,
+        self as service, App, ApplyError, CallError, Change, Client, Context, CowMap, Diverged, Fence,
+        Queries, Query, Replica, State, TimerId, Watch, WatchError,
     },
     synod_tcp::{Listener, Network, Plaintext, Role, Stream, Tcp, parse_address},
 };

@@ -383,6 +383,12 @@ pub trait Machine {
     /// that safety doesn't depend on. An [`Input::Wake`] follows at once.
     fn peer_down(&mut self, _now: Instant, _peer: NodeId) {}
 
+    /// The command that hands the leadership to another member, if there is one. A driver gives it while its service is
+    /// [stalled](crate::store::StoreError::Stalled).
+    fn resignation(&self) -> Option<Self::Command> {
+        None
+    }
+
     /// Handles one input and adds to `effects`. The same state, time and input always produce the same effects.
     ///
     /// # Errors

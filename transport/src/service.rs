@@ -3,6 +3,7 @@
 //! Every node runs its own copy of a service and applies the same commands in the same order, so all copies stay equal. The
 //! driver calls a service on a thread of its own. A slow command delays later ones, but no heartbeat.
 
+use core::time::Duration;
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
@@ -19,7 +20,8 @@ pub trait Service {
     /// Applies committed commands in order, and appends one reply for each. Payloads share buffers, so copy what you keep.
     ///
     /// # Errors
-    /// If the service's own storage fails. The node stops then.
+    /// After [`StoreError::Stalled`], the commands that have a reply count as applied. The node keeps storing its log and voting, answers
+    /// no reads, and calls this again after a pause with the remaining commands, even if none remains. Any other error stops the node.
     fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError>;
 
     /// The last command that survives a restart of the process: zero if the service keeps its state in memory. Later commands
@@ -51,6 +53,40 @@ pub trait Service {
     fn restore_streaming(&mut self, snapshot: &mut dyn Read, _len: u64) -> Result<bool, StoreError> {
         self.restore(snapshot).map(|()| true)
     }
+
+    /// Whether the leader has to put its time into the log, and when. Implement it only to forward it to a service that you wrap.
+    fn timing(&self) -> Option<Timing> {
+        None
+    }
+}
+
+/// What a driver has to know about the timers of a service. Its fields are for Synod's own crates, and may change in any release.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// Turns a stamp into a command.
+    #[doc(hidden)]
+    pub encode: fn(Stamp) -> Bytes,
+    /// The entry with the last stamp that was applied.
+    #[doc(hidden)]
+    pub last: LogIndex,
+    /// How long after that stamp the next timer is due.
+    #[doc(hidden)]
+    pub next: Option<Duration>,
+    /// How many timers were due at that stamp, up to a limit. Each needs a stamp of its own.
+    #[doc(hidden)]
+    pub due: usize,
+}
+
+/// A leader's reading of its clocks: see `Timers.tla`.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Stamp {
+    /// The entry with the latest stamp that the leader knows.
+    pub after: LogIndex,
+    /// At least this much time has passed since that stamp was read.
+    pub since: Duration,
+    /// The wall clock, since 1970.
+    pub wall: Duration,
 }
 
 /// For protocols without a log, which have nothing to apply.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod_lease::holder::Reading;
 use synod_transport::rng::Rng;
@@ -15,6 +15,9 @@ pub(crate) fn wall_time() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX)
 }
+
+/// Where the simulated wall clock starts: 2025-01-01, 00:00 UTC.
+const SIMULATED_START: Duration = Duration::from_secs(1_735_689_600);
 
 /// By default, the system's.
 #[derive(Clone, Debug, Default)]
@@ -51,6 +54,12 @@ impl Environment {
         let Some(simulated) = &self.0 else { return clock::read() };
         let now = Instant::ZERO.plus(simulated.origin.elapsed());
         Reading { raw: now, uptime: now }
+    }
+
+    /// The clock for the time in the log. It returns the time since 1970.
+    pub(crate) fn wall_clock(&self) -> impl Fn() -> Duration + Send + Sync + use<> {
+        let origin = self.0.as_ref().map(|simulated| simulated.origin);
+        move || origin.map_or_else(|| Duration::from_micros(wall_time()), |it| SIMULATED_START + it.elapsed())
     }
 
     /// Runs something that waits for a disk, without blocking the runtime.

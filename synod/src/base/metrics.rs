@@ -8,6 +8,7 @@ pub(crate) const LEADER_CHANGES: &str = "synod_leader_changes_total";
 pub(crate) const TERM: &str = "synod_term";
 pub(crate) const COMMIT_INDEX: &str = "synod_commit_index";
 pub(crate) const APPLIED_INDEX: &str = "synod_applied_index";
+pub(crate) const STALLED: &str = "synod_stalled";
 pub(crate) const FOLLOWER_LAG: &str = "synod_follower_lag_entries";
 pub(crate) const COMMIT_DURATION: &str = "synod_commit_duration_seconds";
 pub(crate) const FSYNC_DURATION: &str = "synod_fsync_duration_seconds";
@@ -41,6 +42,7 @@ const GAUGES: &[(&str, &str)] = &[
     (TERM, "The current term."),
     (COMMIT_INDEX, "The last log index that this node knows to be committed."),
     (APPLIED_INDEX, "The last log index that this node has applied."),
+    (STALLED, "1 if a replica on this node can't apply its next command."),
     (FOLLOWER_LAG, "On the leader: log entries that a peer lacks."),
     (DISK_AVAILABLE, "Available space in the file system of the data directory."),
     (DISK_SIZE, "Size of the file system of the data directory."),

@@ -36,6 +36,9 @@ impl Readiness {
     pub(crate) fn is_serving(&self) -> Result<(), String> {
         let group = self.running()?;
         self.gate.enter().map_err(|_| "the node is stopping")?;
+        if let Some(cause) = group.stall() {
+            return Err(cause);
+        }
         if !*group.is_joined.borrow() {
             return Err("the node is still joining the cluster".to_owned());
         }

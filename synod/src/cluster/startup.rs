@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synod_node::Consistency;
+use synod_node::{Consistency, ReadError, Status};
 use synod_service::Format;
 use synod_service::internal::{Extension, Feed};
 use synod_tcp::Tcp;
@@ -306,17 +306,19 @@ fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> Running
 /// The driver restores the service from the latest snapshot before it runs any read.
 async fn restored(node: &Launched) -> Result<(), StartError> {
     match node.group.handle.read(Consistency::Stale, |_| ()).await {
-        Ok(()) => Ok(()),
+        Ok(()) | Err(ReadError::Stalled(_)) => Ok(()),
         Err(_) => Err(StartError::Failed(stop(node).await)),
     }
 }
 
-/// Retries until there is a success. The error is the reason why the node has stopped.
+/// Retries until there is a success. The error is the reason why the node has stopped. A stall stops it, because nobody could look at it yet.
 async fn until<F: Future<Output = bool>>(node: &Launched, attempt: impl Fn() -> F) -> Result<(), String> {
     let mut retry = Retry::forever();
     while !attempt().await {
-        if node.group.status.borrow().stopped {
-            return Err(stop(node).await);
+        let Status { stopped, stalled, .. } = node.group.handle.status();
+        if stopped || stalled.is_some() {
+            let failure = stop(node).await;
+            return Err(stalled.unwrap_or(failure));
         }
         retry.pause().await;
     }

@@ -44,6 +44,15 @@ pub(crate) fn point_to(peers: &Peers, id: NodeId, address: SocketAddr) {
     }
 }
 
+/// Who takes over from a stalled leader. That member may be stalled too, so the leadership goes round in the order of the ids.
+pub(crate) fn successor(protocol: &impl ReplicatedLog<History>) -> Option<NodeId> {
+    let (now, (_, members)) = (protocol.situation()?, protocol.history().latest());
+    let fit = now.live.slots().filter(|slot| now.caught_up.contains(*slot));
+    let others =
+        fit.filter_map(|slot| members.ids().id(slot)).filter(|id| *id != now.leader && members.votes(*id));
+    others.min_by_key(|id| (*id < now.leader, *id))
+}
+
 /// A protocol, connected to the network's address book.
 pub(super) struct Connected<L> {
     protocol: L,
@@ -160,6 +169,10 @@ impl<L: ReplicatedLog<History>> Machine for Connected<L> {
 
     fn peer_down(&mut self, now: Instant, peer: NodeId) {
         self.protocol.peer_down(now, peer);
+    }
+
+    fn resignation(&self) -> Option<Command<Request>> {
+        successor(&self.protocol).map(|id| Command::Transfer(Some(id)))
     }
 
     fn step(

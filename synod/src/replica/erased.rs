@@ -10,7 +10,7 @@ use bytes::Bytes;
 use synod_service::{App, Diverged, Format, Frozen, Replica, StoreError};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
-use synod_transport::service::Service;
+use synod_transport::service::{Service, Timing};
 
 /// A [`Service`] of any type.
 pub(crate) struct AnyService(Box<dyn Downcast>);
@@ -59,6 +59,10 @@ impl Service for AnyService {
 
     fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
         self.0.restore_streaming(snapshot, len)
+    }
+
+    fn timing(&self) -> Option<Timing> {
+        self.0.timing()
     }
 }
 

@@ -40,6 +40,8 @@ pub(crate) struct Group {
     pub(crate) is_joined: watch::Sender<bool>,
     /// Why a service keeps the node from being ready.
     pub(crate) unready: watch::Sender<Option<String>>,
+    /// Why the replica of another group on this node applies no commands.
+    pub(crate) other_stall: watch::Sender<Option<String>>,
     /// If the cluster was created from a list of peers.
     pub(crate) charter: Option<Charter>,
     pub(crate) space: Space,
@@ -113,6 +115,13 @@ impl Group {
     /// Returns once this node has applied everything that was committed before the call. The error is the response for the caller.
     pub(crate) async fn catch_up(&self) -> Result<(), Response> {
         self.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|error| self.unread(error))
+    }
+
+    /// Why a replica on this node applies no commands: that of this group, or else one of another.
+    pub(crate) fn stall(&self) -> Option<String> {
+        let own =
+            self.status.borrow().stalled.as_ref().map(|cause| format!("the replica is stalled: {cause}"));
+        own.or_else(|| self.other_stall.borrow().clone())
     }
 
     pub(crate) fn node_status(&self) -> NodeStatus {

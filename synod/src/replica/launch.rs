@@ -224,7 +224,7 @@ impl Launch {
             host.record_to(Box::new(trace));
         }
         let (handle, driver) = synod_node::start(host, network, service, options.driver);
-        let driver = driver.with_snapshots(snapshots);
+        let driver = driver.with_snapshots(snapshots).with_wall_clock(self.environment.wall_clock());
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
 
         let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
@@ -241,6 +241,7 @@ impl Launch {
             asks_for_vote: options.asks_for_vote(),
             is_joined: watch::Sender::new(true),
             unready: watch::Sender::new(None),
+            other_stall: watch::Sender::new(None),
             charter,
             space: Space::default(),
             other_writes: Arc::default(),

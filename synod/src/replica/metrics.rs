@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::group::Group;
 use crate::base::metrics::{
     APPLIED_INDEX, COMMIT_INDEX, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, SNAPSHOT_BYTES,
-    SNAPSHOTS, TERM, describe,
+    SNAPSHOTS, STALLED, TERM, describe,
 };
 use crate::storage::record::Place;
 
@@ -70,6 +70,7 @@ impl Gauges {
         for (name, value) in [
             (HAS_LEADER, f64::from(status.leader.is_some() && !status.stopped)),
             (IS_LEADER, f64::from(is_leader)),
+            (STALLED, f64::from(group.stall().is_some())),
             (TERM, status.term.get() as f64),
             (COMMIT_INDEX, status.commit_index.get() as f64),
             (APPLIED_INDEX, status.applied_index.get() as f64),
@@ -102,7 +103,7 @@ impl Drop for Gauges {
         for name in [HAS_LEADER, IS_LEADER] {
             gauge!(name, self.labels.clone()).set(0);
         }
-        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX] {
+        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX, STALLED] {
             gauge!(name, self.labels.clone()).set(f64::NAN);
         }
     }

@@ -28,7 +28,9 @@ pub(crate) trait Serve: Sync {
         match self.handle().propose(request).await {
             Ok(reply) => Response::Done(reply),
             Err(ProposeError::NotLeader { leader }) => self.redirect(leader),
-            Err(error @ (ProposeError::Busy | ProposeError::Stopped)) => Response::NotDone(error.to_string()),
+            Err(error @ (ProposeError::Busy | ProposeError::Stopped | ProposeError::Stalled(_))) => {
+                Response::NotDone(error.to_string())
+            }
             Err(error @ ProposeError::TooLarge { .. }) => Response::Refused(error.to_string()),
             Err(error) => Response::InDoubt(error.to_string()),
         }
@@ -50,6 +52,10 @@ pub(crate) trait Serve: Sync {
     fn unread(&self, error: ReadError) -> Response {
         match error {
             ReadError::NotLeader { leader } => self.redirect(leader),
+            error @ ReadError::Stalled(_) => match self.redirect(self.handle().status().leader) {
+                Response::NotDone(_) => Response::NotDone(error.to_string()),
+                redirect => redirect,
+            },
             error @ ReadError::Service(_) => Response::Refused(error.to_string()),
             error => Response::NotDone(error.to_string()),
         }
@@ -58,7 +64,12 @@ pub(crate) trait Serve: Sync {
     /// Waits for the changes after an entry. An empty batch needs `confirmed`, unless a task tells the feed when it is cut off.
     async fn watch(&self, feed: &Feed, after: u64, confirmed: Option<Consistency>) -> Response {
         let waited = tokio::time::timeout(LONG_POLL, feed.wait(after)).await;
-        if let Some(consistency) = confirmed.filter(|_| waited.is_err()) {
+        // A stalled replica fails even a stale read.
+        if let Some(consistency) = waited
+            .is_err()
+            .then(|| confirmed.or_else(|| self.handle().status().stalled.map(|_| Consistency::Stale)))
+            .flatten()
+        {
             if let Err(error) = self.handle().read(consistency, |_| ()).await {
                 return Response::NotDone(error.to_string());
             }

@@ -18,6 +18,8 @@
 //! because a timeout may cause a write. Besides, a leader with a stalled disk should lose its leadership, not defend it with
 //! heartbeats.
 
+mod applying;
+
 use core::future::poll_fn;
 use core::task::{Context, Poll};
 use core::time::Duration;
@@ -29,16 +31,18 @@ use synod_transport::log::Entry;
 use synod_transport::machine::{Event, Machine, Role};
 use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
 use synod_transport::service::Service;
-use synod_transport::store::{LogStore, SnapshotMeta, SnapshotStore};
+use synod_transport::store::{LogStore, SnapshotStore};
 use synod_transport::time::Instant;
 
 use crate::background::Background;
 use crate::control::{Commands, Control};
-use crate::error::{NodeError, ReadError};
+use crate::error::{NodeError, ProposeError, ReadError};
 use crate::handle::Requests;
 use crate::intake::Intake;
 use crate::options::Options;
 use crate::request::Read;
+use crate::stall::Stall;
+use crate::stamps::Stamps;
 use crate::status::Counters;
 use crate::timer::Timer;
 use crate::transfers::{Transfers, check_end, check_log, last_applied};
@@ -80,6 +84,8 @@ pub struct Driver<M: Machine, S, N, V> {
     committed: Vec<Entry>,
     /// The last applied entry.
     applied: Position,
+    stall: Option<Box<Stall>>,
+    stamps: Stamps,
     role: (Role, Term, Option<NodeId>),
     counters: Counters,
 }
@@ -137,6 +143,8 @@ where
             snapshots: Transfers::new(None),
             committed: Vec::new(),
             applied,
+            stall: None,
+            stamps: Stamps::default(),
             role: (status.role, status.term, status.leader),
             counters: Counters::default(),
         }
@@ -177,6 +185,14 @@ where
         self
     }
 
+    /// Replaces the system's wall clock in the stamps of a service that uses time, for a simulation. It returns the time since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_wall_clock(mut self, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        self.stamps.wall_clock = Some(Box::new(clock));
+        self
+    }
+
     /// Runs the node until it is stopped, its last handle is dropped, or it fails. Every caller has an answer by then. Needs
     /// a tokio runtime with its timer enabled.
     ///
@@ -213,6 +229,7 @@ where
     async fn run_rounds(&mut self) -> Result<(), NodeError> {
         self.check_start()?;
         let mut timer = Timer::new();
+        self.stamps.observe(self.service.here().and_then(|turn| turn.service.timing()), || timer.now());
         self.host.wake(timer.now())?;
         self.handle_events();
         self.send_frames()?;
@@ -250,9 +267,10 @@ where
         let mut busy = self.take_receipts(now, cx)?;
         busy |= self.take_frames(timer, cx)?;
         busy |= self.take_peer_down(now, cx)?;
-        busy |= self.take_proposals(now, cx)?;
+        busy |= self.take_proposals(now, timer, cx)?;
         busy |= self.take_reads(timer, cx)?;
         busy |= self.take_commands(now, cx)?;
+        busy |= self.act_for_service(now, timer)?;
         busy |= self.check_timer(now, cx, timer)?;
         busy |= self.pass_snapshots(now, cx)?;
         self.handle_events();
@@ -262,8 +280,8 @@ where
             self.handle_events();
             self.send_frames()?;
         }
-        busy |= self.end_turn(now, cx)?;
-        let next_turn = self.prepare_turn()?;
+        busy |= self.end_turn(now, timer, cx)?;
+        let next_turn = self.prepare_turn(now)?;
         if !busy && !next_turn {
             return if self.intake.must_gather() { Poll::Ready(Ok(Round::Continue)) } else { Poll::Pending };
         }
@@ -272,7 +290,7 @@ where
         let ends_now = next_turn && !has_reads && self.service.runs_inline();
         if ends_now {
             self.service.start();
-            self.end_turn(now, cx)?;
+            self.end_turn(now, timer, cx)?;
         }
         self.counters.rounds += 1;
         self.shrink_at = now.plus(SHRINK_AFTER);
@@ -350,7 +368,12 @@ where
         self.host.peer_down(now, peer).map(|()| true)
     }
 
-    fn take_proposals(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, HostError> {
+    fn take_proposals(
+        &mut self,
+        now: Instant,
+        timer: &Timer,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, HostError> {
         if !self.host.has_room() {
             return Ok(false);
         }
@@ -359,15 +382,30 @@ where
         if self.payloads.is_empty() {
             return Ok(false);
         }
-        let tag = self.next_tag();
+        if let Some(stall) = self.stall.as_ref().filter(|_| self.leads()) {
+            self.proposals.fail_offered(&ProposeError::Stalled(stall.unapplied.cause.clone()));
+            self.payloads.clear();
+            return Ok(true);
+        }
         self.counters.proposal_steps += 1;
         self.counters.proposals += self.payloads.len() as u64;
+        self.propose(now, timer).map(|()| true)
+    }
+
+    /// Offers the payloads to the machine, behind a stamp if the service uses time.
+    fn propose(&mut self, now: Instant, timer: &Timer) -> Result<(), HostError> {
+        let tag = self.next_tag();
         self.proposals.start_step(tag);
+        if self.stamps.is_active() {
+            // The stamp must not build on one from an earlier term.
+            self.handle_events();
+            self.stamps.prepend(tag, timer.now(), &mut self.payloads);
+        }
         self.host.propose(now, tag, &mut self.payloads)?;
         self.payloads.clear();
         self.handle_events();
         self.proposals.end_step();
-        Ok(true)
+        Ok(())
     }
 
     /// Like [`Self::take_frames`], this reads the clock after taking the reads.
@@ -428,7 +466,7 @@ where
             self.shrink_to_fit();
         }
         // If the timer has fired since we read the clock, the task runs again and handles it.
-        if timer.poll(cx, now, due.min(self.shrink_at)).is_ready() {
+        if timer.poll(cx, now, due.min(self.shrink_at).min(self.service_wakes_at())).is_ready() {
             cx.waker().wake_by_ref();
         }
         Ok(false)
@@ -474,7 +512,10 @@ where
         self.host.take_events(&mut self.events);
         for event in self.events.drain(..) {
             match event {
-                Event::Accepted { tag, term, first, count } => self.proposals.accept(tag, term, first, count),
+                Event::Accepted { tag, term, first, count } => {
+                    let stamps = self.stamps.accept(tag, first, count);
+                    self.proposals.accept(tag, term, first.plus(stamps.into()), count - stamps);
+                }
                 Event::Refused { tag, reason } => {
                     self.proposals.refuse(tag, reason);
                     self.reads.refuse(tag, reason);
@@ -484,58 +525,12 @@ where
                 Event::News { answers, news } => self.commands.report(answers, news),
                 Event::Role { role, term, leader } => {
                     self.role = (role, term, leader);
+                    self.stamps.role_changed();
                     self.proposals.keep_only((role == Role::Leader).then_some(term));
                     self.reads.leader_changed(self.host.apply_through());
                 }
             }
         }
-    }
-
-    /// Gets the service back once it has done its work.
-    fn end_turn(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, NodeError> {
-        let Poll::Ready(ended) = self.service.poll(cx) else { return Ok(false) };
-        ended?;
-        let Some(turn) = self.service.here() else { return Ok(true) };
-        if let Some(store) = turn.restore_from.take() {
-            self.snapshots.return_store(store, turn.newest.take());
-            self.committed.retain(|entry| entry.position.index > turn.applied.index);
-            check_log(&self.host, turn.applied.index)?;
-        } else {
-            self.counters.applied += turn.applied.index.since(self.applied.index);
-        }
-        let (commands, bytes) =
-            (turn.commands.len(), turn.commands.iter().map(|it| it.payload.len()).sum::<usize>());
-        self.applied = turn.applied;
-        for (command, reply) in turn.commands.drain(..).zip(turn.replies.drain(..)) {
-            self.proposals.applied(command.position, Some(reply));
-        }
-        self.proposals.applied(turn.applied, None);
-        self.reads.answered();
-        if let Some(frozen) = turn.frozen.take() {
-            let configuration = self.host.machine().configuration_at(turn.applied.index);
-            let snapshot = SnapshotMeta { at: turn.applied, configuration, ..SnapshotMeta::default() };
-            self.snapshots.save(snapshot, frozen);
-        }
-        self.snapshots.grow(commands as u64, bytes as u64, now, &self.options);
-        Ok(true)
-    }
-
-    /// Gives the service its next work, unless it is still busy. Returns whether there is any.
-    fn prepare_turn(&mut self) -> Result<bool, HostError> {
-        let Some(turn) = self.service.here() else { return Ok(false) };
-        if self.snapshots.behind {
-            turn.restore_from = self.snapshots.lend_store();
-            return Ok(turn.restore_from.is_some());
-        }
-        turn.freeze = core::mem::take(&mut self.snapshots.freeze);
-        self.reads.take_due(self.applied.index, &mut turn.reads);
-        // After a restored snapshot, the host continues where it did before until the machine has heard of the snapshot.
-        if self.committed.is_empty() && self.snapshots.is_reported() {
-            self.host.take_committed(self.options.max_batch_bytes, &mut self.committed)?;
-        }
-        let take = self.committed.len().min(self.options.max_batch);
-        turn.take_entries(&mut self.committed, take);
-        Ok(take > 0 || !turn.reads.is_empty() || turn.freeze)
     }
 
     fn publish_status(&self, failed: Option<&NodeError>) {
@@ -550,6 +545,7 @@ where
             status.proposals_in_flight = self.proposals.in_flight();
             status.reads_in_flight = self.reads.in_flight();
             status.counters = self.counters;
+            status.stalled = self.stall.as_ref().map(|stall| stall.unapplied.cause.clone());
             if let Some(error) = failed {
                 status.failed = Some(error.to_string());
             }
@@ -562,7 +558,7 @@ where
         self.handle_events();
         self.proposals.end_step();
         self.proposals.keep_only(None);
-        self.reads.stop();
+        self.reads.fail_all(&ReadError::Stopped);
         self.commands.stop();
         self.requests.proposals.answer(&mut self.proposals.answers);
         self.requests.reject_remaining().await;

@@ -35,6 +35,9 @@ pub enum ProposeError {
     /// The node has stopped. Nothing happened.
     #[error("the node has stopped")]
     Stopped,
+    /// This leader can't apply commands at the moment, for this reason. Nothing happened.
+    #[error("this replica is stalled: {0}")]
+    Stalled(String),
 }
 
 impl From<Refusal> for ProposeError {
@@ -72,6 +75,9 @@ pub enum ReadError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// This node can't apply commands at the moment, for this reason. Ask another node.
+    #[error("this replica is stalled: {0}")]
+    Stalled(String),
 }
 
 impl From<Refusal> for ReadError {

@@ -18,6 +18,8 @@ mod pipelining;
 mod queue;
 mod request;
 pub mod saving;
+mod stall;
+mod stamps;
 mod status;
 mod store_work;
 mod sync;

@@ -27,6 +27,8 @@ pub struct Status {
     pub stopped: bool,
     /// Why it stopped, unless it was asked to.
     pub failed: Option<String>,
+    /// Why the service can't apply the next command. The node keeps storing its log and voting meanwhile, and retries.
+    pub stalled: Option<String>,
     /// Counters since the start.
     pub counters: Counters,
 }
@@ -45,6 +47,7 @@ impl Status {
             reads_in_flight: 0,
             stopped: false,
             failed: None,
+            stalled: None,
             counters: Counters::default(),
         }
     }

@@ -12,6 +12,7 @@ use crate::background::{Work, panic_text};
 use crate::error::NodeError;
 use crate::request::ReadFn;
 use crate::saving::restore;
+use crate::stall::Unapplied;
 use crate::store_work::Store;
 
 /// The service and its next work.
@@ -24,6 +25,12 @@ pub(crate) struct Turn<V> {
     pub(crate) replies: Vec<Bytes>,
     /// The last applied entry, once the commands are applied.
     pub(crate) applied: Position,
+    /// The same before the commands.
+    before: Position,
+    /// Whether the service has stalled earlier, and must be called even without commands.
+    pub(crate) is_retry: bool,
+    /// Set if the service stalls in this turn.
+    pub(crate) unapplied: Option<Box<Unapplied>>,
     /// Whether to freeze the state after that.
     pub(crate) freeze: bool,
     pub(crate) frozen: Option<Result<Frozen, StoreError>>,
@@ -40,6 +47,9 @@ impl<V> Turn<V> {
             commands: Vec::new(),
             replies: Vec::new(),
             applied,
+            before: applied,
+            is_retry: false,
+            unapplied: None,
             freeze: false,
             frozen: None,
             restore_from: None,
@@ -60,23 +70,48 @@ impl<V> Turn<V> {
         } else {
             self.commands.extend(committed.drain(..count));
         }
+        self.before = self.applied;
         self.applied = self.commands.last().map_or(self.applied, |entry| entry.position);
         self.commands.retain(|entry| entry.kind == EntryKind::Command);
+    }
+
+    /// Takes what a stalled turn has left, except for what a snapshot has covered since.
+    pub(crate) fn take_unapplied(&mut self, unapplied: &mut Unapplied) {
+        self.commands
+            .extend(unapplied.commands.drain(..).filter(|it| it.position.index > self.applied.index));
+        (self.before, self.is_retry) = (self.applied, true);
+        if unapplied.through.index > self.applied.index {
+            self.applied = unapplied.through;
+        }
+    }
+
+    /// Sets the commands without a reply aside.
+    fn stall(&mut self, cause: String) {
+        let commands = self.commands.split_off(self.replies.len().min(self.commands.len()));
+        self.unapplied = Some(Box::new(Unapplied { cause, commands, through: self.applied }));
+        self.applied = self.commands.last().map_or(self.before, |entry| entry.position);
     }
 }
 
 impl<V: Service> Turn<V> {
     /// Applies the commands. If the service panics, the error names them.
     fn apply(&mut self) -> Result<(), NodeError> {
-        let Some((first, last)) = self.commands.first().zip(self.commands.last()) else { return Ok(()) };
+        if !core::mem::take(&mut self.is_retry) && self.commands.is_empty() {
+            return Ok(());
+        }
         let applied =
             catch_unwind(AssertUnwindSafe(|| self.service.apply(&self.commands, &mut self.replies)));
         let panic = match applied {
+            Ok(Err(StoreError::Stalled(cause))) => {
+                self.stall(cause);
+                return Ok(());
+            }
             Ok(result) => return result.map_err(NodeError::Service),
             Err(panic) => panic,
         };
         let text = panic_text(&*panic);
-        let (first, last) = (first.position.index.get(), last.position.index.get());
+        let index = |entry: Option<&Entry>| entry.map_or(self.applied, |it| it.position).index.get();
+        let (first, last) = (index(self.commands.first()), index(self.commands.last()));
         let entries =
             if first == last { format!("entry {first}") } else { format!("entries {first} to {last}") };
         Err(NodeError::Panicked(format!("while applying {entries}: {text}")))
@@ -104,13 +139,15 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
         for read in self.reads.drain(..) {
             read(Ok(&self.service));
         }
-        let commands = self.commands.len();
         self.apply()?;
-        let replies = self.replies.len();
+        let (commands, replies) = (self.commands.len(), self.replies.len());
         if replies != commands {
             return Err(NodeError::Replies { commands, replies });
         }
-        self.frozen = core::mem::take(&mut self.freeze).then(|| self.service.snapshot());
+        self.frozen = core::mem::take(&mut self.freeze).then(|| match &self.unapplied {
+            Some(unapplied) => Err(StoreError::Stalled(unapplied.cause.clone())),
+            None => self.service.snapshot(),
+        });
         Ok(())
     }
 }

@@ -50,7 +50,11 @@ impl Proposals {
 
     /// Ends the step. If the machine has neither accepted nor refused a proposal, its outcome is unknown.
     pub(crate) fn end_step(&mut self) {
-        self.answers.extend(self.offered.drain(..).map(|ticket| (ticket, Err(ProposeError::Unknown))));
+        self.fail_offered(&ProposeError::Unknown);
+    }
+
+    pub(crate) fn fail_offered(&mut self, error: &ProposeError) {
+        self.answers.extend(self.offered.drain(..).map(|ticket| (ticket, Err(error.clone()))));
     }
 
     /// The machine has accepted this many proposals and given them places from `first` on.
@@ -76,7 +80,7 @@ impl Proposals {
     /// The machine has refused the proposals, or has given up on them after accepting them.
     pub(crate) fn refuse(&mut self, tag: Tag, reason: Refusal) {
         if tag == self.tag {
-            self.answers.extend(self.offered.drain(..).map(|ticket| (ticket, Err(reason.into()))));
+            self.fail_offered(&reason.into());
         }
         self.answer_unknown(|accepted| accepted.tag == tag);
     }
@@ -218,11 +222,11 @@ impl<V> Reads<V> {
         self.count -= core::mem::take(&mut self.running);
     }
 
-    /// The node has stopped.
-    pub(crate) fn stop(&mut self) {
+    /// Fails all reads that the service doesn't have yet.
+    pub(crate) fn fail_all(&mut self, error: &ReadError) {
         self.new.append(&mut self.stale);
         self.group(Tag::ZERO, Instant::ZERO);
-        self.fail(|_| true, &ReadError::Stopped);
+        self.fail(|_| true, error);
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {

@@ -1,8 +1,12 @@
 //! What the author of a service writes.
 
+use core::time::Duration;
+use std::time::SystemTime;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::context::{ApplyError, Context, TimerChange, TimerId};
 use crate::query::Queries;
 use crate::state::State;
 
@@ -33,8 +37,8 @@ pub trait App: State {
     /// What clients can ask for.
     ///
     /// Any serde type works, up to [`MAX_DEPTH`](crate::MAX_DEPTH) levels deep. Commands stay in the log for a while and are read by newer
-    /// versions of your program. So add variants at the end, and use them only once all nodes run the new version: a node that can't read
-    /// a command stops. `docs/upgrades.md` lists the other changes that are safe.
+    /// versions of your program. So add variants at the end, and use them only once all nodes run the new version: a replica that can't read
+    /// a command applies nothing more until it is upgraded. `docs/upgrades.md` lists the other changes that are safe.
     type Command: Serialize + DeserializeOwned;
     /// The result of a command. Clients may run another version too, so the same rules apply.
     type Reply: Serialize + DeserializeOwned;
@@ -45,10 +49,61 @@ pub trait App: State {
     /// An older program reads a newer state if it knows all its fields. So when the meaning of a field changes, change its name too.
     const VERSION: u32 = 0;
 
+    /// Whether [`execute`](Self::execute) reads the time or sets timers. The leader then adds an entry with its time to each batch of commands.
+    const USES_TIME: bool = false;
+
     /// Executes a command. `index` grows from command to command and is never used twice, so it can serve as an id or a version.
     ///
+    /// Implement either this or [`execute`](Self::execute); a program with neither doesn't build.
+    ///
     /// A panic stops the node with an error that names the entry: see [`Replica::skip`](crate::Replica::skip).
-    fn apply(&mut self, command: Self::Command, index: u64) -> Self::Reply;
+    fn apply(&mut self, _command: Self::Command, _index: u64) -> Self::Reply {
+        const { panic!("implement `App::apply` or `App::execute`") }
+    }
+
+    /// Like [`apply`](Self::apply), for a command that can fail, reads the time or sets timers.
+    ///
+    /// ```
+    /// # use std::collections::BTreeMap;
+    /// # use std::time::Duration;
+    /// # use serde::{Deserialize, Serialize};
+    /// # use synod_service::{App, ApplyError, Context};
+    /// #[derive(Clone, Default, Serialize, Deserialize)]
+    /// struct Holds(BTreeMap<u32, String>);
+    ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Command {
+    ///     Hold(u32, String),
+    ///     Expire(u32),
+    /// }
+    ///
+    /// impl App for Holds {
+    ///     type Command = Command;
+    ///     type Reply = ();
+    ///     const USES_TIME: bool = true;
+    ///
+    ///     fn execute(&mut self, command: Command, cx: &mut Context<Self>) -> Result<(), ApplyError> {
+    ///         match command {
+    ///             Command::Hold(seat, _) if self.0.contains_key(&seat) => return Err(ApplyError::refused("taken")),
+    ///             Command::Hold(seat, name) => {
+    ///                 cx.schedule(Duration::from_secs(600), &Command::Expire(seat));
+    ///                 self.0.insert(seat, name)
+    ///             }
+    ///             Command::Expire(seat) => self.0.remove(&seat),
+    ///         };
+    ///         Ok(())
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`ApplyError`].
+    fn execute(&mut self, command: Self::Command, cx: &mut Context<Self>) -> Result<Self::Reply, ApplyError>
+    where
+        Self: Sized,
+    {
+        Ok(self.apply(command, cx.index()))
+    }
 
     /// Reads the state from a snapshot of another version, with [`from_snapshot`](crate::from_snapshot):
     ///
@@ -91,6 +146,30 @@ pub trait App: State {
     /// Answers a question without changing anything, which is cheaper than a command. `None` if this command isn't a question.
     fn query(&self, _question: Self::Command) -> Option<Self::Reply> {
         None
+    }
+}
+
+impl<A: App> Context<A> {
+    const HAS_TIME: () = assert!(A::USES_TIME, "set `const USES_TIME: bool = true` in the `App`");
+
+    /// The leader's wall clock when it accepted this command, or the time of an earlier command if that is later. So it never goes back.
+    pub fn now(&self) -> SystemTime {
+        let () = Self::HAS_TIME;
+        self.wall_time()
+    }
+
+    /// Executes a command exactly once on all replicas, at least `delay` from now. Its reply goes only to watches.
+    ///
+    /// Monotonic clocks measure the delay, so no wall clock can shorten it. A timer is late while its group has no leader. A command that
+    /// can't be encoded stops the node, as a panic does.
+    pub fn schedule(&mut self, delay: Duration, command: &A::Command) -> TimerId {
+        let () = Self::HAS_TIME;
+        self.add_timer(delay, self.moment.format.encode_command(command))
+    }
+
+    /// Makes sure that a timer doesn't fire from now on. Nothing happens if it has fired or was cancelled.
+    pub fn cancel(&mut self, timer: TimerId) {
+        self.changes.push(TimerChange::Cancel(timer));
     }
 }
 

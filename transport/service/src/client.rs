@@ -263,6 +263,7 @@ fn reply_in<T: Serialize + DeserializeOwned>(
 ) -> Result<T, CallError> {
     read_outcome(format, outcome).map_err(|error| match error {
         NoReply::Fenced => CallError::Fenced,
+        NoReply::Refused(why) => CallError::Refused(why),
         NoReply::Failed(why) => failed(why),
         NoReply::Unreadable(error) => CallError::unreadable(&format.advise(&error)),
     })

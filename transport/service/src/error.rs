@@ -9,7 +9,7 @@ pub enum CallError {
     /// No node could execute the command in time. Nothing happened.
     #[error("the service is not available: {0}")]
     Unavailable(String),
-    /// The service can't execute this command, for example because it is too long. Nothing happened.
+    /// The service can't execute this command, for example because it is too long or the application has refused it. Nothing happened.
     #[error("{0}")]
     Refused(String),
     /// The command was executed, but this version can't read the reply. The cause is logged.

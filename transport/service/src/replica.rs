@@ -1,30 +1,31 @@
 //! One node's copy of an [`App`], with the sessions of its clients.
 
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::io::{self, Read};
 
 use bytes::{Bytes, BytesMut};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
-use synod_transport::service::{Frozen, Service};
+use synod_transport::service::{Frozen, Service, Timing};
 use synod_transport::store::StoreError;
 
 use crate::app::App;
 use crate::codec::{Format, Limits, VERSION, decode_own, encode_own, with_large_stack};
-use crate::digest::{Digests, Diverged, Fingerprint};
+use crate::digest::{Digest, Digests, Diverged, Fingerprint};
+use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted, SECTION_NOTE};
 use crate::feed::Feed;
 use crate::panics::catch;
 use crate::query::Queries;
-use crate::reply::{Reply, failure, fenced, outcome, outcome_in, read_outcome};
+use crate::reply::{Reply, failure, fenced, outcome, read_outcome};
 use crate::request::{Call, Request};
 use crate::sessions::Sessions;
 use crate::snapshot_head;
 use crate::state::Note;
+use crate::timers::Timers;
 use crate::watch::Watch;
 
-/// The key of the note with the format version. The others are sessions, whose keys are log indexes, or belong to the extension.
+/// The key of the note with the format version. The others are sessions, whose keys are log indexes, or belong to the timers or the extension.
 /// It fits a signed column.
 const FORMAT_NOTE: u64 = u64::MAX >> 1;
 
@@ -35,7 +36,7 @@ const REPLY_BYTES: usize = 32;
 /// One node's copy of an [`App`]. It makes sure that each command of a [`Client`](crate::Client) takes effect exactly once.
 #[derive(Debug)]
 pub struct Replica<A> {
-    app: A,
+    executor: Executor<A>,
     queries: Queries<A>,
     sessions: Sessions,
     extension: Hosted,
@@ -43,11 +44,10 @@ pub struct Replica<A> {
     last: u64,
     /// The last command that survives a restart. `None` if the state is in memory.
     stored: Option<u64>,
-    feed: Feed,
+    /// The notes that the next commit has to store.
+    unsaved: Vec<Note>,
     digests: Digests,
     format: Format,
-    /// The entries whose commands are not executed.
-    skipped: BTreeSet<u64>,
 }
 
 impl<A: App> Replica<A> {
@@ -57,23 +57,23 @@ impl<A: App> Replica<A> {
     /// If the application has a database and that fails, or if two of its queries have the same name.
     pub fn new(app: A) -> Result<Self, StoreError> {
         let (stored, notes) = app.stored()?.unzip();
-        let (mut sessions, extension, format) = read_notes(notes.unwrap_or_default())?;
-        let (feed, last) = (Feed::default(), stored.unwrap_or(0));
+        let Notes { mut sessions, timers, extension, format } = read_notes(notes.unwrap_or_default())?;
+        let (mut executor, last) = (Executor::new(app, timers, stored.is_some()), stored.unwrap_or(0));
         if stored.is_some() {
             sessions.take_changes()?;
-            feed.restart(last);
+            executor.timers.take_changes()?;
+            executor.feed.restart(last);
         }
         Ok(Self {
-            app,
+            executor,
             queries: Queries::collect(A::queries)?,
             sessions,
             extension: Hosted::from_notes(extension),
             last,
             stored,
-            feed,
+            unsaved: Vec::new(),
             digests: Digests::default(),
             format,
-            skipped: BTreeSet::new(),
         })
     }
 
@@ -81,7 +81,7 @@ impl<A: App> Replica<A> {
     /// [`CallError::NoReply`](crate::CallError::NoReply). All members must skip the same entries, or their states will differ.
     #[must_use]
     pub fn skip(mut self, index: u64) -> Self {
-        self.skipped.insert(index);
+        self.executor.skipped.insert(index);
         self
     }
 
@@ -112,7 +112,7 @@ impl<A: App> Replica<A> {
     /// Where watches get their changes.
     #[doc(hidden)]
     pub fn feed(&self) -> Feed {
-        self.feed.clone()
+        self.executor.feed.clone()
     }
 
     /// How commands, replies and snapshots are encoded.
@@ -128,7 +128,7 @@ impl<A: App> Replica<A> {
 
     /// The application.
     pub fn app(&self) -> &A {
-        &self.app
+        &self.executor.app
     }
 
     /// The index of the last command that was applied.
@@ -144,7 +144,7 @@ impl<A: App> Replica<A> {
 
     /// Follows the commands after this entry.
     pub fn watch(&self, after: u64) -> Watch<A> {
-        Watch::new(self.feed.clone(), after)
+        Watch::new(self.executor.feed.clone(), after)
     }
 
     /// A request that makes all nodes compute a checksum of their state, and compare the last one. Propose it on the leader from time to
@@ -161,9 +161,9 @@ impl<A: App> Replica<A> {
     /// A checksum of the state and the last reply, for simulations. It doesn't depend on the order of hash maps.
     #[doc(hidden)]
     pub fn checksum(&self) -> Result<u64, StoreError> {
-        let reply = self.feed.reply_at(self.last);
+        let reply = self.executor.feed.reply_at(self.last);
         let reply: Option<A::Reply> = reply.and_then(|(format, reply)| read_outcome(format, &reply).ok());
-        let state = self.app.freeze_fingerprint()?()?;
+        let state = self.executor.app.freeze_fingerprint()?()?;
         Ok(u64::from(state.checksum) << 32 | u64::from(Fingerprint::of(&reply)?.checksum))
     }
 
@@ -194,7 +194,7 @@ impl<A: App> Replica<A> {
     }
 
     /// Whether a client may send this request, and this version can read it. Check this before you propose it, because a replica that can't
-    /// read an entry stops.
+    /// read an entry stalls.
     pub fn accepts(request: &Bytes) -> bool {
         Self::validate(request).is_ok()
     }
@@ -211,9 +211,11 @@ impl<A: App> Replica<A> {
                 let decoded = format.decode::<A::Command>(command, Limits::MESSAGE);
                 decoded.map(drop).map_err(|error| unknown(error.to_string()))
             }
-            Request::Check(_) | Request::Plain(..) | Request::Switch(_) | Request::Extension(_) => {
-                Err("only a node may propose this request".to_owned())
-            }
+            Request::Check(_)
+            | Request::Plain(..)
+            | Request::Switch(_)
+            | Request::Extension(_)
+            | Request::Stamp(_) => Err("only a node may propose this request".to_owned()),
         }
     }
 
@@ -247,70 +249,84 @@ impl<A: App> Replica<A> {
                 Ok(Reply::Expired)
             }
             Request::Call(Call { client, slot, number, fence, format, command }) => {
-                // Also if it is a retry, so that all nodes stop at the same entry.
-                let command = self.read_command(index, format, command)?;
+                // Also if it is a retry, so that all nodes stall at the same entry.
+                let command = self.executor.read(index, format, command)?;
                 let is_admitted =
                     fence.map_or(Ok(true), |fence| self.extension.get().map(|it| it.admits(fence)))?;
-                let mut result = Ok(());
-                let reply = self.sessions.once(index, (client, slot, number), outcome, |outcome| {
+                self.sessions.once(index, (client, slot, number), outcome, |outcome| {
                     if is_admitted {
-                        result = run(&mut self.app, &self.feed, command, format, outcome);
-                    } else {
-                        *outcome = fenced();
+                        return self.executor.run(command, (format, self.format), outcome);
                     }
-                });
-                result.map(|()| reply)
+                    *outcome = fenced();
+                    Ok(())
+                })
             }
             Request::Plain(format, command) => {
-                let command = self.read_command(index, format, command)?;
-                run(&mut self.app, &self.feed, command, self.format, outcome)?;
+                let command = self.executor.read(index, format, command)?;
+                self.executor.run(command, (self.format, self.format), outcome)?;
                 Ok(Reply::Done(outcome))
+            }
+            Request::Stamp(stamp) => {
+                if let Some((id, timer)) = self.executor.timers.advance(index, stamp) {
+                    let command = self.executor.read(index, timer.format, &timer.command)?;
+                    self.executor.run(command, (self.format, self.format), outcome)?;
+                    self.executor.timers.remove(id);
+                }
+                Ok(Reply::Checked)
             }
             Request::Extension(command) => {
                 *outcome = self.extension.apply(command, index, self.stored.is_some())?;
                 Ok(Reply::Done(outcome))
             }
-            Request::Check(leader) => {
-                self.digests.compare(&leader);
-                // Only what is committed is in a snapshot of a database.
-                self.commit_changes()?;
-                if !self.digests.is_busy() {
-                    self.digests.compute(index, A::VERSION, self.app.freeze_fingerprint()?);
-                }
-                Ok(Reply::Checked)
-            }
+            Request::Check(leader) => self.compare(index, &leader).map(|()| Reply::Checked),
             Request::Switch(version) => {
                 self.format = Format::with_version(version).map_err(|error| unreadable(index, &error))?;
                 if self.stored.is_some() {
-                    let notes = [self.take_changes()?, format_note(self.format)].concat();
+                    self.unsaved.extend(format_note(self.format));
                     self.last = index;
-                    self.commit(&notes)?;
+                    self.commit_changes()?;
                 }
                 Ok(Reply::Checked)
             }
         }
     }
 
-    fn read_command<'a>(
-        &self,
-        index: u64,
-        format: Format,
-        bytes: &'a [u8],
-    ) -> Result<Command<'a, A>, StoreError> {
-        let decode = || format.decode_accepted(bytes).map_err(|error| unreadable(index, &error));
-        let decoded = (!self.skipped.contains(&index)).then(decode).transpose()?;
-        Ok(Command { index, format, bytes, decoded })
+    /// Compares the leader's last checksum, and begins the next one.
+    fn compare(&mut self, index: u64, leader: &Digest) -> Result<(), StoreError> {
+        self.digests.compare(leader);
+        // Only what is committed is in a snapshot of a database.
+        self.commit_changes()?;
+        if !self.digests.is_busy() {
+            match self.app().freeze_fingerprint() {
+                Ok(state) => self.digests.compute(index, A::VERSION, state),
+                Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
+            }
+        }
+        Ok(())
+    }
+
+    fn execute_all(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        self.executor.recover()?;
+        let mut outcome = Vec::with_capacity(REPLY_BYTES);
+        let mut encoded = BytesMut::with_capacity(commands.len().min(REPLIES_PER_BUFFER) * REPLY_BYTES);
+        for entry in commands {
+            outcome.clear();
+            let reply = self.execute(entry, &mut outcome)?;
+            replies.push(reply.encode(self.format, &mut encoded));
+            self.last = entry.position.index.get();
+        }
+        self.commit_changes()
     }
 
     /// Restores a state that the application's version `version` has written.
     fn restore_state(&mut self, version: u32, snapshot: &mut dyn Read) -> Result<(), StoreError> {
         if version == A::VERSION {
-            return self.app.restore(snapshot);
+            return self.executor.app.restore(snapshot);
         }
         let mut state = Vec::new();
         snapshot.read_to_end(&mut state)?;
         if let Some(app) = with_large_stack(|| Ok(A::upgrade(version, &state)))? {
-            self.app = app;
+            self.executor.app = app;
             return Ok(());
         }
         let refused = |why: &str| {
@@ -323,53 +339,61 @@ impl<A: App> Replica<A> {
         if version < A::VERSION || Format::of(&state)?.0 == Format::Postcard {
             return Err(refused("`App::upgrade` doesn't convert it"));
         }
-        self.app.restore(&mut state.as_slice()).map_err(|error| match error {
+        self.executor.app.restore(&mut state.as_slice()).map_err(|error| match error {
             StoreError::Fatal(why) => refused(&why),
             other => other,
         })
     }
 
     /// Takes over what a snapshot holds besides the states.
-    fn continue_after(&mut self, last: u64, sessions: Sessions, format: Format) {
-        self.feed.restart(last);
-        (self.last, self.sessions, self.format) = (last, sessions, format);
+    fn continue_after(&mut self, last: u64, Notes { sessions, timers, format, .. }: Notes) {
+        self.executor.feed.restart(last);
+        (self.last, self.sessions, self.executor.timers, self.format) = (last, sessions, timers, format);
     }
 
     /// Makes everything that was applied so far survive a restart, if the state is in a database.
     fn commit_changes(&mut self) -> Result<(), StoreError> {
         if self.stored.is_some() {
-            let changes = self.take_changes()?;
-            self.commit(&changes)?;
+            self.take_changes()?;
+            self.executor.commit(self.last, &self.unsaved)?;
+            (self.stored, self.unsaved) = (Some(self.last), Vec::new());
         }
         Ok(())
     }
 
-    fn take_changes(&mut self) -> Result<Vec<Note>, StoreError> {
-        let mut changes = self.sessions.take_changes()?;
-        changes.append(&mut self.extension.take_changes()?);
-        Ok(changes)
+    fn take_changes(&mut self) -> Result<(), StoreError> {
+        self.unsaved.append(&mut self.sessions.take_changes()?);
+        self.unsaved.append(&mut self.executor.timers.take_changes()?);
+        self.unsaved.append(&mut self.extension.take_changes()?);
+        Ok(())
     }
 
-    fn commit(&mut self, notes: &[Note]) -> Result<(), StoreError> {
-        self.app.commit(self.last, notes)?;
-        self.stored = Some(self.last);
+    /// Lets the next commit delete all notes, and store these instead.
+    fn replace_notes(&mut self, notes: &[Note]) -> Result<(), StoreError> {
+        self.take_changes()?;
+        let sessions = self.sessions.notes()?.into_iter().map(|(key, _)| key);
+        let keys = sessions.chain(self.executor.timers.stored().keys()).chain(self.extension.keys());
+        self.unsaved.extend(keys.map(|key| (key, None)).chain(notes.iter().cloned()));
         Ok(())
     }
 }
 
 impl<A: App> Service for Replica<A> {
     fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        let mut outcome = Vec::with_capacity(REPLY_BYTES);
-        let mut encoded = BytesMut::with_capacity(commands.len().min(REPLIES_PER_BUFFER) * REPLY_BYTES);
-        for entry in commands {
-            outcome.clear();
-            let reply = self.execute(entry, &mut outcome)?;
-            replies.push(reply.encode(self.format, &mut encoded));
-            self.last = entry.position.index.get();
+        let executed = self.execute_all(commands, replies);
+        self.executor.feed.advance(self.last);
+        // A replica that waits for its upgrade keeps no transaction open.
+        if matches!(executed, Err(StoreError::Stalled(_)))
+            && self.executor.is_intact()
+            && self.stored != Some(self.last)
+        {
+            self.commit_changes()?;
         }
-        self.commit_changes()?;
-        self.feed.advance(self.last);
-        Ok(())
+        executed
+    }
+
+    fn timing(&self) -> Option<Timing> {
+        self.executor.timers.timing(A::USES_TIME)
     }
 
     fn applied(&self) -> LogIndex {
@@ -377,7 +401,7 @@ impl<A: App> Service for Replica<A> {
     }
 
     fn query(&self, question: &[u8]) -> Result<Bytes, StoreError> {
-        if let Some(reply) = self.queries.answer(&self.app, self.last, question) {
+        if let Some(reply) = self.queries.answer(&self.executor.app, self.last, question) {
             return Ok(reply);
         }
         let (format, question) = Format::of(question)?;
@@ -386,7 +410,7 @@ impl<A: App> Service for Replica<A> {
             return Ok(Bytes::new());
         }
         let answer = match format.decode(question, Limits::MESSAGE) {
-            Ok(question) => catch(|| outcome(format, &self.app.query(question)))
+            Ok(question) => catch(|| outcome(format, &self.executor.app.query(question)))
                 .unwrap_or_else(|panic| failure(&format!("`App::query` has panicked: {panic}"))),
             Err(_) if format == Format::Postcard => {
                 return Err(StoreError::Misuse("this version can't read the question"));
@@ -398,21 +422,31 @@ impl<A: App> Service for Replica<A> {
 
     /// The version, the last index and the notes come first, then the state.
     fn snapshot(&self) -> Result<Frozen, StoreError> {
-        let state = self.app.freeze_as(self.format)?;
-        freeze((A::VERSION, self.last), self.format, &self.sessions, &self.extension, state)
+        let state = self.executor.app.freeze_as(self.format)?;
+        freeze(
+            (A::VERSION, self.last),
+            self.format,
+            (&self.sessions, &self.executor.timers),
+            &self.extension,
+            state,
+        )
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
         let (version, last, notes) = read_head(snapshot)?;
-        let (sessions, extension, format) = read_notes(notes.clone())?;
-        self.restore_state(version, snapshot)?;
-        let before = self.sessions.notes()?.into_iter().map(|(key, _)| key).chain(self.extension.keys());
-        let gone: Vec<Note> = before.map(|key| (key, None)).collect();
-        self.extension.restore(extension)?;
-        self.continue_after(last, sessions, format);
+        self.executor.forget_failure()?;
         if self.stored.is_some() {
-            self.sessions.take_changes()?;
-            self.commit(&[gone, notes].concat())?;
+            self.replace_notes(&notes)?;
+        }
+        let mut notes = read_notes(notes)?;
+        self.restore_state(version, snapshot)?;
+        self.extension.restore(core::mem::take(&mut notes.extension))?;
+        self.continue_after(last, notes);
+        if self.stored.is_some() {
+            self.take_changes()?;
+            // A rollback would undo the restore too, so this can't be retried.
+            self.executor.app.commit(last, &core::mem::take(&mut self.unsaved))?;
+            self.stored = Some(last);
         }
         Ok(())
     }
@@ -426,74 +460,37 @@ impl<A: App> Service for Replica<A> {
         let Some(head) = snapshot_head::read(&mut snapshot, A::VERSION, &mut self.extension)? else {
             return Ok(false);
         };
-        let ((sessions, _, format), len) = (read_notes(head.notes)?, snapshot.limit());
-        if !self.app.restore_streaming(&mut snapshot, len)? {
+        self.executor.forget_failure()?;
+        let (notes, len) = (read_notes(head.notes)?, snapshot.limit());
+        if !self.executor.app.restore_streaming(&mut snapshot, len)? {
             return Ok(false);
         }
         if !head.has_section {
             self.extension.restore(Vec::new())?;
         }
-        self.continue_after(head.last, sessions, format);
+        self.continue_after(head.last, notes);
         Ok(true)
     }
 }
 
 impl<A> Drop for Replica<A> {
     fn drop(&mut self) {
-        self.feed.end();
+        self.executor.feed.end();
     }
-}
-
-/// The command in an entry.
-struct Command<'a, A: App> {
-    index: u64,
-    format: Format,
-    bytes: &'a [u8],
-    /// `None` if it is skipped.
-    decoded: Option<A::Command>,
-}
-
-/// Executes a command, and fills the empty buffer with the outcome in this format.
-fn run<A: App>(
-    app: &mut A,
-    feed: &Feed,
-    command: Command<'_, A>,
-    format: Format,
-    outcome: &mut Vec<u8>,
-) -> Result<(), StoreError> {
-    let index = command.index;
-    let Some(decoded) = command.decoded else {
-        tracing::warn!("skipped the command in entry {index}");
-        *outcome = failure(&format!("an operator has skipped the command in entry {index}"));
-        return Ok(());
-    };
-    let buffer = core::mem::take(outcome);
-    *outcome = catch(|| outcome_in(buffer, format, &app.apply(decoded, index))).map_err(|panic| {
-        StoreError::Fatal(format!(
-            "`App::apply` has panicked on entry {index}: {panic}; start all members with a corrected program, or with `skip({index})`"
-        ))
-    })?;
-    feed.push(index, (command.format, command.bytes), (format, outcome));
-    Ok(())
-}
-
-fn unreadable(index: u64, cause: &dyn core::fmt::Display) -> StoreError {
-    StoreError::Fatal(format!(
-        "can't read the command in entry {index}: {cause}; does this program have other types than the sender?"
-    ))
 }
 
 /// Puts the head of a snapshot before the application's state. It isn't generic, so that it is compiled once.
 fn freeze(
     (version, last): (u32, u64),
     format: Format,
-    sessions: &Sessions,
+    (sessions, timers): (&Sessions, &Timers),
     extension: &Hosted,
     state: Frozen,
 ) -> Result<Frozen, StoreError> {
-    let (sessions, extension) = (sessions.clone(), extension.freeze()?);
+    let (sessions, timers, extension) = (sessions.clone(), timers.stored().clone(), extension.freeze()?);
     Ok(Box::new(move |out| {
         let mut notes = sessions.notes().map_err(io::Error::other)?;
+        notes.extend(timers.notes().map_err(io::Error::other)?);
         notes.extend(extension()?);
         notes.extend(format_note(format));
         let head = encode_own(&(version, last, notes)).map_err(io::Error::other)?;
@@ -526,14 +523,27 @@ fn format_note(format: Format) -> Vec<Note> {
     Vec::from_iter((format == Format::Cbor).then(|| (FORMAT_NOTE, Some(vec![VERSION]))))
 }
 
-/// Also returns the notes of the extension.
-fn read_notes(mut notes: Vec<Note>) -> Result<(Sessions, Vec<Note>, Format), StoreError> {
+/// What the notes of a snapshot or a database contain.
+struct Notes {
+    sessions: Sessions,
+    timers: Timers,
+    extension: Vec<Note>,
+    format: Format,
+}
+
+fn read_notes(mut notes: Vec<Note>) -> Result<Notes, StoreError> {
     let note = notes.iter().position(|(key, _)| *key == FORMAT_NOTE).and_then(|at| notes.remove(at).1);
     let format = match note.as_deref() {
         Some([version, ..]) => Format::with_version(*version)
             .map_err(|error| StoreError::Fatal(format!("this program can't read the state: {error}")))?,
         _ => Format::Postcard,
     };
-    let (extension, sessions) = notes.into_iter().partition(|(key, _)| Hosted::owns(*key));
-    Ok((Sessions::from_notes(sessions)?, extension, format))
+    let (extension, others): (_, Vec<_>) = notes.into_iter().partition(|(key, _)| Hosted::owns(*key));
+    let (timers, sessions) = others.into_iter().partition(|(key, _)| Timers::owns(*key));
+    Ok(Notes {
+        sessions: Sessions::from_notes(sessions)?,
+        timers: Timers::from_notes(timers)?,
+        extension,
+        format,
+    })
 }

@@ -101,7 +101,13 @@ pub(crate) fn fenced() -> Vec<u8> {
     [MARK.as_slice(), &[FENCED]].concat()
 }
 
+/// The outcome of a command that the application has refused. Clients of earlier releases take it for a [`failure`].
+pub(crate) fn refused(reason: &str) -> Vec<u8> {
+    [MARK.as_slice(), &[REFUSED], reason.as_bytes()].concat()
+}
+
 const FENCED: u8 = 0xff;
+const REFUSED: u8 = 0xfe;
 
 /// What an extension has replied to a command.
 pub fn extension_reply(reply: &[u8]) -> Option<Vec<u8>> {
@@ -114,6 +120,7 @@ pub fn extension_reply(reply: &[u8]) -> Option<Vec<u8>> {
 /// Why an outcome contains no reply.
 pub(crate) enum NoReply {
     Fenced,
+    Refused(String),
     Failed(String),
     Unreadable(CodecError),
 }
@@ -125,6 +132,7 @@ pub(crate) fn read_outcome<T: Serialize + DeserializeOwned>(
 ) -> Result<T, NoReply> {
     match outcome.strip_prefix(MARK) {
         Some([FENCED]) => Err(NoReply::Fenced),
+        Some([REFUSED, why @ ..]) => Err(NoReply::Refused(String::from_utf8_lossy(why).into_owned())),
         Some(why) => Err(NoReply::Failed(String::from_utf8_lossy(why).into_owned())),
         None => format.decode(outcome, Limits::MESSAGE).map_err(NoReply::Unreadable),
     }

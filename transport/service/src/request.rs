@@ -12,11 +12,17 @@
 //!                                         like 1, in another slot than the first, or with a fence unless len is 0
 //!  9 │ command                            execute a command of the extension each time
 //! 10 │ len u8 │ owner │ request           one of the above, from an authenticated client. Only the owner of a session can use it
+//! 11 │ after u64 │ since u64 │ wall u64   a leader's stamp, in nanoseconds; fires at most one timer
 //! ```
 //!
-//! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them.
+//! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them. Kind 11 is proposed
+//! only for an application that uses time.
+
+use core::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use synod_transport::ids::LogIndex;
+use synod_transport::service::Stamp;
 use synod_transport::wire::WireError;
 
 use crate::codec::Format;
@@ -29,6 +35,7 @@ const VERSION_SHIFT: u32 = 55;
 const OWNED: u8 = 10;
 /// The fields of kind 8 besides the fence and the command.
 const CALL_BYTES: usize = 24;
+const STAMP_BYTES: usize = 25;
 
 /// The payload of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +46,7 @@ pub(crate) enum Request<'a> {
     Plain(Format, &'a [u8]),
     Switch(u8),
     Extension(&'a [u8]),
+    Stamp(Stamp),
 }
 
 /// A command in a session.
@@ -116,6 +124,12 @@ impl<'a> Request<'a> {
                 out.put_u8(7);
                 out.put_u8(*version);
             }
+            Self::Stamp(Stamp { after, since, wall }) => {
+                out.put_u8(11);
+                out.put_u64_le(after.get());
+                out.put_u64_le(nanos(*since));
+                out.put_u64_le(nanos(*wall));
+            }
         }
         out.into()
     }
@@ -127,6 +141,7 @@ impl<'a> Request<'a> {
                 CALL_BYTES + fence.map_or(0, <[u8]>::len) + command.len()
             }
             Self::Plain(_, command) | Self::Extension(command) => 1 + command.len(),
+            Self::Stamp(_) => STAMP_BYTES,
             Self::Open | Self::Check(_) | Self::Switch(_) => 0,
         }
     }
@@ -159,6 +174,11 @@ impl<'a> Request<'a> {
                 Self::Call(Call { client, slot, number, fence, format, command: from.rest() })
             }
             9 => Self::Extension(from.rest()),
+            11 => Self::Stamp(Stamp {
+                after: LogIndex::new(from.u64()?),
+                since: Duration::from_nanos(from.u64()?),
+                wall: Duration::from_nanos(from.u64()?),
+            }),
             value => return Err(WireError::Undefined { field: "request", value: value.into() }),
         };
         if from.0.is_empty() { Ok(request) } else { Err(WireError::Trailing(from.0.len())) }
@@ -196,6 +216,11 @@ impl<'a> Fields<'a> {
     }
 }
 
+/// The limit is 584 years.
+pub(crate) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
 fn digest(from: &mut Fields<'_>, layouts: usize) -> Result<Digest, WireError> {
     let (index, checksum) = (from.u64()?, from.u32()?);
     let layouts = (0..layouts).map(|_| Ok((from.u32()?, from.u32()?))).collect::<Result<_, WireError>>()?;
@@ -226,7 +251,7 @@ mod tests {
 
         #[test]
         fn decoded_requests_encode_to_the_same_bytes(
-            start in 0u8..11, rest in proptest::collection::vec(any::<u8>(), 0..40)
+            start in 0u8..13, rest in proptest::collection::vec(any::<u8>(), 0..40)
         ) {
             let payload = Bytes::from([&[start], rest.as_slice()].concat());
             if let Ok(request) = Request::decode(&payload) {
@@ -242,6 +267,7 @@ mod tests {
                     3 | 5 | 9 => true,
                     6 => rest.len() >= 20 && rest.len() % 8 == 4,
                     7 => rest.len() == 1,
+                    11 => rest.len() == 24,
                     _ => false,
                 };
                 prop_assert!(!expected);

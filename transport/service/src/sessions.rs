@@ -80,31 +80,32 @@ impl Sessions {
         self.by_client.get(&client).is_some_and(|session| session.owner.iter().ne(owner))
     }
 
-    /// Executes a request, or finds the stored reply if it was already executed. Both fill the empty buffer `outcome`.
+    /// Executes a request, or finds the stored reply if it was already executed. Both fill the empty buffer `outcome`. After an error,
+    /// the request doesn't count as executed.
     pub(crate) fn once<'a>(
         &mut self,
         index: u64,
         (client, slot, number): (u64, u16, u64),
         outcome: &'a mut Vec<u8>,
-        execute: impl FnOnce(&mut Vec<u8>),
-    ) -> Reply<&'a [u8]> {
-        let Some(session) = self.by_client.get_mut(&client) else { return Reply::Expired };
+        execute: impl FnOnce(&mut Vec<u8>) -> Result<(), StoreError>,
+    ) -> Result<Reply<&'a [u8]>, StoreError> {
+        let Some(session) = self.by_client.get_mut(&client) else { return Ok(Reply::Expired) };
         session.used = index;
         note_change(&mut self.changed, client, (client, 0));
         let last = session.slots.get(usize::from(slot));
         let last_number = last.map_or(0, |last| last.number);
         if number <= last_number {
             let reply = last.filter(|_| number == last_number).and_then(|last| last.reply.as_ref());
-            let Some(reply) = reply else { return Reply::Superseded };
+            let Some(reply) = reply else { return Ok(Reply::Superseded) };
             outcome.extend_from_slice(reply);
-            return Reply::Done(outcome);
+            return Ok(Reply::Done(outcome));
         }
         let key = last.map(|last| last.key).filter(|key| *key != 0).unwrap_or(index);
-        execute(outcome);
+        execute(outcome)?;
         session.store(slot, (key, number), Some(outcome), &mut self.bytes);
         note_change(&mut self.changed, key, (client, slot));
         self.make_room();
-        Reply::Done(outcome)
+        Ok(Reply::Done(outcome))
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -240,7 +241,11 @@ mod tests {
         }
 
         fn call(&mut self, index: u64, request: (u64, u16, u64), execute: impl FnOnce() -> Vec<u8>) -> Reply {
-            self.once(index, request, &mut Vec::new(), |outcome| *outcome = execute()).map(<[u8]>::to_vec)
+            let execute = |outcome: &mut Vec<u8>| {
+                *outcome = execute();
+                Ok(())
+            };
+            self.once(index, request, &mut Vec::new(), execute).unwrap().map(<[u8]>::to_vec)
         }
     }
 

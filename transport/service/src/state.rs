@@ -1,6 +1,7 @@
 //! How the state of an application gets into snapshots, and out of them.
 
 use std::io::{self, Read};
+use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -48,8 +49,26 @@ pub trait State: Send + 'static {
     /// transactions: what gets lost in a crash is applied again.
     ///
     /// # Errors
-    /// If the database fails. The node stops then.
+    /// If the database fails. The replica retries if it can [roll back](Self::rollback), and otherwise the node stops.
     fn commit(&mut self, _applied: u64, _notes: &[Note]) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// For a state in a database: undoes all changes since the last successful [`commit`](Self::commit), and returns true. It is called
+    /// after a [local error](crate::ApplyError::local), also if no transaction is open. The replica then executes the undone commands again.
+    ///
+    /// # Errors
+    /// If the database fails. It is called again later.
+    fn rollback(&mut self) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
+    /// For a state in a database: opens it. A `synod::Node` calls this once, before any other method. The directory belongs to this
+    /// replica alone and may not exist yet. The node removes it or sets it aside together with the replica's log.
+    ///
+    /// # Errors
+    /// If the database can't be opened. The replica doesn't start then.
+    fn open_in(&mut self, _directory: &Path) -> Result<(), StoreError> {
         Ok(())
     }
 

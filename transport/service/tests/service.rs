@@ -192,7 +192,7 @@ fn requests_of_newer_versions_are_noticed() {
     for unknown in [Bytes::new(), Bytes::from_static(&[4]), too_long] {
         assert!(!Replica::<Sum>::accepts(&unknown));
         let error = replica.apply(&[entry(7, unknown)], &mut Vec::new()).expect_err("unreadable");
-        assert!(matches!(&error, StoreError::Fatal(text) if text.contains("entry 7")), "{error}");
+        assert!(matches!(&error, StoreError::Stalled(text) if text.contains("entry 7")), "{error}");
     }
 }
 

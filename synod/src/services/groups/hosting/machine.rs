@@ -12,6 +12,7 @@ use synod_transport::quorum::{ConfigurationHistory as _, NodeSet};
 use synod_transport::replication::{Command, News, ReplicatedLog};
 use synod_transport::time::Instant;
 
+use crate::replica::connected::successor;
 use crate::replica::upkeep::compaction::Stored;
 use crate::services::groups::catalog::Key;
 use crate::services::groups::steps::{self, Goal, Step};
@@ -131,6 +132,11 @@ impl<L: ReplicatedLog<History>> Machine for Steered<L> {
 
     fn peer_down(&mut self, now: Instant, peer: NodeId) {
         self.inner.peer_down(now, peer);
+    }
+
+    fn resignation(&self) -> Option<Box<Goal>> {
+        let leader = u16::try_from(successor(self.inner.protocol())?.get()).ok();
+        Some(Box::new(Goal { replicas: Vec::new(), leader }))
     }
 
     fn step(

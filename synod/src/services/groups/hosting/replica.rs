@@ -170,6 +170,7 @@ impl Factory {
         let (handle, driver) =
             synod_node::start(Host::new(machine, log, LogIndex::ZERO), port, application, self.driver);
         let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);
+        let driver = driver.with_wall_clock(self.environment.wall_clock());
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
         let reason = Arc::clone(&stored.reason);
         let replica = Replica {

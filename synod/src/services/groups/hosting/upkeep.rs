@@ -47,7 +47,11 @@ impl Upkeep {
         let node = self.host.place.id.get().to_string();
         // Looking at thousands of idle replicas would cost more than they do.
         let seen = (self.host.catalog.version(), self.host.replicas().len());
-        if std::mem::replace(&mut self.seen, seen) != seen || has_worked || self.turn == 0 {
+        if std::mem::replace(&mut self.seen, seen) != seen
+            || has_worked
+            || self.turn == 0
+            || self.host.default.other_stall.borrow().is_some()
+        {
             self.look_at_replicas(&node);
         }
         gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => "failed").set(failed as f64);
@@ -66,8 +70,10 @@ impl Upkeep {
 
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
+        let mut stalled = None;
         for replica in self.host.replicas().values() {
             let shown = &replica.shown;
+            stalled = stalled.or_else(|| Some((replica.key.group(), replica.handle.status().stalled?)));
             match shown.leader.load(Relaxed) {
                 0 => leaderless += 1,
                 _ if replica.leads() => leading += 1,
@@ -81,6 +87,8 @@ impl Upkeep {
                 replica.feed.trim(if shown.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
         }
+        let stall = stalled.map(|(group, cause)| format!("the replica of group {group} is stalled: {cause}"));
+        self.host.default.other_stall.send_replace(stall);
         *self.host.misplaced.lock().unwrap_or_else(PoisonError::into_inner) = misplaced;
         for (state, count) in [("leading", leading), ("following", following), ("leaderless", leaderless)] {
             gauge!(GROUP_REPLICAS, "node" => node.to_owned(), "state" => state).set(f64::from(count));

@@ -1,0 +1,139 @@
+//! The driver's side of the service: it hands out turns, retries after a stall, and fires timers.
+
+use core::task::{Context, Poll};
+
+use synod_transport::host::HostError;
+use synod_transport::machine::{Machine, Role};
+use synod_transport::net::{Inbound, Transport};
+use synod_transport::service::Service;
+use synod_transport::store::{LogStore, SnapshotMeta};
+use synod_transport::time::Instant;
+
+use super::Driver;
+use crate::error::{NodeError, ReadError};
+use crate::stall::{Stall, Unapplied};
+use crate::timer::Timer;
+use crate::transfers::check_log;
+
+impl<M, S, N, V> Driver<M, S, N, V>
+where
+    M: Machine,
+    S: LogStore,
+    N: Transport + Inbound,
+    V: Service + Send + 'static,
+{
+    /// Gets the service back once it has done its work.
+    pub(super) fn end_turn(
+        &mut self,
+        now: Instant,
+        timer: &Timer,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, NodeError> {
+        let Poll::Ready(ended) = self.service.poll(cx) else { return Ok(false) };
+        ended?;
+        let Some(turn) = self.service.here() else { return Ok(true) };
+        let (has_restored, unapplied) = (turn.restore_from.is_some(), turn.unapplied.take());
+        self.stamps.observe(turn.service.timing(), || timer.now());
+        if let Some(store) = turn.restore_from.take() {
+            self.snapshots.return_store(store, turn.newest.take());
+            self.committed.retain(|entry| entry.position.index > turn.applied.index);
+            check_log(&self.host, turn.applied.index)?;
+        } else {
+            self.counters.applied += turn.applied.index.since(self.applied.index);
+        }
+        let (commands, bytes) =
+            (turn.commands.len(), turn.commands.iter().map(|it| it.payload.len()).sum::<usize>());
+        self.applied = turn.applied;
+        for (command, reply) in turn.commands.drain(..).zip(turn.replies.drain(..)) {
+            self.proposals.applied(command.position, Some(reply));
+        }
+        self.proposals.applied(turn.applied, None);
+        self.reads.answered();
+        if let Some(frozen) = turn.frozen.take() {
+            let configuration = self.host.machine().configuration_at(turn.applied.index);
+            let snapshot = SnapshotMeta { at: turn.applied, configuration, ..SnapshotMeta::default() };
+            self.snapshots.save(snapshot, frozen);
+        }
+        self.snapshots.grow(commands as u64, bytes as u64, now, &self.options);
+        if !has_restored {
+            self.note_outcome(unapplied, now);
+        }
+        Ok(true)
+    }
+
+    /// Gives the service its next work, unless it is still busy. Returns whether there is any.
+    pub(super) fn prepare_turn(&mut self, now: Instant) -> Result<bool, HostError> {
+        if let Some(stall) = self.stall.as_ref().filter(|_| self.reads.in_flight() > 0) {
+            self.reads.fail_all(&ReadError::Stalled(stall.unapplied.cause.clone()));
+        }
+        let Some(turn) = self.service.here() else { return Ok(false) };
+        if self.snapshots.behind {
+            turn.restore_from = self.snapshots.lend_store();
+            return Ok(turn.restore_from.is_some());
+        }
+        turn.freeze = core::mem::take(&mut self.snapshots.freeze);
+        if let Some(stall) = &mut self.stall {
+            let is_due = stall.retry_at <= now || turn.freeze;
+            if is_due {
+                turn.take_unapplied(&mut stall.unapplied);
+            }
+            return Ok(is_due);
+        }
+        self.reads.take_due(self.applied.index, &mut turn.reads);
+        // After a restored snapshot, the host continues where it did before until the machine has heard of the snapshot.
+        if self.committed.is_empty() && self.snapshots.is_reported() {
+            self.host.take_committed(self.options.max_batch_bytes, &mut self.committed)?;
+        }
+        let take = self.committed.len().min(self.options.max_batch);
+        turn.take_entries(&mut self.committed, take);
+        Ok(take > 0 || !turn.reads.is_empty() || turn.freeze)
+    }
+
+    /// When [`prepare_turn`](Self::prepare_turn) or [`act_for_service`](Self::act_for_service) has something to do. A turn that ends wakes the driver itself.
+    pub(super) fn service_wakes_at(&self) -> Instant {
+        match &self.stall {
+            Some(stall) if self.service.is_here() && !self.snapshots.behind => stall.retry_at,
+            Some(_) => Instant::MAX,
+            None => self.stamps.wake_at(self.leads()),
+        }
+    }
+
+    /// Hands over the leadership if the service is stalled, and otherwise fires its timers.
+    pub(super) fn act_for_service(&mut self, now: Instant, timer: &Timer) -> Result<bool, HostError> {
+        let leads = self.leads();
+        if !self.host.has_room() {
+            return Ok(false);
+        }
+        if let Some(stall) = &mut self.stall {
+            let resigns = leads && stall.resigns(now);
+            let Some(command) = resigns.then(|| self.host.machine().resignation()).flatten() else {
+                return Ok(false);
+            };
+            let tag = self.next_tag();
+            return self.host.command(now, tag, command).map(|()| true);
+        }
+        if self.stamps.wake_at(leads) > now {
+            return Ok(false);
+        }
+        self.propose(now, timer).map(|()| true)
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.role.0 == Role::Leader
+    }
+
+    /// Begins, continues or ends a stall, after a turn that has applied commands.
+    fn note_outcome(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
+        let (node, earlier) = (self.host.machine().id(), self.stall.take());
+        let Some(unapplied) = unapplied else {
+            if earlier.is_some() {
+                tracing::info!(%node, "the replica applies commands again");
+            }
+            return;
+        };
+        if earlier.as_ref().is_none_or(|it| it.unapplied.cause != unapplied.cause) {
+            tracing::error!(%node, "the replica is stalled: {}", unapplied.cause);
+        }
+        self.stall = Some(Box::new(Stall::after(earlier.as_deref(), *unapplied, now)));
+    }
+}

@@ -1,0 +1,50 @@
+//! A service that can't apply the next command: see [`StoreError::Stalled`](synod_transport::store::StoreError::Stalled).
+
+use core::time::Duration;
+
+use synod_transport::ids::Position;
+use synod_transport::log::Entry;
+use synod_transport::time::Instant;
+
+/// The pause before a retry doubles between these two.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a turn has left undone.
+pub(crate) struct Unapplied {
+    pub(crate) cause: String,
+    pub(crate) commands: Vec<Entry>,
+    /// The last applied entry, once those are applied.
+    pub(crate) through: Position,
+}
+
+/// It lasts until a retry has succeeded.
+pub(crate) struct Stall {
+    pub(crate) unapplied: Unapplied,
+    pub(crate) retry_at: Instant,
+    /// When a leader next tries to hand over.
+    pub(crate) resign_at: Instant,
+    pause: Duration,
+}
+
+impl Stall {
+    /// Begins a stall, or continues the `earlier` one.
+    pub(crate) fn after(earlier: Option<&Self>, unapplied: Unapplied, now: Instant) -> Self {
+        let pause = earlier.map_or(FIRST_PAUSE, |it| LONGEST_PAUSE.min(it.pause * 2));
+        Self {
+            unapplied,
+            retry_at: now.plus(pause),
+            resign_at: earlier.map_or(now, |it| it.resign_at),
+            pause,
+        }
+    }
+
+    /// Whether a leader should try to hand over now. If all members stall, this keeps them from passing the leadership on without a pause.
+    pub(crate) fn resigns(&mut self, now: Instant) -> bool {
+        let is_due = self.resign_at <= now;
+        if is_due {
+            self.resign_at = now.plus(LONGEST_PAUSE);
+        }
+        is_due
+    }
+}

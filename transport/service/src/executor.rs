@@ -1,0 +1,171 @@
+//! Runs the application's code, and recovers a database after a local error.
+//!
+//! A failed transaction takes all commands since the last commit with it, but their sessions, locks and timers are in memory and have moved on.
+//! Those don't go back, because others may have seen them. Instead, the lost commands are executed again, and only their effect on the
+//! database counts.
+
+use std::collections::BTreeSet;
+
+use synod_transport::store::StoreError;
+
+use crate::app::App;
+use crate::codec::Format;
+use crate::context::{ApplyError, Context, Moment};
+use crate::feed::Feed;
+use crate::panics::catch;
+use crate::reply::{failure, outcome_in, refused};
+use crate::state::Note;
+use crate::timers::Timers;
+
+#[derive(Debug)]
+pub(crate) struct Executor<A> {
+    pub(crate) app: A,
+    pub(crate) timers: Timers,
+    pub(crate) feed: Feed,
+    /// The entries whose commands are not executed.
+    pub(crate) skipped: BTreeSet<u64>,
+    /// The commands since the last commit. `None` if the state is in memory.
+    uncommitted: Option<Vec<(Moment, Format, Vec<u8>)>>,
+    /// The local error that has left the state unusable.
+    failure: Option<String>,
+}
+
+/// The command in an entry or a timer.
+pub(crate) struct Command<'a, A: App> {
+    index: u64,
+    format: Format,
+    bytes: &'a [u8],
+    /// `None` if it is skipped.
+    decoded: Option<A::Command>,
+}
+
+impl<A: App> Executor<A> {
+    pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
+        let (feed, skipped, uncommitted) = (Feed::default(), BTreeSet::new(), is_stored.then(Vec::new));
+        Self { app, timers, feed, skipped, uncommitted, failure: None }
+    }
+
+    pub(crate) fn read<'a>(
+        &self,
+        index: u64,
+        format: Format,
+        bytes: &'a [u8],
+    ) -> Result<Command<'a, A>, StoreError> {
+        let decode = || format.decode_accepted(bytes).map_err(|error| unreadable(index, &error));
+        let decoded = (!self.skipped.contains(&index)).then(decode).transpose()?;
+        Ok(Command { index, format, bytes, decoded })
+    }
+
+    /// Executes a command, and fills the empty buffer with the outcome in the format `reply`. `cluster` is the format of new timers.
+    pub(crate) fn run(
+        &mut self,
+        command: Command<'_, A>,
+        (reply, cluster): (Format, Format),
+        outcome: &mut Vec<u8>,
+    ) -> Result<(), StoreError> {
+        let Command { index, format, bytes, decoded } = command;
+        let Some(decoded) = decoded else {
+            tracing::warn!("skipped the command in entry {index}");
+            *outcome = failure(&format!("an operator has skipped the command in entry {index}"));
+            return Ok(());
+        };
+        let moment = self.timers.moment(index, cluster);
+        let (mut cx, buffer) = (Context::new(moment), core::mem::take(outcome));
+        let executed = catch(|| self.app.execute(decoded, &mut cx).map(|it| outcome_in(buffer, reply, &it)));
+        *outcome = match executed.map_err(|panic| panicked(index, &panic))? {
+            Ok(encoded) => encoded,
+            Err(error) if error.is_local => return Err(self.fail_at(index, &error)),
+            Err(error) => {
+                *outcome = refused(&error.cause);
+                return Ok(());
+            }
+        };
+        for change in cx.changes {
+            let unfit =
+                |error| panicked(index, &format!("a timer can't be encoded: {}", cluster.advise(&error)));
+            self.timers.change(change, cluster).map_err(unfit)?;
+        }
+        if let Some(uncommitted) = &mut self.uncommitted {
+            uncommitted.push((moment, format, bytes.to_vec()));
+        }
+        self.feed.push(index, (format, bytes), (reply, outcome));
+        Ok(())
+    }
+
+    pub(crate) fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
+        match self.app.commit(applied, notes) {
+            Ok(()) => {
+                self.uncommitted.iter_mut().for_each(Vec::clear);
+                Ok(())
+            }
+            Err(error) if self.app.rollback() == Ok(false) => Err(error),
+            Err(error) => Err(self.fail(format!("can't commit entry {applied}: {}", cause(&error)))),
+        }
+    }
+
+    pub(crate) fn is_intact(&self) -> bool {
+        self.failure.is_none()
+    }
+
+    /// Makes the state usable again after a local error.
+    pub(crate) fn recover(&mut self) -> Result<(), StoreError> {
+        let Some(failure) = &self.failure else { return Ok(()) };
+        match self.app.rollback() {
+            Ok(true) if self.uncommitted.is_some() => {}
+            Ok(_) => return Err(StoreError::Stalled(format!("{failure}; restart this node"))),
+            Err(error) => {
+                return Err(StoreError::Stalled(format!("{failure}; can't roll back: {}", cause(&error))));
+            }
+        }
+        for (moment, format, bytes) in self.uncommitted.iter().flatten() {
+            let index = moment.index;
+            let command = format.decode_accepted(bytes).map_err(|error| unreadable(index, &error))?;
+            let executed = catch(|| self.app.execute(command, &mut Context::new(*moment)));
+            // Also if it is refused now, which it wasn't the first time.
+            if let Err(error) = executed.map_err(|panic| panicked(index, &panic))? {
+                return Err(self.fail_at(index, &error));
+            }
+        }
+        self.failure = None;
+        Ok(())
+    }
+
+    /// Call this before a snapshot replaces the state.
+    pub(crate) fn forget_failure(&mut self) -> Result<(), StoreError> {
+        if self.failure.take().is_some() {
+            self.app.rollback()?;
+        }
+        self.uncommitted.iter_mut().for_each(Vec::clear);
+        Ok(())
+    }
+
+    fn fail_at(&mut self, index: u64, error: &ApplyError) -> StoreError {
+        self.fail(format!("can't apply entry {index}: {error}"))
+    }
+
+    fn fail(&mut self, why: String) -> StoreError {
+        self.failure = Some(why.clone());
+        StoreError::Stalled(why)
+    }
+}
+
+/// The state is intact, so the replica can wait for its upgrade.
+pub(crate) fn unreadable(index: u64, cause: &dyn core::fmt::Display) -> StoreError {
+    StoreError::Stalled(format!(
+        "can't read the command in entry {index}: {cause}; does this program have other types than the sender?"
+    ))
+}
+
+fn panicked(index: u64, panic: &str) -> StoreError {
+    StoreError::Fatal(format!(
+        "`App::apply` has panicked on entry {index}: {panic}; start all members with a corrected program, or with `skip({index})`"
+    ))
+}
+
+/// The text of [`StoreError::Fatal`] would call the failure permanent.
+fn cause(error: &StoreError) -> &dyn core::fmt::Display {
+    match error {
+        StoreError::Fatal(cause) => cause,
+        other => other,
+    }
+}
