@@ -19,6 +19,7 @@ const ADAPTERS: &[&str] = &[
     "transport/sim",
     "transport/wal",
     "transport/redb",
+    "transport/sqlite",
     "transport/tcp",
     "transport/udp",
     "transport/node",

@@ -1,0 +1,190 @@
+//! What the author of an application writes, and the [`App`] that it becomes.
+
+use core::fmt;
+use std::io::Read;
+use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
+
+use crate::database::{Database, Options};
+use crate::error::Error;
+use crate::snapshot;
+use crate::transaction::Transaction;
+
+const DEFAULT_CACHE_BYTES: u64 = 1 << 20;
+
+/// The index and the time of a command, and its timers.
+pub type Context<A> = synod_service::Context<Sqlite<A>>;
+
+/// A replicated application whose state is an SQLite database. [`Sqlite::new`] turns it into an [`App`].
+pub trait SqlApp: Sized + Send + 'static {
+    /// What clients can ask for: see [`App::Command`].
+    type Command: Serialize + DeserializeOwned;
+    /// The result of a command.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// The statements that set up a new database. Once they have run, their text must not change: add a migration instead.
+    const SCHEMA: &'static str;
+
+    /// Later changes of the schema, numbered from 1. Only append to this list.
+    ///
+    /// A migration doesn't run when a node starts, but as part of the first command that [needs](Self::schema_version) it. So all replicas
+    /// migrate at the same log entry.
+    const MIGRATIONS: &'static [&'static str] = &[];
+
+    /// Executes a command. The result must depend only on the database, the command and the context, so `self` is for constants.
+    ///
+    /// # Errors
+    /// An error undoes all that the command has done. The client gets it as a refusal, unless it is [local](Error::is_local).
+    fn execute(
+        &self,
+        tx: &Transaction,
+        command: Self::Command,
+        cx: &mut Context<Self>,
+    ) -> Result<Self::Reply, Error>;
+
+    /// How many [migrations](Self::MIGRATIONS) must have run before this command.
+    ///
+    /// All versions of the program that can read a command must return the same number for it. So give a new migration a new command.
+    fn schema_version(_command: &Self::Command) -> usize {
+        0
+    }
+
+    /// Lists the [`Query`](synod_service::Query) types that clients can send.
+    fn queries(_queries: &mut Queries<Sqlite<Self>>) {}
+
+    /// Whether a command makes the state smaller: see [`App::frees_space`].
+    fn frees_space(_command: &Self::Command) -> bool {
+        false
+    }
+}
+
+/// One replica's database, with the application that changes it.
+///
+/// A node opens the database in its data directory. Without a node, call [`State::open_in`] first.
+pub struct Sqlite<A> {
+    app: A,
+    options: Options,
+    database: Option<Database>,
+}
+
+impl<A: SqlApp> Sqlite<A> {
+    /// Wraps an application. This opens nothing yet.
+    pub fn new(app: A) -> Self {
+        let (schema, migrations) = (A::SCHEMA, A::MIGRATIONS);
+        let options = Options { schema, migrations, cache_bytes: DEFAULT_CACHE_BYTES, max_bytes: None };
+        Self { app, options, database: None }
+    }
+
+    /// The size of each connection's page cache. The default is 1 MiB, because a node may have thousands of databases.
+    #[must_use]
+    pub fn with_cache_bytes(mut self, bytes: u64) -> Self {
+        self.options.cache_bytes = bytes;
+        self
+    }
+
+    /// Keeps the database file from growing beyond this size, and so from filling the disk that it shares with the log. A replica that reaches
+    /// the limit stalls, as on a full disk. The default is no limit.
+    #[must_use]
+    pub fn with_max_bytes(mut self, bytes: u64) -> Self {
+        self.options.max_bytes = Some(bytes);
+        self
+    }
+
+    /// Read-only access for a short query. Commands wait meanwhile.
+    ///
+    /// # Errors
+    /// If the replica is stalled, or this program doesn't know the schema of the database.
+    pub fn read(&self) -> Result<&Transaction, Error> {
+        self.database()?.read()
+    }
+
+    /// Read-only access for long queries on another thread. The transaction keeps seeing the present state while commands continue.
+    ///
+    /// It has a connection of its own, and SQLite's write-ahead log grows until it is dropped.
+    ///
+    /// # Errors
+    /// Like [`read`](Self::read), or if the connection can't be opened.
+    pub fn reader(&self) -> Result<Transaction, Error> {
+        self.database()?.reader()
+    }
+
+    fn database(&self) -> Result<&Database, Error> {
+        self.database.as_ref().ok_or_else(not_open)
+    }
+
+    fn database_mut(&mut self) -> Result<&mut Database, Error> {
+        self.database.as_mut().ok_or_else(not_open)
+    }
+}
+
+impl<A: SqlApp> App for Sqlite<A> {
+    type Command = A::Command;
+    type Reply = A::Reply;
+
+    /// Any statement may read the time, for example through the default of a column.
+    const USES_TIME: bool = true;
+
+    fn execute(&mut self, command: A::Command, cx: &mut Context<A>) -> Result<A::Reply, ApplyError> {
+        let database = self.database.as_mut().ok_or_else(not_open)?;
+        let (version, mut command, mut reply) = (A::schema_version(&command), Some(command), None);
+        let executed = database.execute((cx.index(), cx.now()), version, &mut |tx| {
+            reply = command.take().map(|command| self.app.execute(tx, command, cx)).transpose()?;
+            Ok(())
+        });
+        executed.map_err(Error::into_apply_error)?;
+        reply.ok_or_else(|| ApplyError::local("the command wasn't executed"))
+    }
+
+    fn queries(queries: &mut Queries<Self>) {
+        A::queries(queries);
+    }
+
+    fn frees_space(command: &A::Command) -> bool {
+        A::frees_space(command)
+    }
+}
+
+impl<A: SqlApp> State for Sqlite<A> {
+    fn open_in(&mut self, directory: &Path) -> Result<(), StoreError> {
+        let failed =
+            |error: Error| error.during(format_args!("can't open the database in {}", directory.display()));
+        self.database =
+            Some(Database::open(directory, self.options).map_err(|it| failed(it).into_store_error())?);
+        Ok(())
+    }
+
+    fn freeze(&self) -> Result<Frozen, StoreError> {
+        let connection = self.database().and_then(Database::freeze).map_err(Error::into_store_error)?;
+        Ok(Box::new(move |out| snapshot::write(&connection, out)))
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        let restored = self.database_mut().and_then(|database| database.restore(snapshot));
+        restored.map_err(|error| error.during("can't restore the snapshot").into_store_error())
+    }
+
+    fn stored(&self) -> Result<Option<(u64, Vec<Note>)>, StoreError> {
+        self.database().and_then(Database::stored).map(Some).map_err(Error::into_store_error)
+    }
+
+    fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
+        self.database_mut().and_then(|it| it.commit(applied, notes)).map_err(Error::into_store_error)
+    }
+
+    fn rollback(&mut self) -> Result<bool, StoreError> {
+        self.database_mut().and_then(Database::rollback).map(|()| true).map_err(Error::into_store_error)
+    }
+}
+
+impl<A> fmt::Debug for Sqlite<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sqlite").field("database", &self.database).finish_non_exhaustive()
+    }
+}
+
+fn not_open() -> Error {
+    Error::local("the database isn't open; call `State::open_in` first")
+}

@@ -1,0 +1,117 @@
+//! Tells the errors that every replica gets from those of one machine.
+
+use core::fmt;
+
+use rusqlite::ffi;
+use serde::{Deserialize, Serialize};
+use synod_service::{ApplyError, StoreError};
+
+/// Why a statement, a command or a query has failed. It can be part of a query's reply.
+///
+/// An error is either [local](Self::is_local) to one replica, or the same on all replicas.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Error {
+    is_local: bool,
+    code: Option<i32>,
+    message: String,
+}
+
+impl Error {
+    /// Undoes the command on every replica. The client gets [`CallError::Refused`](synod_service::CallError::Refused) with this reason.
+    pub fn refused(reason: impl fmt::Display) -> Self {
+        Self { is_local: false, code: None, message: reason.to_string() }
+    }
+
+    /// Stalls this replica until the command succeeds: see [`ApplyError::local`].
+    pub fn local(cause: impl fmt::Display) -> Self {
+        Self { is_local: true, code: None, message: cause.to_string() }
+    }
+
+    /// Whether other replicas may succeed, as with a busy database or a full disk.
+    pub fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    /// Whether a statement has violated a constraint, or a trigger has raised an error.
+    pub fn is_constraint_violation(&self) -> bool {
+        self.code.is_some_and(|code| primary(code) == ffi::SQLITE_CONSTRAINT)
+    }
+
+    /// SQLite's extended result code, if the error comes from SQLite.
+    pub fn code(&self) -> Option<i32> {
+        self.code
+    }
+
+    pub(crate) fn during(self, activity: impl fmt::Display) -> Self {
+        Self { message: format!("{activity}: {}", self.message), ..self }
+    }
+
+    pub(crate) fn into_local(self) -> Self {
+        Self { is_local: true, ..self }
+    }
+
+    pub(crate) fn into_apply_error(self) -> ApplyError {
+        if self.is_local { ApplyError::local(self) } else { ApplyError::refused(self) }
+    }
+
+    pub(crate) fn into_store_error(self) -> StoreError {
+        StoreError::Fatal(self.message)
+    }
+}
+
+impl From<rusqlite::Error> for Error {
+    /// Lists the deterministic errors. Any other is local, because a needless stall can be repaired and a diverged replica can't.
+    fn from(error: rusqlite::Error) -> Self {
+        use rusqlite::Error as E;
+        let code = match &error {
+            E::SqliteFailure(error, _) | E::SqlInputError { error, .. } => Some(error.extended_code),
+            _ => None,
+        };
+        let is_deterministic = matches!(
+            code.map(primary),
+            Some(
+                ffi::SQLITE_ERROR
+                    | ffi::SQLITE_CONSTRAINT
+                    | ffi::SQLITE_MISMATCH
+                    | ffi::SQLITE_TOOBIG
+                    | ffi::SQLITE_RANGE
+                    | ffi::SQLITE_AUTH
+            )
+        ) || matches!(
+            error,
+            E::FromSqlConversionFailure(..)
+                | E::IntegralValueOutOfRange(..)
+                | E::Utf8Error(..)
+                | E::NulError(_)
+                | E::InvalidParameterName(_)
+                | E::InvalidParameterCount(..)
+                | E::ExecuteReturnedResults
+                | E::QueryReturnedNoRows
+                | E::QueryReturnedMoreThanOneRow
+                | E::InvalidColumnIndex(_)
+                | E::InvalidColumnName(_)
+                | E::InvalidColumnType(..)
+                | E::ToSqlConversionFailure(_)
+                | E::MultipleStatement
+        );
+        Self { is_local: !is_deterministic, code, message: error.to_string() }
+    }
+}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Self {
+        Self::local(error)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl core::error::Error for Error {}
+
+fn primary(extended_code: i32) -> i32 {
+    extended_code & 0xff
+}

@@ -1,0 +1,152 @@
+//! Replaces the SQL functions whose results would differ between replicas.
+//!
+//! A function of a connection hides the built-in one everywhere, also in defaults, triggers and views. None of ours is marked as deterministic,
+//! so SQLite refuses them in indexes and generated columns, where a value of `'now'` would corrupt the index.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::types::{ToSqlOutput, Value, ValueRef};
+use rusqlite::{Connection, params_from_iter};
+
+use crate::error::Error;
+use crate::guard::Guard;
+
+const MAX_RANDOM_BYTES: usize = 1 << 20;
+
+/// Their results depend on the history of the connection, or on the build of SQLite.
+const REFUSED: [(&str, &str); 9] = [
+    ("last_insert_rowid", "; use RETURNING"),
+    ("changes", "; use the result of `execute`"),
+    ("total_changes", "; use the result of `execute`"),
+    ("sqlite_version", ""),
+    ("sqlite_source_id", ""),
+    ("sqlite_compileoption_get", ""),
+    ("sqlite_compileoption_used", ""),
+    ("fts3_tokenizer", ""),
+    ("fts5_source_id", ""),
+];
+
+/// Each function that reads the clock, the built-in one that computes it, and the positions of its time values. Modifiers follow them.
+const DATES: [(&str, &str, &[usize]); 10] = [
+    ("date", "date", &[0]),
+    ("time", "time", &[0]),
+    ("datetime", "datetime", &[0]),
+    ("julianday", "julianday", &[0]),
+    ("unixepoch", "unixepoch", &[0]),
+    ("strftime", "strftime", &[1]),
+    ("timediff", "timediff", &[0, 1]),
+    ("current_date", "date", &[0]),
+    ("current_time", "time", &[0]),
+    ("current_timestamp", "datetime", &[0]),
+];
+
+pub(crate) fn install(connection: &Connection, guard: &Guard) -> Result<(), Error> {
+    for (name, advice) in REFUSED {
+        let refuse = move |_: &Guard, _: &Context<'_>| {
+            Err(Error::refused(format!("{name}() differs between replicas{advice}")))
+        };
+        define(connection, guard, (name, -1), Box::new(refuse))?;
+    }
+    let random = |guard: &Guard, _: &Context<'_>| {
+        // Like the built-in function, this avoids the one number that makes `abs()` fail.
+        Ok(Value::Integer(i64::from_le_bytes(next_random(guard)).max(-i64::MAX)))
+    };
+    define(connection, guard, ("random", 0), Box::new(random))?;
+    define(connection, guard, ("randomblob", 1), Box::new(random_blob))?;
+    let calendar = Arc::new(Calendar::default());
+    for (name, built_in, times) in DATES {
+        let calendar = Arc::clone(&calendar);
+        let call = move |guard: &Guard, call: &Context<'_>| calendar.call(guard, built_in, times, call);
+        define(connection, guard, (name, -1), Box::new(call))?;
+    }
+    Ok(())
+}
+
+type Function = Box<dyn Fn(&Guard, &Context<'_>) -> Result<Value, Error> + Send>;
+
+fn define(
+    connection: &Connection,
+    guard: &Guard,
+    (name, arguments): (&str, i32),
+    function: Function,
+) -> Result<(), Error> {
+    let (guard, flags) = (guard.clone(), FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS);
+    Ok(connection.create_scalar_function(name, arguments, flags, move |call| {
+        function(&guard, call).map_err(|error| {
+            // SQLite reports every error of a function as an error in the SQL.
+            if error.is_local() {
+                guard.fail(&error);
+            }
+            rusqlite::Error::UserFunctionError(error.into())
+        })
+    })?)
+}
+
+/// SplitMix64. It must never change, because replicas of different versions execute the same command.
+pub(crate) fn mix(state: u64) -> u64 {
+    let bits = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}
+
+fn next_random(guard: &Guard) -> [u8; 8] {
+    let state = &mut guard.lock().random;
+    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    mix(*state).to_le_bytes()
+}
+
+fn random_blob(guard: &Guard, call: &Context<'_>) -> Result<Value, Error> {
+    let len = call.get_raw(0).as_i64().ok().and_then(|len| usize::try_from(len.max(1)).ok());
+    let len = len.filter(|len| *len <= MAX_RANDOM_BYTES);
+    let len =
+        len.ok_or_else(|| Error::refused(format!("randomblob() takes an integer up to {MAX_RANDOM_BYTES}")))?;
+    Ok(Value::Blob(core::iter::repeat_with(|| next_random(guard)).flatten().take(len).collect()))
+}
+
+/// An empty database that still has the built-in date functions. It is opened when it is first needed.
+#[derive(Default)]
+struct Calendar(Mutex<Option<Connection>>);
+
+impl Calendar {
+    /// Calls a built-in function, with the time of the command in place of each argument that means the present.
+    fn call(&self, guard: &Guard, name: &str, times: &[usize], call: &Context<'_>) -> Result<Value, Error> {
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = match &mut *slot {
+            Some(connection) => connection,
+            empty => empty.insert(Connection::open_in_memory()?),
+        };
+        let mut given: Vec<_> = (0..call.len()).map(|at| call.get_raw(at)).collect();
+        if times == [given.len()] {
+            given.push(ValueRef::Text(b"now"));
+        }
+        let (mut arguments, mut wants_subseconds) = (Vec::new(), false);
+        for (at, value) in given.into_iter().enumerate() {
+            let is_subsecond = is_any(value, &["subsec", "subsecond"]);
+            if times.contains(&at) && (is_subsecond || is_any(value, &["now"])) {
+                wants_subseconds = is_subsecond && times.len() == 1;
+                arguments.push(ToSqlOutput::Owned(now(connection, guard)?));
+            } else if times.iter().all(|time| at > *time) && is_any(value, &["localtime", "utc"]) {
+                return Err(Error::refused("'localtime' and 'utc' depend on the time zone of each replica"));
+            } else {
+                arguments.push(ToSqlOutput::Borrowed(value));
+            }
+        }
+        arguments.extend(wants_subseconds.then(|| "subsec".into()));
+        let sql = format!("SELECT {name}({})", vec!["?"; arguments.len()].join(","));
+        Ok(connection.prepare_cached(&sql)?.query_row(params_from_iter(arguments), |row| row.get(0))?)
+    }
+}
+
+fn now(connection: &Connection, guard: &Guard) -> Result<Value, Error> {
+    let now_ms = i64::try_from(guard.lock().now.as_millis()).unwrap_or(i64::MAX);
+    let mut format = connection.prepare_cached("SELECT datetime(? / 1000.0, 'unixepoch', 'subsec')")?;
+    Ok(format.query_row([now_ms], |row| row.get(0))?)
+}
+
+/// Compares as SQLite does: a blob counts as text, and the text ends at a NUL.
+fn is_any(value: ValueRef<'_>, words: &[&str]) -> bool {
+    let (ValueRef::Text(bytes) | ValueRef::Blob(bytes)) = value else { return false };
+    let text = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+    words.iter().any(|word| text.eq_ignore_ascii_case(word.as_bytes()))
+}

@@ -1,0 +1,181 @@
+//! A logical dump of the database. Equal replicas write equal bytes, however their pages are laid out, so its checksum compares replicas.
+//!
+//! ```text
+//!  snapshot:  "SYNODSQL" │ version u8 │ record… │ END
+//!  record:    DEFINITION │ bytes      a CREATE statement
+//!             TABLE │ bytes           the name of the table that the following rows belong to
+//!             ROW │ value…            one value for each column of `Table::select`
+//!  value:     NULL  or  INTEGER │ varint (zigzag)  or  REAL │ f64 (little-endian)  or  TEXT │ bytes  or  BLOB │ bytes
+//!  bytes:     length varint │ content
+//! ```
+//!
+//! Indexes, views and triggers follow all rows, so no trigger fires during a restore. They keep their order, because it breaks ties in the
+//! query planner and orders triggers.
+
+use std::io::{self, BufReader, BufWriter, Read, Write};
+
+use rusqlite::Connection;
+use rusqlite::types::{ToSqlOutput, ValueRef};
+
+use crate::error::Error;
+use crate::table::{Table, quote};
+
+const MAGIC: &[u8; 9] = b"SYNODSQL\x01";
+const BUFFER_BYTES: usize = 64 << 10;
+
+const END: u8 = 0;
+const DEFINITION: u8 = 1;
+const TABLE: u8 = 2;
+const ROW: u8 = 3;
+
+const NULL: u8 = 0;
+const INTEGER: u8 = 1;
+const REAL: u8 = 2;
+const TEXT: u8 = 3;
+const BLOB: u8 = 4;
+
+/// The counters of `AUTOINCREMENT`. The table always exists, because `_synod_migrations` has such a counter.
+const SEQUENCES: &str = "sqlite_sequence";
+
+/// Keeps the kind of an error of `out`, by which a node recognises a full disk.
+pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    out.write_all(MAGIC)?;
+    for (name, definition) in Table::list(connection).map_err(io::Error::other)? {
+        write_bytes(&mut out, DEFINITION, definition.as_bytes())?;
+        write_rows(connection, &name, &mut out)?;
+    }
+    write_rows(connection, SEQUENCES, &mut out)?;
+    let others = "SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL ORDER BY rowid";
+    for definition in strings(connection, others).map_err(io::Error::other)? {
+        write_bytes(&mut out, DEFINITION, definition.as_bytes())?;
+    }
+    out.write_all(&[END])?;
+    out.flush()
+}
+
+/// Replaces all replicated tables. The caller has begun a transaction, and has turned off foreign keys and checks.
+pub(crate) fn restore(connection: &Connection, input: &mut dyn Read) -> Result<(), Error> {
+    let input = &mut BufReader::with_capacity(BUFFER_BYTES, input);
+    if read_array(input)? != *MAGIC {
+        return Err(Error::local("it isn't from this version of synod-sqlite"));
+    }
+    for view in strings(connection, "SELECT name FROM sqlite_schema WHERE type = 'view'")? {
+        connection.execute(&format!("DROP VIEW {}", quote(&view)), [])?;
+    }
+    for (table, _) in Table::list(connection)? {
+        connection.execute(&format!("DROP TABLE {}", quote(&table)), [])?;
+    }
+    let (mut insert, mut buffer) = (None, Vec::new());
+    loop {
+        match (read_array(input)?, &mut insert) {
+            ([END], _) => return Ok(()),
+            ([DEFINITION], _) => drop(connection.execute(read_text(input, &mut buffer)?, [])?),
+            ([TABLE], _) => {
+                let name = read_text(input, &mut buffer)?;
+                if name == SEQUENCES {
+                    connection.execute("DELETE FROM sqlite_sequence", [])?;
+                }
+                insert = Some(connection.prepare(&Table::describe(connection, name)?.insert)?);
+            }
+            ([ROW], Some(insert)) => {
+                for at in 1..=insert.parameter_count() {
+                    insert.raw_bind_parameter(at, ToSqlOutput::Borrowed(read_value(input, &mut buffer)?))?;
+                }
+                insert.raw_execute()?;
+            }
+            ([tag], _) => return Err(Error::local(format!("it has an unexpected record of type {tag}"))),
+        }
+    }
+}
+
+fn strings(connection: &Connection, sql: &str) -> rusqlite::Result<Vec<String>> {
+    connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect()
+}
+
+fn write_rows(connection: &Connection, table: &str, out: &mut impl Write) -> io::Result<()> {
+    write_bytes(out, TABLE, table.as_bytes())?;
+    let select = Table::describe(connection, table).map_err(io::Error::other)?.select;
+    let mut select = connection.prepare(&select).map_err(io::Error::other)?;
+    let (columns, mut rows) = (select.column_count(), select.raw_query());
+    while let Some(row) = rows.next().map_err(io::Error::other)? {
+        out.write_all(&[ROW])?;
+        for at in 0..columns {
+            write_value(out, row.get_ref(at).map_err(io::Error::other)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn write_value(out: &mut impl Write, value: ValueRef<'_>) -> io::Result<()> {
+    match value {
+        ValueRef::Null => out.write_all(&[NULL]),
+        ValueRef::Integer(number) => write_varint(
+            out,
+            INTEGER,
+            number.unsigned_abs().wrapping_mul(2).wrapping_sub(u64::from(number < 0)),
+        ),
+        ValueRef::Real(number) => out.write_all(&[REAL]).and_then(|()| out.write_all(&number.to_le_bytes())),
+        ValueRef::Text(bytes) => write_bytes(out, TEXT, bytes),
+        ValueRef::Blob(bytes) => write_bytes(out, BLOB, bytes),
+    }
+}
+
+fn write_bytes(out: &mut impl Write, tag: u8, bytes: &[u8]) -> io::Result<()> {
+    write_varint(out, tag, bytes.len() as u64)?;
+    out.write_all(bytes)
+}
+
+fn write_varint(out: &mut impl Write, tag: u8, mut number: u64) -> io::Result<()> {
+    out.write_all(&[tag])?;
+    while number >= 0x80 {
+        out.write_all(&[(number & 0x7f) as u8 | 0x80])?;
+        number >>= 7;
+    }
+    out.write_all(&[(number & 0x7f) as u8])
+}
+
+fn read_value<'a>(input: &mut impl Read, buffer: &'a mut Vec<u8>) -> Result<ValueRef<'a>, Error> {
+    Ok(match read_array(input)? {
+        [NULL] => ValueRef::Null,
+        [INTEGER] => {
+            let zigzag = read_varint(input)?;
+            ValueRef::Integer((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
+        }
+        [REAL] => ValueRef::Real(f64::from_le_bytes(read_array(input)?)),
+        [TEXT] => ValueRef::Text(read_bytes(input, buffer)?),
+        [BLOB] => ValueRef::Blob(read_bytes(input, buffer)?),
+        [tag] => return Err(Error::local(format!("it has a value of the unknown type {tag}"))),
+    })
+}
+
+fn read_text<'a>(input: &mut impl Read, buffer: &'a mut Vec<u8>) -> Result<&'a str, Error> {
+    core::str::from_utf8(read_bytes(input, buffer)?).map_err(Error::local)
+}
+
+/// Allocates only as much as the input really has.
+fn read_bytes<'a>(input: &mut impl Read, buffer: &'a mut Vec<u8>) -> io::Result<&'a [u8]> {
+    let len = read_varint(input)?;
+    buffer.clear();
+    if input.take(len).read_to_end(buffer)? as u64 != len {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(buffer)
+}
+
+fn read_varint(input: &mut impl Read) -> io::Result<u64> {
+    let mut number = 0;
+    for shift in (0..u64::BITS).step_by(7) {
+        let [byte] = read_array(input)?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok(number);
+        }
+    }
+    Err(io::Error::new(io::ErrorKind::InvalidData, "a number is too long"))
+}
+
+fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    input.read_exact(&mut bytes).map(|()| bytes)
+}

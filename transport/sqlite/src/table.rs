@@ -1,0 +1,76 @@
+//! The statements that copy a table exactly, including the rowids that order its rows.
+
+use rusqlite::Connection;
+
+use crate::error::Error;
+
+/// `hidden` in `pragma_table_xinfo`.
+const ORDINARY: i64 = 0;
+const GENERATED_VIRTUAL: i64 = 2;
+
+pub(crate) struct Table {
+    /// Reads all stored values, in the order of the table's key.
+    pub(crate) select: String,
+    /// Writes a row of `select`.
+    pub(crate) insert: String,
+    /// Computes the generated columns that aren't stored, if there are any.
+    generate: Option<String>,
+}
+
+impl Table {
+    /// The names and definitions of the replicated tables, oldest first. The notes and the applied index belong to one replica.
+    pub(crate) fn list(connection: &Connection) -> Result<Vec<(String, String)>, Error> {
+        let sql = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
+                   AND name NOT IN ('_synod_notes', '_synod_applied') ORDER BY rowid";
+        Ok(connection.prepare(sql)?.query_map([], |row| row.try_into())?.collect::<Result<_, _>>()?)
+    }
+
+    pub(crate) fn describe(connection: &Connection, name: &str) -> Result<Self, Error> {
+        let mut statement =
+            connection.prepare("SELECT name, hidden FROM pragma_table_xinfo(?) ORDER BY cid")?;
+        let all: Vec<(String, i64)> =
+            statement.query_map([name], |row| row.try_into())?.collect::<Result<_, _>>()?;
+        let of_kind = |kind| Vec::from_iter(all.iter().filter(|it| it.1 == kind).map(|it| quote(&it.0)));
+        let (mut columns, generated) = (of_kind(ORDINARY), of_kind(GENERATED_VIRTUAL).join(","));
+        let mut order = key_without_rowid(connection, name)?.join(",");
+        if order.is_empty() {
+            let is_free = |alias: &&str| !all.iter().any(|(column, _)| column.eq_ignore_ascii_case(alias));
+            let rowid = ["rowid", "_rowid_", "oid"].into_iter().find(is_free);
+            order = rowid
+                .ok_or_else(|| Error::refused(format!("the columns of {name} hide its rowid")))?
+                .to_owned();
+            columns.push(order.clone());
+        }
+        let (name, marks, columns) = (quote(name), vec!["?"; columns.len()].join(","), columns.join(","));
+        Ok(Self {
+            select: format!("SELECT {columns} FROM {name} ORDER BY {order}"),
+            insert: format!("INSERT INTO {name}({columns}) VALUES ({marks})"),
+            generate: (!generated.is_empty()).then(|| format!("SELECT {generated} FROM {name}")),
+        })
+    }
+
+    /// Makes sure that a snapshot of this table could be restored. A new generated column may fail on old rows.
+    pub(crate) fn check(&self, connection: &Connection) -> Result<(), Error> {
+        connection.prepare(&self.select)?;
+        if let Some(generate) = &self.generate {
+            connection.prepare(generate)?.query_map([], |_| Ok(()))?.try_for_each(|row| row)?;
+        }
+        Ok(())
+    }
+}
+
+/// The terms that sort a `WITHOUT ROWID` table as it is stored. Other tables have none.
+fn key_without_rowid(connection: &Connection, table: &str) -> Result<Vec<String>, Error> {
+    let mut statement =
+        connection.prepare("SELECT name, coll, desc FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno")?;
+    let terms = statement.query_map([table], |row| {
+        let (column, collation, is_descending): (String, String, bool) = row.try_into()?;
+        let direction = if is_descending { "DESC" } else { "ASC" };
+        Ok(format!("{} COLLATE {} {direction}", quote(&column), quote(&collation)))
+    })?;
+    Ok(terms.collect::<Result<_, _>>()?)
+}
+
+pub(crate) fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

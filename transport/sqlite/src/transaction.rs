@@ -1,0 +1,156 @@
+//! The application's only access to a connection, so that no error goes unnoticed.
+
+use core::fmt;
+
+use rusqlite::{Connection, Params, Row, Statement};
+
+use crate::error::Error;
+use crate::guard::{Author, Guard};
+use crate::syntax::check_statement;
+
+/// Begins our own cached statements. They were prepared without restrictions, so the application must not get them from the cache.
+pub(crate) const OWN: &str = "/*synod*/";
+
+/// Runs the SQL of a command or a query.
+///
+/// Each method takes one `SELECT`, `INSERT`, `UPDATE` or `DELETE` statement, and its parameters as in [`rusqlite`]. Prepared statements are
+/// cached. A statement that fails with a deterministic error is undone as usual in SQLite, and the command may continue. After a
+/// [local](Error::is_local) error, all further statements fail and the replica stalls, whatever the command returns.
+pub struct Transaction {
+    pub(crate) connection: Connection,
+    pub(crate) guard: Guard,
+    /// How many migrations the database has.
+    pub(crate) version: usize,
+    pub(crate) is_writable: bool,
+}
+
+impl Transaction {
+    /// Runs a statement, and returns how many rows it has inserted, updated or deleted.
+    ///
+    /// # Errors
+    /// If the statement fails or isn't allowed.
+    pub fn execute(&self, sql: &str, params: impl Params) -> Result<u64, Error> {
+        self.run(sql, |statement| {
+            let mut rows = statement.query(params)?;
+            while rows.next()?.is_some() {}
+            drop(rows);
+            Ok(if statement.readonly() { 0 } else { self.connection.changes() })
+        })
+    }
+
+    /// Converts the first row of the result.
+    ///
+    /// # Errors
+    /// If the statement or the conversion fails, or if there is no row.
+    pub fn query_row<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        convert: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<T, Error> {
+        self.query_optional(sql, params, convert)?.ok_or_else(|| rusqlite::Error::QueryReturnedNoRows.into())
+    }
+
+    /// Converts the first row of the result, if there is one.
+    ///
+    /// # Errors
+    /// If the statement or the conversion fails.
+    pub fn query_optional<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        convert: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<Option<T>, Error> {
+        self.run(sql, |statement| {
+            let writes = !statement.readonly();
+            let mut rows = statement.query(params)?;
+            let first = rows.next()?.map(convert).transpose();
+            // A write can still fail at its end, and dropping the rows would hide that.
+            while writes && rows.next()?.is_some() {}
+            Ok(first?)
+        })
+    }
+
+    /// Converts all rows of the result.
+    ///
+    /// # Errors
+    /// If the statement or a conversion fails.
+    pub fn query_all<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        mut convert: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<Vec<T>, Error> {
+        let mut all = Vec::new();
+        self.for_each(sql, params, |row| Ok(convert(row).map(|it| all.push(it))?))?;
+        Ok(all)
+    }
+
+    /// Visits the rows one by one, for a result that may not fit in memory.
+    ///
+    /// # Errors
+    /// If the statement fails, or the first error of `visit`.
+    pub fn for_each(
+        &self,
+        sql: &str,
+        params: impl Params,
+        mut visit: impl FnMut(&Row<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.run(sql, |statement| {
+            let writes = !statement.readonly();
+            let (mut rows, mut visited) = (statement.query(params)?, Ok(()));
+            while visited.is_ok() || writes {
+                let Some(row) = rows.next()? else { break };
+                visited = visited.and_then(|()| visit(row));
+            }
+            visited
+        })
+    }
+
+    /// How many of the [migrations](crate::SqlApp::MIGRATIONS) this database has.
+    pub fn schema_version(&self) -> usize {
+        self.version
+    }
+
+    fn run<T>(
+        &self,
+        sql: &str,
+        run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.check(sql)?;
+        self.guard.run(Author::Application, || {
+            let mut statement = self.connection.prepare_cached(sql)?;
+            if !self.is_writable && !statement.readonly() {
+                return Err(Error::refused("a query can't write; send a command"));
+            }
+            run(&mut statement)
+        })
+    }
+
+    fn check(&self, sql: &str) -> Result<(), Error> {
+        // Without the transaction, SQLite would commit this statement by itself.
+        if self.is_writable && self.connection.is_autocommit() {
+            self.guard.fail(&Error::local("SQLite has ended the transaction"));
+        }
+        if let Some(failure) = self.guard.lock().failure.as_ref().filter(|_| self.is_writable) {
+            return Err(failure.clone());
+        }
+        if sql.trim_start().starts_with(OWN) {
+            return Err(Error::refused(format!("the comment {OWN} is reserved")));
+        }
+        check_statement(sql)
+    }
+
+    /// Runs one of our own frequent statements.
+    pub(crate) fn own(&self, sql: &str, params: impl Params) -> Result<(), Error> {
+        debug_assert!(sql.starts_with(OWN));
+        self.connection.prepare_cached(sql)?.execute(params)?;
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction").field("path", &self.connection.path()).finish_non_exhaustive()
+    }
+}

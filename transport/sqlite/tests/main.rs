@@ -1,0 +1,9 @@
+//! All tests of `synod-sqlite`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+
+mod determinism;
+mod errors;
+mod migrations;
+mod reads;
+mod snapshots;
+mod support;

@@ -1,0 +1,133 @@
+//! Every replica migrates at the same entry, or stalls there.
+
+use synod_service::State as _;
+use synod_transport::service::Service as _;
+
+use crate::support::{Rig, Schema, Script, app, schema, script};
+
+const SCHEMA: &str = "CREATE TABLE t (k INTEGER PRIMARY KEY AUTOINCREMENT, v)";
+const PRICES: &str = "ALTER TABLE t ADD COLUMN price NOT NULL DEFAULT 7 CHECK (price > 0)";
+
+schema!(Old, SCHEMA);
+schema!(New, SCHEMA, PRICES, "CREATE UNIQUE INDEX by_v ON t (v)");
+
+fn at(version: usize, sql: &str) -> Script {
+    Script { version, ..script(&[sql]) }
+}
+
+#[test]
+fn a_rolling_upgrade_keeps_replicas_equal() {
+    let (mut old, mut new) = (Rig::<Old>::new(), Rig::<New>::new());
+    let log = [at(0, "INSERT INTO t (v) VALUES ('a')"), at(1, "SELECT price FROM t")];
+    assert_eq!(old.batch(&log[..1]), new.batch(&log[..1]));
+    assert!(old.snapshot() == new.snapshot());
+
+    assert_eq!(new.call(log[1].clone()).unwrap(), "7");
+    assert!(old.batch(&log[1..]).1.unwrap().contains("doesn't have migration 1"));
+    let mut upgraded = old.restart::<New>().unwrap();
+    assert_eq!(upgraded.replica.app().read().unwrap().schema_version(), 0);
+    assert_eq!(upgraded.call(log[1].clone()).unwrap(), "7");
+    assert!(upgraded.snapshot() == new.snapshot());
+    assert_eq!(upgraded.restart::<New>().unwrap().replica.app().read().unwrap().schema_version(), 1);
+}
+
+#[test]
+fn an_older_program_stalls_on_a_newer_database_or_snapshot() {
+    let mut new = Rig::<New>::new();
+    new.call(at(1, "SELECT 1")).unwrap();
+    let mut restored = Rig::<Old>::new();
+    restored.replica.restore(&mut new.snapshot().as_slice()).unwrap();
+    for mut old in [restored, new.restart::<Old>().unwrap()] {
+        assert!(old.replica.app().read().unwrap_err().to_string().contains("upgrade"));
+        assert!(old.batch(&[at(0, "SELECT 1")]).1.unwrap().contains("doesn't have migration 1"));
+        assert_eq!(old.restart::<New>().unwrap().run("SELECT count(price) FROM t"), "0");
+    }
+}
+
+#[test]
+fn a_migration_that_fails_on_the_data_is_undone_and_can_be_repeated() {
+    let mut rig = Rig::<New>::new();
+    rig.run("INSERT INTO t (v) VALUES ('a'), ('a')");
+    assert!(rig.call(at(2, "SELECT 1")).unwrap_err().contains("migration 2 has failed: UNIQUE"));
+    rig.assert_refuses("SELECT price FROM t", "no such column");
+    rig.run("DELETE FROM t WHERE k = 1");
+    assert_eq!(rig.call(at(2, "SELECT price FROM t")).unwrap(), "7");
+}
+
+#[test]
+fn a_migration_is_repeated_after_a_local_error() {
+    let mut rig = Rig::<New>::open(app().with_max_bytes(100 << 10), tempfile::tempdir().unwrap()).unwrap();
+    let (replies, stall) = rig.batch(&[
+        at(1, "INSERT INTO t (price) VALUES (1)"),
+        at(0, "INSERT INTO t (v) VALUES (zeroblob(200000))"),
+    ]);
+    assert!(replies.len() == 1 && stall.is_some());
+    // As if an operator had skipped the large command.
+    assert_eq!(rig.run("SELECT price FROM t"), "1");
+}
+
+#[test]
+fn a_generated_column_that_fails_on_old_rows_is_refused() {
+    schema!(Generated, SCHEMA, "ALTER TABLE t ADD COLUMN name AS (v ->> 'name')");
+    let mut rig = Rig::<Generated>::new();
+    rig.run("INSERT INTO t (v) VALUES ('{')");
+    assert!(rig.call(at(1, "SELECT 1")).unwrap_err().contains("malformed JSON"));
+}
+
+#[test]
+fn tables_can_be_rebuilt() {
+    schema!(
+        Rebuilt,
+        SCHEMA,
+        "CREATE TABLE u (k INTEGER PRIMARY KEY, v TEXT, w TEXT) STRICT; INSERT INTO u SELECT k, v, v FROM t; DROP TABLE t;
+         ALTER TABLE u RENAME TO t; ALTER TABLE t RENAME v TO name; ALTER TABLE t DROP w;
+         CREATE VIEW names AS SELECT name FROM t; CREATE INDEX i ON t (name); DROP INDEX i"
+    );
+    let mut rig = Rig::<Rebuilt>::new();
+    rig.run("INSERT INTO t (v) VALUES ('a')");
+    assert_eq!(rig.call(at(1, "SELECT * FROM names")).unwrap(), "a");
+    let mut copy = Rig::<Rebuilt>::new();
+    copy.replica.restore(&mut rig.snapshot().as_slice()).unwrap();
+    assert!(copy.snapshot() == rig.snapshot());
+}
+
+#[test]
+fn an_edited_script_keeps_the_database_closed() {
+    schema!(Edited, SCHEMA, "ALTER TABLE t ADD COLUMN price DEFAULT 8");
+    let mut rig = Rig::<New>::new();
+    rig.call(at(1, "SELECT 1")).unwrap();
+    assert!(rig.restart::<Edited>().err().unwrap().to_string().contains("migration 1 differs"));
+}
+
+#[test]
+fn a_program_with_an_unsafe_migration_does_not_start() {
+    #[track_caller]
+    fn check<S: Schema>(reason: &str) {
+        let error =
+            app::<S>().open_in(tempfile::tempdir().unwrap().path()).expect_err(S::MIGRATIONS[0]).to_string();
+        assert!(error.contains("migration 1 has failed") && error.contains(reason), "{error}");
+    }
+    macro_rules! check {
+        ($($sql:literal => $reason:literal,)*) => { $({ schema!(Bad, SCHEMA, $sql); check::<Bad>($reason); })* };
+    }
+    check! {
+        "CREATE TABEL x (y)" => "syntax error",
+        "CREATE TABLE x (y UNIQUE ON CONFLICT ROLLBACK)" => "use ABORT",
+        "CREATE TRIGGER x BEFORE INSERT ON t BEGIN SELECT raise ( rollback, 'no'); END" => "use ABORT",
+        "CREATE TABLE x (y REFERENCES t DEFERRABLE INITIALLY DEFERRED)" => "deferred",
+        "CREATE TEMP TABLE x (y)" => "isn't replicated",
+        "CREATE TABLE temp.x (y)" => "replicated",
+        "CREATE TRIGGER temp.x AFTER INSERT ON t BEGIN SELECT 1; END" => "replicated",
+        "CREATE VIRTUAL TABLE x USING fts5(y)" => "virtual tables",
+        "CREATE TABLE x (rowid, oid, _rowid_)" => "hide its rowid",
+        "CREATE INDEX x ON t (date(v))" => "non-deterministic",
+        "CREATE TRIGGER x AFTER UPDATE ON _synod_applied BEGIN DELETE FROM t; END" => "reserved",
+        "DROP TABLE _synod_notes" => "reserved",
+        "ATTACH ':memory:' AS x" => "attached",
+        "PRAGMA foreign_keys = OFF" => "PRAGMA",
+        "COMMIT" => "transactions",
+        "SAVEPOINT command" => "transactions",
+        "VACUUM" => "VACUUM",
+        "ANALYZE" => "isn't replicated",
+    }
+}

@@ -1,0 +1,171 @@
+//! A replica without a node, and an application whose commands are SQL.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_service::{Replica, State as _, StoreError};
+use synod_sqlite::rusqlite::Connection;
+use synod_sqlite::rusqlite::types::ValueRef;
+use synod_sqlite::{Context, Error, SqlApp, Sqlite, Transaction};
+use synod_transport::ids::{LogIndex, Position};
+use synod_transport::log::{Entry, EntryKind};
+use synod_transport::service::{Service as _, Stamp};
+use tempfile::TempDir;
+
+pub(crate) trait Schema: Send + 'static {
+    const SCHEMA: &str;
+    const MIGRATIONS: &[&str];
+}
+
+/// Defines a [`Schema`].
+macro_rules! schema {
+    ($name:ident, $schema:expr $(, $migration:expr)*) => {
+        pub(crate) struct $name;
+        impl $crate::support::Schema for $name {
+            const SCHEMA: &str = $schema;
+            const MIGRATIONS: &[&str] = &[$($migration),*];
+        }
+    };
+}
+pub(crate) use schema;
+
+schema!(Plain, "CREATE TABLE t (k INTEGER PRIMARY KEY, v UNIQUE)");
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Script {
+    pub(crate) statements: Vec<String>,
+    pub(crate) version: usize,
+    /// Turns errors into replies, as a careless application does.
+    pub(crate) swallows: bool,
+}
+
+pub(crate) fn script(statements: &[&str]) -> Script {
+    Script { statements: statements.iter().map(ToString::to_string).collect(), ..Script::default() }
+}
+
+pub(crate) struct Scripts<S>(PhantomData<S>);
+
+impl<S: Schema> SqlApp for Scripts<S> {
+    type Command = Script;
+    /// The rows of the last statement.
+    type Reply = String;
+    const SCHEMA: &str = S::SCHEMA;
+    const MIGRATIONS: &[&str] = S::MIGRATIONS;
+
+    fn execute(&self, tx: &Transaction, script: Script, _: &mut Context<Self>) -> Result<String, Error> {
+        script.statements.iter().try_fold(String::new(), |_, sql| match rows(tx, sql) {
+            Err(error) if script.swallows => Ok(error.to_string()),
+            result => result,
+        })
+    }
+
+    fn schema_version(script: &Script) -> usize {
+        script.version
+    }
+}
+
+pub(crate) fn app<S: Schema>() -> Sqlite<Scripts<S>> {
+    Sqlite::new(Scripts(PhantomData))
+}
+
+/// The result as `a,b;c,d`.
+pub(crate) fn rows(tx: &Transaction, sql: &str) -> Result<String, Error> {
+    let show = |value: ValueRef<'_>| match value {
+        ValueRef::Null => "NULL".to_owned(),
+        ValueRef::Integer(number) => number.to_string(),
+        ValueRef::Real(number) => format!("{number:?}"),
+        ValueRef::Text(text) => text.escape_ascii().to_string(),
+        ValueRef::Blob(bytes) => format!("{bytes:?}"),
+    };
+    let rows = tx.query_all(sql, [], |row| {
+        Ok(Vec::from_iter((0..row.as_ref().column_count()).map(|at| show(row.get_ref_unwrap(at)))).join(","))
+    })?;
+    Ok(rows.join(";"))
+}
+
+pub(crate) struct Rig<S: Schema> {
+    pub(crate) replica: Replica<Sqlite<Scripts<S>>>,
+    pub(crate) directory: TempDir,
+}
+
+impl<S: Schema> Rig<S> {
+    pub(crate) fn new() -> Self {
+        Self::open(app(), tempfile::tempdir().unwrap()).unwrap()
+    }
+
+    pub(crate) fn open(mut app: Sqlite<Scripts<S>>, directory: TempDir) -> Result<Self, StoreError> {
+        app.open_in(directory.path())?;
+        Ok(Self { replica: Replica::new(app)?, directory })
+    }
+
+    pub(crate) fn restart<N: Schema>(self) -> Result<Rig<N>, StoreError> {
+        drop(self.replica);
+        Rig::open(app(), self.directory)
+    }
+
+    /// Applies a batch. Returns the replies, of which a refusal is an error, and why the replica has stalled.
+    pub(crate) fn batch(&mut self, scripts: &[Script]) -> (Vec<Result<String, String>>, Option<String>) {
+        let entry = |(script, index)| Entry {
+            position: Position::new(1, index),
+            kind: EntryKind::Command,
+            payload: Replica::<Sqlite<Scripts<S>>>::plain(script).unwrap(),
+        };
+        let entries = Vec::from_iter(scripts.iter().zip(self.replica.last() + 1..).map(entry));
+        let mut replies = Vec::new();
+        let stall = match self.replica.apply(&entries, &mut replies) {
+            Ok(()) => None,
+            Err(StoreError::Stalled(why)) => Some(why),
+            Err(error) => panic!("{error}"),
+        };
+        let read = |it: &[u8]| {
+            Replica::<Sqlite<Scripts<S>>>::reply(it).ok_or_else(|| String::from_utf8_lossy(it).into())
+        };
+        (replies.iter().map(|it| read(it)).collect(), stall)
+    }
+
+    #[track_caller]
+    pub(crate) fn call(&mut self, script: Script) -> Result<String, String> {
+        let (mut replies, stall) = self.batch(&[script]);
+        assert_eq!(stall, None);
+        replies.remove(0)
+    }
+
+    #[track_caller]
+    pub(crate) fn run(&mut self, sql: &str) -> String {
+        self.call(script(&[sql])).expect(sql)
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_refuses(&mut self, sql: &str, reason: &str) {
+        let refusal = self.call(script(&[sql])).expect_err(sql);
+        assert!(refusal.contains(reason), "{sql}: {refusal}");
+    }
+
+    #[track_caller]
+    pub(crate) fn query(&self, sql: &str) -> String {
+        rows(self.replica.app().read().unwrap(), sql).unwrap()
+    }
+
+    /// Applies a leader's stamp.
+    pub(crate) fn set_time(&mut self, wall: Duration) {
+        let stamp = Stamp { after: LogIndex::ZERO, since: Duration::ZERO, wall };
+        let payload = (self.replica.timing().unwrap().encode)(stamp);
+        let entry =
+            Entry { position: Position::new(1, self.replica.last() + 1), kind: EntryKind::Command, payload };
+        self.replica.apply(&[entry], &mut Vec::new()).unwrap();
+    }
+
+    pub(crate) fn snapshot(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.replica.snapshot().unwrap()(&mut bytes).unwrap();
+        bytes
+    }
+
+    /// The connection of another program.
+    pub(crate) fn outsider(&self) -> Connection {
+        let connection = Connection::open(self.directory.path().join("state.sqlite")).unwrap();
+        connection.busy_timeout(Duration::ZERO).unwrap();
+        connection
+    }
+}
