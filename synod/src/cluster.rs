@@ -1,5 +1,6 @@
 //! How a node starts and stops, and how it bootstraps, joins or repairs its way into a cluster.
 
+pub(crate) mod app;
 pub(crate) mod bootstrap;
 pub(crate) mod entry;
 #[cfg(feature = "membership")]

@@ -4,6 +4,7 @@ mod autopilot;
 pub(crate) mod beacon;
 pub(crate) mod changes;
 pub(crate) mod connected;
+pub(crate) mod database;
 pub(crate) mod erased;
 pub(crate) mod group;
 pub(crate) mod introduction;

@@ -1,6 +1,7 @@
 //! Where a node keeps its identity, its log and its snapshots.
 
 pub(crate) mod copies;
+pub(crate) mod databases;
 pub(crate) mod directory;
 pub(crate) mod groups;
 pub(crate) mod identity;
@@ -9,6 +10,7 @@ mod log;
 mod memory;
 pub(crate) mod meter;
 mod monitor;
+pub(crate) mod owner;
 mod quarantine;
 pub(crate) mod record;
 pub(crate) mod recovery;
@@ -28,6 +30,7 @@ use synod_transport::store::{LogStore, SnapshotStore, StateStore, StoreError};
 use synod_wal::{FileSnapshotStore, WalStore};
 
 use crate::base::error::StartError;
+use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 pub(crate) use groups::GroupStores;
 pub(crate) use location::Location;
 pub(crate) use log::Log;
@@ -95,6 +98,19 @@ impl Storage {
         }
     }
 
+    /// Waits until a node that has crashed on a [`MemoryStorage`] has closed its databases. A real crash does that at once.
+    pub(crate) async fn await_databases(&self) -> Result<(), StoreError> {
+        let mut retry = Retry::within(DEFAULT_TIMEOUT);
+        while matches!(&self.location, Location::Memory(memory) if memory.has_open_database()) {
+            if !retry.pause().await {
+                return Err(StoreError::Misuse(
+                    "a crashed node has a database of this `MemoryStorage` open; drop it",
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Takes the lock, and returns the store of the identity. The others are opened when they are needed.
     pub(crate) fn open(mut self) -> Result<(Box<dyn StateStore + Send>, Stores), StartError> {
         self.location = self.absolute()?;
@@ -136,6 +152,10 @@ impl Stores {
     /// A path that exists as long as nobody has deleted or moved the data.
     pub(crate) fn sentinel(&self) -> Option<PathBuf> {
         self.context().directory.map(|it| it.join(if self.has_own_log { "identity" } else { "log" }))
+    }
+
+    pub(crate) fn databases(&self) -> Result<Arc<databases::Databases>, StoreError> {
+        Ok(self.openers.location.databases()?)
     }
 
     /// Opens all stores.
@@ -228,7 +248,8 @@ pub struct StoreContext {
 }
 
 impl StoreContext {
-    /// A path in the data directory, which exists and is locked. `identity`, `log` and `snapshot` belong to the default stores.
+    /// A path in the data directory, which exists and is locked. `identity`, `log` and `snapshot` belong to the default stores, and `replica-state` to the
+    /// application.
     ///
     /// # Errors
     /// If the node has a [`MemoryStorage`].

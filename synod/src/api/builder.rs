@@ -13,9 +13,10 @@ use synod_transport::store::{LogStore, SnapshotStore};
 use super::node::Node;
 use crate::base::error::StartError;
 use crate::base::options::NodeOptions;
+use crate::cluster::app::AnyApp;
 use crate::cluster::bootstrap;
 use crate::cluster::entry::{Entry, Start};
-use crate::cluster::spec::{AnyApp, NodeSpec};
+use crate::cluster::spec::NodeSpec;
 use crate::net::memory::environment_of;
 use crate::replica::launch::Engine;
 use crate::services::backup::error::BackupError;
@@ -111,8 +112,8 @@ impl<A: App> NodeBuilder<A> {
         self
     }
 
-    /// Lets this node host [groups](crate::groups) of a kind. `new` returns the state of a new group, which must be the same every time, and must be
-    /// in memory. Use the same kinds on all nodes.
+    /// Lets this node host [groups](crate::groups) of a kind. `new` returns the state of a new group, which must be the same every time. A
+    /// state in a database opens it in [`State::open_in`](crate::State::open_in). Use the same kinds on all nodes.
     pub fn group_kind<G: App>(mut self, kind: &str, new: impl Fn() -> G + Send + Sync + 'static) -> Self {
         self.spec.extras.kinds.insert(kind.to_owned(), Arc::new(Kind::of(new)));
         self

@@ -4,6 +4,8 @@
 //! lost, the network splits, and disks are slow or lose what wasn't synced. A seed determines everything that happens, so a failure can
 //! be repeated.
 //!
+//! A [state in a database](crate::State::open_in) gets a temporary directory on each node, and a node that restarts opens its database again.
+//!
 //! ```
 //! use serde::{Deserialize, Serialize};
 //! use synod::sim::Simulation;
@@ -48,12 +50,14 @@ use synod_service::{Answer, App, Ask, Client, Cluster, Replica, StoreError};
 use synod_sim::history::{Request, Status};
 use synod_sim::options::Options;
 use synod_sim::simulation::{Factory, Load, Simulation as Nodes};
-use synod_transport::ids::{Incarnation, NodeId, Position};
+use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::quorum::{Members, Static};
 use synod_transport::rng::Rng;
 use synod_transport::service::Service as _;
 use synod_transport::time::Instant;
+
+use crate::storage::databases::{Databases, Slot};
 
 /// How many entries are between two snapshots. Each is read back at once, and a copy can restart from it.
 const SNAPSHOT_EVERY: usize = 16;
@@ -332,8 +336,8 @@ impl<A: App> Run<A> {
         let mut copy = match before {
             Some(copy) if copy.incarnation == incarnation && copy.applied <= entries.len() => copy,
             before => {
-                let snapshots = before.map(|copy| copy.snapshots).unwrap_or_default();
-                Copied::restart((self.new)(), incarnation, snapshots, entries.len())?
+                let disk = before.map_or_else(Disk::new, |copy| Ok(copy.crash()))?;
+                Copied::restart((self.new)(), incarnation, disk, entries.len())?
             }
         };
         for entry in entries.iter().skip(copy.applied) {
@@ -368,23 +372,39 @@ struct Copied<A> {
     /// The number of entries applied.
     applied: usize,
     replies: BTreeMap<u64, Bytes>,
-    /// What survives a crash: states, and the number of entries in them.
-    snapshots: BTreeMap<usize, Vec<u8>>,
+    /// After `replica`, which must close its database first.
+    disk: Disk,
+}
+
+/// What survives a crash.
+struct Disk {
+    /// By the number of entries in them: the index of the last one, and the state.
+    snapshots: BTreeMap<usize, (LogIndex, Vec<u8>)>,
+    database: Slot,
+}
+
+impl Disk {
+    fn new() -> Result<Self, StoreError> {
+        Ok(Self { snapshots: BTreeMap::new(), database: Databases::temporary()?.of_default_group() })
+    }
+
+    fn open<A: App>(&self, app: A) -> Result<Replica<A>, StoreError> {
+        let replica = Replica::open_in(app, &self.database.path)?;
+        if replica.owner().is_some() {
+            self.database.mark_used()?;
+        }
+        Ok(replica)
+    }
 }
 
 impl<A: App> Copied<A> {
     /// Continues from the latest snapshot that doesn't contain more than the node has applied.
-    fn restart(
-        app: A,
-        incarnation: Incarnation,
-        snapshots: BTreeMap<usize, Vec<u8>>,
-        applied: usize,
-    ) -> Result<Self, StoreError> {
-        let mut replica = Replica::new(app)?;
-        let newest = snapshots.range(..=applied).next_back();
-        if let Some((_, snapshot)) = newest {
+    fn restart(app: A, incarnation: Incarnation, disk: Disk, applied: usize) -> Result<Self, StoreError> {
+        let mut replica = disk.open(app)?;
+        let newest = disk.snapshots.range(..=applied).next_back();
+        if let Some((_, (_, snapshot))) = newest.filter(|(_, (index, _))| *index > replica.applied()) {
             replica.restore(&mut snapshot.as_slice())?;
-        } else {
+        } else if replica.applied() == LogIndex::ZERO {
             // A real cluster begins with this entry.
             let payload = Replica::<A>::migration();
             replica.apply(
@@ -393,20 +413,25 @@ impl<A: App> Copied<A> {
             )?;
         }
         let applied = newest.map_or(0, |(applied, _)| *applied);
-        Ok(Self { replica, incarnation, applied, replies: BTreeMap::new(), snapshots })
+        Ok(Self { replica, incarnation, applied, replies: BTreeMap::new(), disk })
+    }
+
+    fn crash(self) -> Disk {
+        self.disk
     }
 
     /// Returns a checksum of the reply and the new state, if the entry is a command.
     fn apply(&mut self, entry: &Entry, new: fn() -> A) -> Result<Option<u64>, StoreError> {
         self.applied += 1;
-        if entry.kind != EntryKind::Command {
+        // A database has kept what the node applied before its restart.
+        if entry.kind != EntryKind::Command || entry.position.index <= self.replica.applied() {
             return Ok(None);
         }
         let mut replies = Vec::new();
         self.replica.apply(std::slice::from_ref(entry), &mut replies)?;
         let reply = replies.pop().unwrap_or_default();
         if self.applied % SNAPSHOT_EVERY == 0 {
-            self.snapshots.insert(self.applied, self.snapshot(new)?);
+            self.disk.snapshots.insert(self.applied, (entry.position.index, self.snapshot(new)?));
         }
         self.replies.insert(entry.position.index.get(), reply);
         self.replica.checksum().map(Some)
@@ -416,7 +441,8 @@ impl<A: App> Copied<A> {
     fn snapshot(&self, new: fn() -> A) -> Result<Vec<u8>, StoreError> {
         let mut snapshot = Vec::new();
         self.replica.snapshot()?(&mut snapshot)?;
-        Replica::new(new())?.restore(&mut snapshot.as_slice())?;
+        let scratch = Disk::new()?;
+        scratch.open(new())?.restore(&mut snapshot.as_slice())?;
         Ok(snapshot)
     }
 }

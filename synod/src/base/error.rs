@@ -115,6 +115,10 @@ pub enum StartError {
         "this node would be a cluster on its own, but its peer {0} belongs to another cluster; to join that one, empty this node's data directory; to keep this node's data instead, stop the nodes of that cluster and empty theirs"
     )]
     OtherCluster(String),
+    /// The application's database can't be opened, belongs to another cluster or replica, or is ahead of the log. The text names the cause and
+    /// the remedy. The database is unchanged.
+    #[error("{0}")]
+    Database(String),
 }
 
 /// Lets `Debug` show the message, because `main` prints an error in that way if it returns one.

@@ -5,7 +5,7 @@
 //! | Step | If the node restarts after it |
 //! |---|---|
 //! | wait until a quorum confirms a leader, and answer peers with "starting" | Nothing has changed |
-//! | link all files into the quarantine | The same |
+//! | link all files into the quarantine, and move the database there | The same |
 //! | record a join | It is still damaged. From here on, the directory never counts as empty |
 //! | remove the log, the snapshot and the identity | It is still damaged, or it joins |
 //! | join under a new id, and replace the old one | See [`joining`](super::joining) |

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synod_service::internal::{Extension, Feed};
-use synod_service::{App, Replica, StoreError};
 use synod_tcp::{Network, Tcp, parse_address, split_addresses};
 
+use super::app::AnyApp;
 use super::entry::{Entry, Start};
 use super::repair::Repair;
 use super::running::RunningNode;
@@ -18,7 +17,6 @@ use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::options::NodeOptions;
 use crate::base::protocol::Protocol;
-use crate::replica::erased::{AnyService, AppType};
 use crate::replica::launch::{Engine, Launch};
 use crate::replica::space;
 use crate::services::backup::error::BackupError;
@@ -45,27 +43,6 @@ pub(crate) struct NodeSpec {
     pub(crate) recovery: RecoveryOptions,
     /// Whether an option without effect is an error. Programs of earlier releases get a warning.
     pub(crate) is_strict: bool,
-}
-
-/// An application of any type, before it is wrapped in a [`Replica`].
-pub(crate) struct AnyApp {
-    app_type: AppType,
-    wrap: Box<Wrap>,
-}
-
-/// Takes the built-in services and the entries to skip. It blocks if the application has a database.
-type Wrap = dyn FnOnce(Box<dyn Extension>, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send;
-
-impl AnyApp {
-    pub(crate) fn new<A: App>(app: A) -> Self {
-        let wrap = move |builtins: Box<dyn Extension>, skipped: Vec<u64>| {
-            let replica =
-                skipped.into_iter().fold(Replica::new(app)?.with_any_extension(builtins)?, Replica::skip);
-            let feed = replica.feed();
-            Ok((AnyService::new(replica), feed))
-        };
-        Self { app_type: AppType::of::<A>(), wrap: Box::new(wrap) }
-    }
 }
 
 impl NodeSpec {
@@ -103,11 +80,14 @@ impl NodeSpec {
             if self.prepare().await?.is_none() {
                 self.check_reachable()?;
             }
+            self.storage.await_databases().await?;
             let Self { storage, options, environment, skipped, recovery, .. } = self;
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
                 let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
-                let (replica, _) = (app.wrap)(Builtins::empty(None), skipped)?;
+                let (owner, extent) = directory.owner()?;
+                let replica = app.open(&directory, Builtins::empty(None), skipped)?;
+                let (replica, _) = replica.claim(owner.recovering(), extent)?;
                 directory.recover(replica, address, &recovery)
             };
             environment.blocking(recover).await
@@ -134,14 +114,12 @@ impl NodeSpec {
         }
         let Self { storage, options, network, environment, engine, skipped, extras, .. } = self;
         let (must_exist, seeds) = (matches!(entry, Entry::Start(Start::Existing)), entry.seeds());
-        let (AnyApp { app_type, wrap }, inner, builtins) = (app, environment.clone(), extras.builtins());
-        let open = move || {
-            Ok::<_, StartError>((find(storage, must_exist, seeds, &inner)?, wrap(builtins, skipped)?))
-        };
-        let (found, (replica, feed)) = environment.blocking(open).await?;
+        storage.await_databases().await?;
+        let inner = environment.clone();
+        let found = environment.blocking(move || find(storage, must_exist, seeds, &inner)).await?;
         let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
         let launch = Launch::bind(network, engine, options, environment).await?;
-        Box::pin(Startup { launch, found, replica, app_type, feed, extras }.run(name, entry)).await
+        Box::pin(Startup { launch, found, app, skipped, extras }.run(name, entry)).await
     }
 
     /// Checks the options, and resolves the address to listen on. Returns the node's host name, if it has one.

@@ -8,6 +8,7 @@ use synod_service::Format;
 use synod_service::internal::{Extension, Feed};
 use synod_tcp::Tcp;
 
+use super::app::AnyApp;
 use super::entry::{Entry, Plan, enter};
 use super::joining::{Contact, follow_advice};
 use super::repair::Repair;
@@ -19,6 +20,7 @@ use crate::base::message::catalog::check_name;
 use crate::base::options::NodeOptions;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Rpc, until_final};
+use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::replica::launch::{Engine, Launch, Launched};
 use crate::replica::probe;
@@ -77,23 +79,27 @@ pub(super) enum Found {
 pub(super) struct Startup {
     pub(crate) launch: Launch,
     pub(crate) found: Found,
-    pub(crate) replica: AnyService,
-    pub(super) app_type: AppType,
-    pub(crate) feed: Feed,
+    pub(super) app: AnyApp,
+    /// The entries whose commands aren't executed.
+    pub(super) skipped: Vec<u64>,
     pub(crate) extras: Extras,
 }
 
 impl Startup {
     pub(crate) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
-        let Self { mut launch, found, replica, app_type, feed, extras } = self;
+        let Self { mut launch, found, app, skipped, extras } = self;
+        let (app_type, builtins) = (app.app_type, extras.builtins());
         let entered = async {
             let directory = match found {
                 Found::Intact(directory) => directory,
                 Found::Damaged(repair) => repair.run(&launch).await?,
             };
-            enter(&mut launch, directory, name, entry).await
+            // After a repair, which sets the database aside.
+            let open = move || app.open(&directory, builtins, skipped).map(|replica| (replica, directory));
+            let (replica, directory) = launch.environment.blocking(open).await?;
+            Ok((replica, enter(&mut launch, directory, name, entry).await?))
         };
-        let (directory, plan, joiner) = match entered.await {
+        let (replica, (directory, plan, joiner)) = match entered.await {
             Ok(entered) => entered,
             Err(error) => {
                 launch.endpoint.close().await;
@@ -101,8 +107,10 @@ impl Startup {
             }
         };
         let place = directory.record.place;
-        let started = match launch.run(directory, replica).await {
-            Ok(launched) => or_stop(&launched, complete(&launched, app_type, feed, plan, extras)).await,
+        let started = match claim_and_run(launch, directory, replica).await {
+            Ok((launched, feed)) => {
+                or_stop(&launched, complete(&launched, app_type, feed, plan, extras)).await
+            }
             Err(error) => Err(error),
         };
         // A copy would remove the original.
@@ -111,6 +119,25 @@ impl Startup {
             joiner.withdraw(place.id).await;
         }
         started
+    }
+}
+
+/// After an error, the directory is unlocked and the address is free.
+async fn claim_and_run(
+    launch: Launch,
+    mut directory: Directory,
+    replica: Unchecked,
+) -> Result<(Launched, Feed), StartError> {
+    let claim = move || {
+        let (owner, extent) = directory.owner()?;
+        Ok((replica.claim(owner, extent)?, directory))
+    };
+    match launch.environment.blocking(claim).await {
+        Ok(((replica, feed), directory)) => Ok((launch.run(directory, replica).await?, feed)),
+        Err(error) => {
+            launch.endpoint.close().await;
+            Err(error)
+        }
     }
 }
 

@@ -12,57 +12,69 @@ use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
 use synod_transport::service::{Service, Timing};
 
+use crate::storage::databases::Slot;
+
 /// A [`Service`] of any type.
-pub(crate) struct AnyService(Box<dyn Downcast>);
+pub(crate) struct AnyService {
+    service: Box<dyn Downcast>,
+    /// The directory of its database. After `service`, which must be dropped first.
+    pub(super) slot: Option<Slot>,
+}
 
 /// Rust 1.85 can't convert one trait object to another.
 trait Downcast: Service + Send {
     fn as_any(&self) -> &dyn Any;
+
+    fn as_any_mut(&mut self) -> &mut dyn Any;
 }
 
 impl<V: Service + Send + 'static> Downcast for V {
     fn as_any(&self) -> &dyn Any {
         self
     }
+
+    fn as_any_mut(&mut self) -> &mut dyn Any {
+        self
+    }
 }
 
 impl AnyService {
     pub(crate) fn new(service: impl Service + Send + 'static) -> Self {
-        Self(Box::new(service))
+        Self { service: Box::new(service), slot: None }
     }
 
     pub(crate) fn downcast<V: 'static>(&self) -> Option<&V> {
-        (*self.0).as_any().downcast_ref()
+        (*self.service).as_any().downcast_ref()
     }
 }
 
 impl Service for AnyService {
     fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        self.0.apply(commands, replies)
+        self.service.apply(commands, replies)
     }
 
     fn applied(&self) -> LogIndex {
-        self.0.applied()
+        self.service.applied()
     }
 
     fn query(&self, question: &[u8]) -> Result<Bytes, StoreError> {
-        self.0.query(question)
+        self.service.query(question)
     }
 
     fn snapshot(&self) -> Result<Frozen, StoreError> {
-        self.0.snapshot()
+        self.service.snapshot()
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        self.0.restore(snapshot)
+        self.service.restore(snapshot)
     }
 
     fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
-        self.0.restore_streaming(snapshot, len)
+        self.service.restore_streaming(snapshot, len)
     }
 
     fn timing(&self) -> Option<Timing> {
-        self.0.timing()
+        self.service.timing()
     }
 }
 
@@ -78,6 +90,11 @@ pub(crate) trait AnyReplica: Service {
     fn last(&self) -> u64;
 
     fn session_count(&self) -> usize;
+
+    fn has_database(&self) -> bool;
+
+    /// The owner that the database has named when it was opened.
+    fn owner(&self) -> Option<&[u8]>;
 
     fn check(&self) -> Bytes;
 
@@ -108,6 +125,14 @@ impl<A: App> AnyReplica for Replica<A> {
         Self::session_count(self)
     }
 
+    fn has_database(&self) -> bool {
+        Self::owner(self).is_some()
+    }
+
+    fn owner(&self) -> Option<&[u8]> {
+        Self::owner(self).flatten()
+    }
+
     fn check(&self) -> Bytes {
         Self::check(self)
     }
@@ -127,6 +152,8 @@ pub(crate) struct AppType {
     id: TypeId,
     /// `None` if the service isn't a [`Replica`] of this application.
     pub(crate) replica: fn(&AnyService) -> Option<&dyn AnyReplica>,
+    /// See [`Replica::claim`].
+    pub(super) claim: fn(&mut AnyService, &[u8], bool) -> Result<(), StoreError>,
     /// See [`Replica::validate`].
     pub(crate) validate: fn(&Bytes) -> Result<(), String>,
     /// Whether a request may use the reserve of a full disk.
@@ -138,6 +165,12 @@ impl AppType {
         Self {
             id: TypeId::of::<A>(),
             replica: |service| Some(service.downcast::<Replica<A>>()?),
+            claim: |any, owner, awaits_restore| {
+                let replica = (*any.service).as_any_mut().downcast_mut::<Replica<A>>();
+                replica
+                    .ok_or(StoreError::Misuse("the service has another type"))?
+                    .claim(owner, awaits_restore)
+            },
             validate: Replica::<A>::validate,
             frees_space: Replica::<A>::frees_space,
         }

@@ -6,6 +6,7 @@
 //! | `log` | the write-ahead log, with the current term and vote |
 //! | `snapshot` | the latest snapshot, with the members of the cluster |
 //! | `groups-log`, `groups-snapshots` | the same for all other groups, if the node hosts any |
+//! | `replica-state` | the [databases](super::databases) of states that have one |
 //! | `damaged` | files that were found damaged |
 //!
 //! Only the log and the snapshot decide who the members are. A new cluster begins with a snapshot of nothing, which lists its founders. To
@@ -26,6 +27,7 @@ use synod_transport::wire::Reader;
 use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
+use super::owner::{Extent, Owner};
 use super::record::{Place, Record};
 use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
@@ -191,6 +193,12 @@ impl Directory {
     /// The last entry in the log or the snapshot.
     pub(crate) fn last(&mut self) -> Result<Position, StartError> {
         Ok(self.stores.log()?.summary().last().max(self.stores.snapshots()?.end()?))
+    }
+
+    /// The replica of the default group, and where its stores end.
+    pub(crate) fn owner(&mut self) -> Result<(Owner, Extent), StartError> {
+        let extent = Extent { snapshot: self.stores.snapshots()?.end()?.index, last: self.last()?.index };
+        Ok((Owner::of_node(&self.record).ok_or(StartError::New)?, extent))
     }
 
     /// Checks that the node has lost nothing. Returns its latest snapshot.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use synod_transport::store::StoreError;
 use synod_wal::{SharedLog, SharedSnapshots};
 
+use super::databases::Databases;
 use super::location::Location;
 use super::log::Log;
 use super::memory::GroupDisks;
@@ -20,7 +21,13 @@ pub(crate) const LOG: &str = "groups-log";
 pub(crate) const SNAPSHOTS: &str = "groups-snapshots";
 
 #[derive(Clone)]
-pub(crate) enum GroupStores {
+pub(crate) struct GroupStores {
+    backend: Backend,
+    pub(crate) databases: Arc<Databases>,
+}
+
+#[derive(Clone)]
+enum Backend {
     Files(SharedLog, SharedSnapshots),
     Memory(GroupDisks),
 }
@@ -32,9 +39,15 @@ impl Monitor {
         max_snapshot_bytes: u64,
         threads: &mut Threads,
     ) -> Result<GroupStores, StartError> {
+        let databases = self.location.databases().map_err(StoreError::from)?;
         let directory = match &self.location {
             Location::Directory(directory) => directory,
-            Location::Memory(memory) => return Ok(GroupStores::Memory(memory.groups(self.owner.clone()))),
+            Location::Memory(memory) => {
+                return Ok(GroupStores {
+                    backend: Backend::Memory(memory.groups(self.owner.clone())),
+                    databases,
+                });
+            }
         };
         let snapshots = SharedSnapshots::open(directory.join(SNAPSHOTS), max_snapshot_bytes)?;
         let mut context = StoreContext { directory: None, threads: Threads::default() };
@@ -44,7 +57,8 @@ impl Monitor {
         let (log, recovery) = opened?;
         tracing::info!(?recovery, "opened the shared log of the groups");
         log.wait_for_space();
-        Ok(GroupStores::Files(log, snapshots))
+        databases.find_groups().map_err(StoreError::from)?;
+        Ok(GroupStores { backend: Backend::Files(log, snapshots), databases })
     }
 
     /// Creates no file.
@@ -70,9 +84,10 @@ impl Monitor {
         }
     }
 
-    /// Also removes them. If that is interrupted, the rest is a log without its beginning, or snapshots without a log.
+    /// Also removes them, and moves their databases there. If that is interrupted, the rest is a log without its beginning, or snapshots without a log.
     pub(crate) fn set_groups_aside(&self) -> io::Result<PathBuf> {
         let kept = self.keep_groups()?;
+        self.location.databases()?.set_groups_aside(&kept)?;
         match &self.location {
             Location::Directory(directory) => quarantine::remove(&files(directory)?)?,
             Location::Memory(memory) => {
@@ -91,9 +106,9 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
 impl GroupStores {
     /// The keys that have a log or a snapshot, in order.
     pub(crate) fn keys(&self) -> Vec<u64> {
-        let mut keys = match self {
-            Self::Files(log, snapshots) => [log.ids(), snapshots.ids()].concat(),
-            Self::Memory(disks) => disks.sizes().into_iter().map(|(key, _)| key).collect(),
+        let mut keys = match &self.backend {
+            Backend::Files(log, snapshots) => [log.ids(), snapshots.ids()].concat(),
+            Backend::Memory(disks) => disks.sizes().into_iter().map(|(key, _)| key).collect(),
         };
         keys.sort_unstable();
         keys.dedup();
@@ -102,48 +117,56 @@ impl GroupStores {
 
     /// Both are empty for a new key.
     pub(crate) fn open(&self, key: u64) -> Result<(Log, Snapshots), StartError> {
-        match self {
-            Self::Files(log, snapshots) => Ok((
+        match &self.backend {
+            Backend::Files(log, snapshots) => Ok((
                 Log::new(Box::new(log.log(key)?), 0, Threads::default()),
                 Snapshots::of_group(snapshots.store(key)?),
             )),
-            Self::Memory(disks) => {
+            Backend::Memory(disks) => {
                 let (_, mut stores) = Storage::from(disks.get(key)?).open()?;
                 Ok((stores.take_log()?, stores.take_snapshots()?))
             }
         }
     }
 
-    /// Returns false while the stores are open.
+    /// Also removes the replica's database. Returns false while the stores are open.
     pub(crate) fn remove(&self, key: u64) -> Result<bool, StartError> {
-        match self {
-            Self::Files(log, snapshots) => match log.remove(key) {
+        let is_removed = self.remove_stores(key)?;
+        if is_removed {
+            self.databases.remove_group(key).map_err(StoreError::from)?;
+        }
+        Ok(is_removed)
+    }
+
+    fn remove_stores(&self, key: u64) -> Result<bool, StartError> {
+        match &self.backend {
+            Backend::Files(log, snapshots) => match log.remove(key) {
                 Ok(()) => Ok(snapshots.remove(key).map(|()| true)?),
                 Err(StoreError::Misuse(_)) => Ok(false),
                 Err(error) => Err(error.into()),
             },
-            Self::Memory(disks) => Ok(disks.remove(key)?),
+            Backend::Memory(disks) => Ok(disks.remove(key)?),
         }
     }
 
     /// The bytes in each log.
     pub(crate) fn sizes(&self) -> Vec<(u64, u64)> {
-        match self {
-            Self::Files(log, _) => log.sizes(),
-            Self::Memory(disks) => disks.sizes(),
+        match &self.backend {
+            Backend::Files(log, _) => log.sizes(),
+            Backend::Memory(disks) => disks.sizes(),
         }
     }
 
     /// For the shared log. In memory, each log has its own.
     pub(crate) fn scrubber(&self) -> Option<Arc<dyn Scrub>> {
-        if let Self::Files(log, _) = self { Some(Arc::new(log.scrubber())) } else { None }
+        if let Backend::Files(log, _) = &self.backend { Some(Arc::new(log.scrubber())) } else { None }
     }
 
     /// Why no log can be written any more.
     pub(crate) fn failure(&self) -> Option<StoreError> {
-        match self {
-            Self::Files(log, _) => log.failure(),
-            Self::Memory(disks) => disks.failure(),
+        match &self.backend {
+            Backend::Files(log, _) => log.failure(),
+            Backend::Memory(disks) => disks.failure(),
         }
     }
 }

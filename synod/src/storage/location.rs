@@ -2,10 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use synod_transport::store::StateStore;
 use synod_wal::Damage;
 
+use super::databases::Databases;
 use super::memory::MemoryStorage;
 use super::quarantine;
 use super::state::StateFiles;
@@ -51,12 +53,21 @@ impl Location {
         }
     }
 
-    /// Keeps all files of the default stores, and says where.
-    pub(crate) fn keep_all(&self) -> io::Result<PathBuf> {
+    /// Creates no file.
+    pub(super) fn databases(&self) -> io::Result<Arc<Databases>> {
         match self {
-            Self::Directory(directory) => quarantine::link(directory, &self.files(&[])?),
-            Self::Memory(_) => Ok("memory".into()),
+            Self::Directory(directory) => Ok(Databases::in_directory(directory)),
+            Self::Memory(memory) => memory.databases(),
         }
+    }
+
+    /// Keeps all files of the default stores, and says where. The default group's database moves there, so it never outlasts its log.
+    pub(crate) fn keep_all(&self) -> io::Result<PathBuf> {
+        let incident = match self {
+            Self::Directory(directory) => quarantine::link(directory, &self.files(&[])?)?,
+            Self::Memory(_) => "memory".into(),
+        };
+        self.databases()?.set_default_aside(&incident).map(|()| incident)
     }
 
     /// Removes these files, except for some records. If that is interrupted, the rest never looks like an intact node that has lost data:

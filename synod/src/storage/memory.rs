@@ -15,11 +15,14 @@ use synod_transport::store::{
 };
 use synod_wal::{Damage, WalError};
 
+use super::databases::Databases;
 use super::scrub::Scrub;
 use super::slow::SyncTime;
 
 /// Takes the place of a data directory, for tests and benchmarks. Clones are the same storage, so a node can restart from it. Every write
 /// is durable at once.
+///
+/// A [state in a database](synod_service::State::open_in) gets a private temporary directory, which is removed with the last clone.
 #[derive(Clone)]
 pub struct MemoryStorage(Arc<Mutex<Contents>>);
 
@@ -38,6 +41,8 @@ struct Contents {
     is_full: bool,
     /// The replicas of other groups.
     groups: BTreeMap<u64, MemoryStorage>,
+    /// `None` until a node asks for them.
+    databases: Option<Arc<Databases>>,
     /// The lock of the node that uses it.
     owner: Weak<()>,
 }
@@ -61,6 +66,7 @@ impl Contents {
             noticed: Vec::new(),
             is_full: false,
             groups: BTreeMap::new(),
+            databases: None,
             owner,
         }
     }
@@ -115,7 +121,7 @@ impl MemoryStorage {
         contents.groups.values().for_each(Self::crash);
     }
 
-    /// Another storage with the same data, like a copy of a data directory.
+    /// Another storage with the same data, like a copy of a data directory. Its node rebuilds the databases of its states.
     ///
     /// # Errors
     /// If the data can't be read.
@@ -197,8 +203,21 @@ impl MemoryStorage {
             contents.state.get(name)?.map_or(Ok(()), |value| new.state.set(name, &value))?;
         }
         new.groups = std::mem::take(&mut contents.groups);
+        new.databases = contents.databases.take();
         *contents = new;
         Ok(())
+    }
+
+    pub(super) fn databases(&self) -> std::io::Result<Arc<Databases>> {
+        let mut contents = self.lock();
+        let databases = contents.databases.take().map_or_else(Databases::temporary, Ok)?;
+        Ok(Arc::clone(contents.databases.insert(databases)))
+    }
+
+    /// Whether a node that has crashed still has a database open. Unlike the other stores, that can't be taken away from it.
+    pub(super) fn has_open_database(&self) -> bool {
+        let contents = self.lock();
+        contents.owner.strong_count() == 0 && contents.databases.as_ref().is_some_and(|it| it.is_open())
     }
 
     pub(super) fn groups(&self, owner: Weak<()>) -> GroupDisks {

@@ -93,7 +93,7 @@ pub(super) fn remove(files: &[PathBuf]) -> io::Result<()> {
 }
 
 /// Creates no parents, so a data directory that somebody has deleted stays away.
-fn create(directory: &Path) -> io::Result<()> {
+pub(super) fn create(directory: &Path) -> io::Result<()> {
     match os::create_private_dir(directory) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         created => created.and_then(|()| sync_parent(directory)),
@@ -104,7 +104,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     os::sync(path.parent().unwrap_or(path))
 }
 
-fn names(directory: &Path) -> io::Result<Vec<String>> {
+pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
     let entries = match directory.read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

@@ -6,6 +6,7 @@ mod cluster;
 mod codec;
 mod connection;
 mod context;
+mod database;
 mod digest;
 mod error;
 mod executor;

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::io::{self, Read};
+use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use synod_transport::ids::LogIndex;
@@ -11,6 +12,7 @@ use synod_transport::store::StoreError;
 
 use crate::app::App;
 use crate::codec::{Format, Limits, VERSION, decode_own, encode_own, with_large_stack};
+use crate::database::{Database, owner_note, take_owner};
 use crate::digest::{Digest, Digests, Diverged, Fingerprint};
 use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted, SECTION_NOTE};
@@ -46,6 +48,7 @@ pub struct Replica<A> {
     stored: Option<u64>,
     /// The notes that the next commit has to store.
     unsaved: Vec<Note>,
+    database: Database,
     digests: Digests,
     format: Format,
 }
@@ -57,7 +60,9 @@ impl<A: App> Replica<A> {
     /// If the application has a database and that fails, or if two of its queries have the same name.
     pub fn new(app: A) -> Result<Self, StoreError> {
         let (stored, notes) = app.stored()?.unzip();
-        let Notes { mut sessions, timers, extension, format } = read_notes(notes.unwrap_or_default())?;
+        let mut notes = notes.unwrap_or_default();
+        let database = Database { owner: take_owner(&mut notes), ..Database::default() };
+        let Notes { mut sessions, timers, extension, format } = read_notes(notes)?;
         let (mut executor, last) = (Executor::new(app, timers, stored.is_some()), stored.unwrap_or(0));
         if stored.is_some() {
             sessions.take_changes()?;
@@ -72,9 +77,36 @@ impl<A: App> Replica<A> {
             last,
             stored,
             unsaved: Vec::new(),
+            database,
             digests: Digests::default(),
             format,
         })
+    }
+
+    /// Like [`new`](Self::new), after [`State::open_in`](crate::State::open_in).
+    #[doc(hidden)]
+    pub fn open_in(mut app: A, directory: &Path) -> Result<Self, StoreError> {
+        app.open_in(directory)?;
+        let mut replica = Self::new(app)?;
+        replica.database.directory = replica.stored.map(|_| directory.to_owned());
+        Ok(replica)
+    }
+
+    /// `None` if the state is in memory. Otherwise the owner that its database has named when it was opened, if any.
+    #[doc(hidden)]
+    pub fn owner(&self) -> Option<Option<&[u8]>> {
+        self.stored.map(|_| self.database.owner.as_deref())
+    }
+
+    /// Stores the owner in the database: at once, or with the restore that must follow.
+    #[doc(hidden)]
+    pub fn claim(&mut self, owner: &[u8], awaits_restore: bool) -> Result<(), StoreError> {
+        self.database.is_own = !awaits_restore;
+        if self.owner().is_none_or(|stored| stored == Some(owner)) {
+            return Ok(());
+        }
+        self.unsaved.push(owner_note(owner));
+        if awaits_restore { Ok(()) } else { self.commit_changes() }
     }
 
     /// Doesn't execute the command in this entry, for example because the application panics on it. Its client gets
@@ -327,7 +359,7 @@ impl<A: App> Replica<A> {
         snapshot.read_to_end(&mut state)?;
         if let Some(app) = with_large_stack(|| Ok(A::upgrade(version, &state)))? {
             self.executor.app = app;
-            return Ok(());
+            return self.database.directory.as_ref().map_or(Ok(()), |it| self.executor.app.open_in(it));
         }
         let refused = |why: &str| {
             let own = A::VERSION;
@@ -433,7 +465,12 @@ impl<A: App> Service for Replica<A> {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let (version, last, notes) = read_head(snapshot)?;
+        let (version, last, mut notes) = read_head(snapshot)?;
+        // A snapshot that ends with entries of the protocol looks newer than a database with the same commands.
+        if self.database.is_own && last > 0 && (self.stored, self.last) == (Some(last), last) {
+            return Ok(());
+        }
+        take_owner(&mut notes);
         self.executor.forget_failure()?;
         if self.stored.is_some() {
             self.replace_notes(&notes)?;
@@ -457,10 +494,11 @@ impl<A: App> Service for Replica<A> {
             return self.restore(snapshot).map(|()| true);
         }
         let mut snapshot = snapshot.take(len);
-        let Some(head) = snapshot_head::read(&mut snapshot, A::VERSION, &mut self.extension)? else {
+        let Some(mut head) = snapshot_head::read(&mut snapshot, A::VERSION, &mut self.extension)? else {
             return Ok(false);
         };
         self.executor.forget_failure()?;
+        take_owner(&mut head.notes);
         let (notes, len) = (read_notes(head.notes)?, snapshot.limit());
         if !self.executor.app.restore_streaming(&mut snapshot, len)? {
             return Ok(false);

@@ -172,6 +172,7 @@ impl Hosting {
 fn factory(node: &Launched, host: &Host, kinds: Kinds, stores: GroupStores) -> Factory {
     let options = &node.options;
     Factory {
+        cluster: host.place.cluster,
         kinds,
         stores,
         mux: host.mux.clone(),

@@ -2,23 +2,30 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::Arc;
 
 use synod_service::internal::Feed;
 use synod_service::{App, Replica, StoreError};
+use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::log::Entry;
 use synod_transport::service::Service;
 
+use crate::base::error::StartError;
+use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::services::builtin::Builtins;
+use crate::services::groups::catalog::Key;
+use crate::storage::databases::{Databases, Slot};
+use crate::storage::owner::{Extent, Owner};
 
 /// How many bytes of commands and replies a group keeps while nobody watches it.
 pub(super) const WATCH_BYTES: usize = 256 << 10;
 
 pub(crate) type Kinds = BTreeMap<String, Arc<Kind>>;
 
-/// Takes the indexes of the entries to skip.
-type New = dyn Fn(Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send + Sync;
+/// Takes the directory for a database, and the indexes of the entries to skip.
+type New = dyn Fn(&Path, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send + Sync;
 
 #[derive(Clone)]
 pub(crate) struct Kind {
@@ -30,15 +37,9 @@ pub(crate) struct Kind {
 
 impl Kind {
     pub(crate) fn of<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Self {
-        let new = move |skipped: Vec<u64>| {
-            let app = new();
-            if app.stored()?.is_some() {
-                return Err(StoreError::Misuse("the state of a group must be in memory, not in a database"));
-            }
+        let new = move |directory: &Path, skipped: Vec<u64>| {
             // A group has no locks, and these refuse every fenced command.
-            let mut replica = Replica::new(app)?.with_any_extension(Builtins::empty(None))?;
-            // No release that writes postcard has groups.
-            replica.apply(&[Entry { payload: migration(), ..Entry::default() }], &mut Vec::new())?;
+            let replica = Replica::open_in(new(), directory)?.with_any_extension(Builtins::empty(None))?;
             let feed = replica.feed();
             feed.trim(WATCH_BYTES);
             Ok((AnyService::new(skipped.into_iter().fold(replica, Replica::skip)), feed))
@@ -46,10 +47,50 @@ impl Kind {
         Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>() }
     }
 
-    /// The state of a new group, and where its watches get their changes.
-    pub(super) fn create(&self, group: u64) -> Result<(AnyService, Feed), StoreError> {
-        let skipped = self.skipped.iter().filter(|(id, _)| *id == group).map(|(_, index)| *index).collect();
-        catch_unwind(AssertUnwindSafe(|| (self.new)(skipped)))
-            .unwrap_or(Err(StoreError::Misuse("the function that creates the application has panicked")))
+    /// The state of a replica whose stores have this extent, and where its watches get their changes. It is new, unless it has a database.
+    pub(super) fn open(
+        &self,
+        databases: &Arc<Databases>,
+        (cluster, key): (ClusterId, Key),
+        extent: Extent,
+    ) -> Result<(AnyService, Feed), StartError> {
+        let replica = self.create(key, databases.of_group(key))?;
+        contain(|| begin(replica.claim(Owner::of_group(cluster, key), extent)?))
     }
+
+    /// A new state, for entries that may never be committed. Its database is removed with it.
+    pub(super) fn scratch(&self, databases: &Arc<Databases>, key: Key) -> Result<AnyService, StartError> {
+        let replica = self.create(key, databases.scratch(key))?;
+        contain(|| begin(replica.into_empty()?)).map(|(service, _)| service)
+    }
+
+    fn create(&self, key: Key, slot: Slot) -> Result<Unchecked, StartError> {
+        let skipped =
+            self.skipped.iter().filter(|(id, _)| *id == key.group()).map(|(_, index)| *index).collect();
+        let replica =
+            Unchecked::open(self.app, slot, |directory| contain(|| (self.new)(directory, skipped)))?;
+        // The node could neither tell the databases of the groups apart, nor remove them.
+        if replica.is_elsewhere() {
+            return Err(StoreError::Misuse(
+                "the database of a group must be in the directory from `State::open_in`",
+            )
+            .into());
+        }
+        Ok(replica)
+    }
+}
+
+/// Switches a new state to CBOR. No release that writes postcard has groups.
+fn begin((mut service, feed): (AnyService, Feed)) -> Result<(AnyService, Feed), StartError> {
+    if service.applied() == LogIndex::ZERO {
+        service.apply(&[Entry { payload: migration(), ..Entry::default() }], &mut Vec::new())?;
+    }
+    Ok((service, feed))
+}
+
+/// The node serves other groups, so a panic must not stop it.
+fn contain<T, E: From<StoreError>>(create: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    catch_unwind(AssertUnwindSafe(create)).unwrap_or_else(|_| {
+        Err(StoreError::Misuse("the function that creates the application has panicked").into())
+    })
 }

@@ -75,7 +75,7 @@ pub(super) fn examine(
         }
         // The other survivors are given up for this one, so all of it must be readable.
         let (log, snapshots) = stores.open(key.0)?;
-        let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
+        let mut application = find(kinds, &record.definition.kind)?.scratch(&stores.databases, key)?;
         apply_all(&log, &snapshots, &mut application).map(|_| last)
     };
     // This node serves other groups, so a panic must not stop it.
@@ -114,7 +114,7 @@ fn recover_replica(
     floor: LogIndex,
 ) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
-    let (mut application, _) = find(kinds, &record.definition.kind)?.create(key.group())?;
+    let mut application = find(kinds, &record.definition.kind)?.scratch(&stores.databases, key)?;
     let replay =
         Replay::of(&log, &snapshots, &mut application, || Ok(LogIndex::new(wall_time()).max(floor)))?;
     let survivor = steps::voters([key.member()]).map_err(failed)?;

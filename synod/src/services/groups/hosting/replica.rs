@@ -11,8 +11,9 @@ use synod_mux::{Multiplexer, Quiescent, Routes};
 use synod_node::{CommandError, Control, Handle, NodeError, Workers};
 use synod_service::internal::Feed;
 use synod_transport::host::{Host, HostError};
-use synod_transport::ids::{LogIndex, Position};
+use synod_transport::ids::{ClusterId, Position};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::service::Service as _;
 use synod_transport::store::{SnapshotStore as _, StoreError};
 use synod_wal::WalError;
 use tokio::sync::Notify;
@@ -27,6 +28,7 @@ use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{Key, Record};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
+use crate::storage::owner::Extent;
 use crate::storage::{GroupStores, Log};
 
 /// A replica that runs until its driver is told to stop.
@@ -110,6 +112,7 @@ pub(super) type Running = BoxFuture<'static, Result<(), NodeError>>;
 
 /// What all replicas of a node are made from.
 pub(super) struct Factory {
+    pub(super) cluster: ClusterId,
     pub(super) kinds: Kinds,
     pub(super) stores: GroupStores,
     pub(super) mux: Multiplexer,
@@ -143,7 +146,9 @@ impl Factory {
         let (kind, member) = (find(&self.kinds, &record.definition.kind)?, key.member());
         let (mut log, mut snapshots) = self.stores.open(key.0)?;
         let newest = snapshots.newest()?;
-        last_entry(&log, newest.as_ref().map_or(Position::ZERO, |it| it.at))?;
+        let snapshot = newest.as_ref().map_or(Position::ZERO, |it| it.at);
+        let extent = Extent { snapshot: snapshot.index, last: last_entry(&log, snapshot)?.index };
+        let (application, feed) = kind.open(&self.stores.databases, (self.cluster, key), extent)?;
         let stored = log.resume(newest.as_ref())?;
         let history = match member <= record.founders {
             true => History::new(Position::ZERO, steps::voters(1..=record.founders).map_err(failed)?),
@@ -166,9 +171,8 @@ impl Factory {
             reporter: Reporter::new(key, Arc::clone(&self.inventory)),
             stored: Arc::clone(&stored),
         };
-        let ((application, feed), routes) = (kind.create(key.group())?, port.routes());
-        let (handle, driver) =
-            synod_node::start(Host::new(machine, log, LogIndex::ZERO), port, application, self.driver);
+        let (host, routes) = (Host::new(machine, log, application.applied()), port.routes());
+        let (handle, driver) = synod_node::start(host, port, application, self.driver);
         let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);
         let driver = driver.with_wall_clock(self.environment.wall_clock());
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };

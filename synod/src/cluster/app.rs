@@ -1,0 +1,47 @@
+//! The application of the default group, until its node has a data directory to open it in.
+
+use std::path::Path;
+
+use synod_service::internal::{Extension, Feed};
+use synod_service::{App, Replica, StoreError};
+
+use crate::base::error::StartError;
+use crate::replica::database::Unchecked;
+use crate::replica::erased::{AnyService, AppType};
+use crate::storage::directory::Directory;
+
+/// An application of any type, before it is wrapped in a [`Replica`].
+pub(crate) struct AnyApp {
+    pub(super) app_type: AppType,
+    wrap: Box<Wrap>,
+}
+
+/// Takes the directory for a database, the built-in services and the entries to skip.
+type Wrap = dyn FnOnce(&Path, Box<dyn Extension>, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send;
+
+impl AnyApp {
+    pub(crate) fn new<A: App>(app: A) -> Self {
+        let wrap = move |directory: &Path, builtins: Box<dyn Extension>, skipped: Vec<u64>| {
+            let replica = Replica::open_in(app, directory)?.with_any_extension(builtins)?;
+            let replica = skipped.into_iter().fold(replica, Replica::skip);
+            let feed = replica.feed();
+            Ok((AnyService::new(replica), feed))
+        };
+        Self { app_type: AppType::of::<A>(), wrap: Box::new(wrap) }
+    }
+
+    /// A new node fails here if its database has data, so before it creates or joins a cluster. This blocks.
+    pub(super) fn open(
+        self,
+        directory: &Directory,
+        builtins: Box<dyn Extension>,
+        skipped: Vec<u64>,
+    ) -> Result<Unchecked, StartError> {
+        let slot = directory.stores.databases()?.of_default_group();
+        let replica = Unchecked::open(self.app_type, slot, |path| (self.wrap)(path, builtins, skipped))?;
+        if directory.record.place.is_none() {
+            replica.require_empty()?;
+        }
+        Ok(replica)
+    }
+}

@@ -1,0 +1,80 @@
+//! Opens the database of a state, and lets a replica use it only if it is its own. All functions block.
+
+use synod_service::StoreError;
+use synod_service::internal::Feed;
+use synod_transport::service::Service as _;
+
+use super::erased::{AnyService, AppType};
+use crate::base::error::StartError;
+use crate::storage::databases::Slot;
+use crate::storage::owner::{Content, Extent, Owner, Verdict, remedy};
+
+/// A replica whose database, if it has one, hasn't been compared with the log yet.
+pub(crate) struct Unchecked {
+    service: AnyService,
+    feed: Feed,
+    app: AppType,
+}
+
+impl Unchecked {
+    /// `open` creates the replica of an application with this type in a directory.
+    pub(crate) fn open(
+        app: AppType,
+        slot: Slot,
+        open: impl FnOnce(&std::path::Path) -> Result<(AnyService, Feed), StoreError>,
+    ) -> Result<Self, StartError> {
+        let (mut service, feed) = match open(&slot.path) {
+            Ok(opened) => opened,
+            Err(error) => {
+                slot.mark_used().map_err(StoreError::from)?;
+                return Err(explain(error, &slot));
+            }
+        };
+        if (app.replica)(&service).is_some_and(|replica| replica.has_database()) {
+            slot.mark_used().map_err(StoreError::from)?;
+            service.slot = Some(slot);
+        } else {
+            slot.release();
+        }
+        Ok(Self { service, feed, app })
+    }
+
+    /// Fails unless a node without a log may use the database.
+    pub(crate) fn require_empty(&self) -> Result<(), StartError> {
+        self.content().map_or(Ok(()), |content| content.require_empty())
+    }
+
+    /// For a state that needs no owner, because it is thrown away.
+    pub(crate) fn into_empty(self) -> Result<(AnyService, Feed), StartError> {
+        self.require_empty().map(|()| (self.service, self.feed))
+    }
+
+    /// Whether there is a database, but not in the directory that the state has got.
+    pub(crate) fn is_elsewhere(&self) -> bool {
+        self.content().is_some_and(|content| !content.directory.exists())
+    }
+
+    /// The caller must restore the snapshot before anything else if that is ahead of the result, as a driver does.
+    pub(crate) fn claim(mut self, owner: Owner, extent: Extent) -> Result<(AnyService, Feed), StartError> {
+        if let Some(verdict) = self.content().map(|content| owner.judge(&content, extent)).transpose()? {
+            (self.app.claim)(&mut self.service, &owner.encode(), verdict == Verdict::Rebuild)?;
+        }
+        Ok((self.service, self.feed))
+    }
+
+    fn content(&self) -> Option<Content<'_>> {
+        let (slot, replica) = (self.service.slot.as_ref()?, (self.app.replica)(&self.service)?);
+        Some(Content { applied: self.service.applied(), owner: replica.owner(), directory: &slot.path })
+    }
+}
+
+/// Adds the remedy. Damage of a database is no damage of the replica, whose log and snapshot are intact.
+fn explain(error: StoreError, slot: &Slot) -> StartError {
+    match error {
+        StoreError::Fatal(cause) | StoreError::Damaged(cause) if slot.path.exists() => StartError::Database(
+            format!("cannot open the database: {cause}. If it is corrupt: {}", remedy(&slot.path)),
+        ),
+        StoreError::Damaged(cause) => StartError::Database(format!("cannot open the database: {cause}")),
+        other => other.into(),
+    }
+}

@@ -1,0 +1,216 @@
+//! The directories in which states keep their databases: see [`State::open_in`](synod_service::State::open_in). All methods may block.
+//!
+//! | In `replica-state` | Belongs to |
+//! |---|---|
+//! | `default` | the replica of the default group |
+//! | `group-7-2` | member 2 of the group with the id 7 |
+//! | `group-7-2.scratch` | a recovery of that replica, which also applies entries that aren't committed |
+//!
+//! Only a state creates its directory. The node removes nothing else from `replica-state`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::quarantine;
+use crate::base::environment::Environment;
+use crate::base::message::catalog_change::Key;
+use crate::base::os;
+
+const ROOT: &str = "replica-state";
+const DEFAULT: &str = "default";
+const SCRATCH: &str = ".scratch";
+
+/// The databases of one node.
+#[derive(Debug)]
+pub(crate) struct Databases {
+    root: PathBuf,
+    /// Whether the root is removed when this is dropped.
+    is_temporary: bool,
+    is_used: AtomicBool,
+    /// The keys of the replicas that may have a directory.
+    groups: Mutex<BTreeSet<u64>>,
+    /// Each [`Slot`] has a clone.
+    slots: Arc<()>,
+}
+
+/// The directory of one database. Drop the state first.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    pub(crate) path: PathBuf,
+    databases: Arc<Databases>,
+    key: Option<Key>,
+    /// Whether the directory is removed when this is dropped.
+    is_scratch: bool,
+    _counted: Arc<()>,
+}
+
+impl Databases {
+    pub(super) fn in_directory(directory: &Path) -> Arc<Self> {
+        Self::new(directory.join(ROOT), false)
+    }
+
+    /// Chooses a name in the system's temporary directory, and creates nothing.
+    pub(crate) fn temporary() -> io::Result<Arc<Self>> {
+        // A seed would give parallel tests the same name.
+        let system = Environment::default();
+        let name = format!("synod-{:016x}{:016x}", system.random()?, system.random()?);
+        Ok(Self::new(std::env::temp_dir().join(name), true))
+    }
+
+    fn new(root: PathBuf, is_temporary: bool) -> Arc<Self> {
+        let (is_used, groups, slots) = Default::default();
+        Arc::new(Self { root, is_temporary, is_used, groups, slots })
+    }
+
+    pub(crate) fn of_default_group(self: &Arc<Self>) -> Slot {
+        self.slot(DEFAULT, None, false)
+    }
+
+    pub(crate) fn of_group(self: &Arc<Self>, key: Key) -> Slot {
+        self.slot(&name(key), Some(key), false)
+    }
+
+    /// For a state that is thrown away afterwards.
+    pub(crate) fn scratch(self: &Arc<Self>, key: Key) -> Slot {
+        self.slot(&(name(key) + SCRATCH), None, true)
+    }
+
+    fn slot(self: &Arc<Self>, name: &str, key: Option<Key>, is_scratch: bool) -> Slot {
+        let (path, databases) = (self.root.join(name), Arc::clone(self));
+        Slot { path, databases, key, is_scratch, _counted: Arc::clone(&self.slots) }
+    }
+
+    /// Whether a state still has its database open.
+    pub(crate) fn is_open(&self) -> bool {
+        Arc::strong_count(&self.slots) > 1
+    }
+
+    /// Finds the directories of groups, and removes those of interrupted recoveries. No group may be running.
+    pub(super) fn find_groups(&self) -> io::Result<()> {
+        if self.is_temporary {
+            return Ok(());
+        }
+        for name in quarantine::names(&self.root)? {
+            if name.strip_suffix(SCRATCH).and_then(parse).is_some() {
+                erase(&self.root.join(name))?;
+            } else {
+                self.groups().extend(parse(&name).map(|key| key.0));
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys of the replicas that may have a directory.
+    pub(crate) fn keys(&self) -> Vec<u64> {
+        self.groups().iter().copied().collect()
+    }
+
+    /// The key must never be used again, because a crash can leave a part of the files.
+    pub(super) fn remove_group(&self, key: u64) -> io::Result<()> {
+        if self.groups().contains(&key) {
+            erase(&self.root.join(name(Key(key))))?;
+            self.groups().remove(&key);
+        }
+        Ok(())
+    }
+
+    /// Moves the default group's directory into an incident of the quarantine.
+    pub(super) fn set_default_aside(&self, incident: &Path) -> io::Result<()> {
+        self.set_aside(DEFAULT, incident)
+    }
+
+    /// The same for all other groups.
+    pub(super) fn set_groups_aside(&self, incident: &Path) -> io::Result<()> {
+        self.find_groups()?;
+        for key in self.keys() {
+            self.set_aside(&name(Key(key)), incident)?;
+            self.groups().remove(&key);
+        }
+        Ok(())
+    }
+
+    fn set_aside(&self, name: &str, incident: &Path) -> io::Result<()> {
+        let (path, kept) = (self.root.join(name), incident.join(ROOT));
+        if !path.try_exists()? {
+            return Ok(());
+        }
+        if self.is_temporary {
+            return erase(&path);
+        }
+        quarantine::create(&kept)?;
+        match fs::rename(&path, kept.join(name)) {
+            // A copy might not fit, and the incident has the snapshot and the log from which the database was made.
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => erase(&path)?,
+            moved => moved.and_then(|()| os::sync(&kept))?,
+        }
+        os::sync(&self.root)
+    }
+
+    fn groups(&self) -> MutexGuard<'_, BTreeSet<u64>> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Databases {
+    fn drop(&mut self) {
+        if self.is_temporary {
+            erase_or_warn(&self.root);
+        }
+    }
+}
+
+impl Slot {
+    /// Notes that the state may have created the directory.
+    pub(crate) fn mark_used(&self) -> io::Result<()> {
+        let Databases { root, is_temporary, is_used, .. } = &*self.databases;
+        self.databases.groups().extend(self.key.map(|key| key.0));
+        if *is_temporary && !is_used.load(Relaxed) && root.try_exists()? {
+            os::make_private(root)?;
+            is_used.store(true, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// For a state in memory, which has nothing to remove.
+    pub(crate) fn release(mut self) {
+        self.is_scratch = false;
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        if self.is_scratch {
+            erase_or_warn(&self.path);
+        }
+    }
+}
+
+fn name(key: Key) -> String {
+    format!("group-{}-{}", key.group(), key.member())
+}
+
+/// Accepts only what [`name`] returns.
+fn parse(text: &str) -> Option<Key> {
+    let (group, member) = text.strip_prefix("group-")?.split_once('-')?;
+    Some(Key::new(group.parse().ok()?, member.parse().ok()?)).filter(|key| name(*key) == text)
+}
+
+/// Follows no symbolic link.
+fn erase(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        erased => erased.map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot remove {}: {error}", directory.display()))
+        }),
+    }
+}
+
+fn erase_or_warn(directory: &Path) {
+    if let Err(error) = erase(directory) {
+        tracing::warn!("{error}");
+    }
+}

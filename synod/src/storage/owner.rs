@@ -1,0 +1,193 @@
+//! Whose database a state has, and whether it fits the log.
+//!
+//! A replica continues after the last command in its database, so a database from another history would be served unnoticed. Each therefore names
+//! its owner in a note. The first row that applies decides:
+//!
+//! | The database | The replica |
+//! |---|---|
+//! | is empty, and of no other group | takes it |
+//! | is of the cluster that this one was recovered or restored from, and behind the snapshot | restores it from the snapshot |
+//! | names another cluster, group or replica, or has entries from a recovery | refuses it |
+//! | is ahead of the log | refuses it |
+//! | names this replica, or nobody because an earlier release has written it | takes it, and applies what is missing |
+
+use std::fmt;
+use std::path::Path;
+
+use synod_transport::ids::{ClusterId, LogIndex};
+use synod_transport::store::StoreError;
+use synod_transport::wire::{Reader, WireError, Writer};
+
+use super::record::Record;
+use super::recovery::is_recovered;
+use crate::base::error::StartError;
+use crate::base::message::catalog_change::Key;
+
+const VERSION: u8 = 1;
+
+/// A replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Owner {
+    cluster: ClusterId,
+    /// Zero for the default group.
+    group: u64,
+    /// The node's id in the default group, and otherwise the member's. A repaired node keeps its replicas of other groups.
+    member: u64,
+    /// The id of the data directory in the default group, and otherwise zero. A node that joins again keeps it, and its log.
+    store: u64,
+    /// Whether a recovery has applied entries that may never be committed.
+    is_recovering: bool,
+}
+
+/// What a database says about itself.
+pub(crate) struct Content<'a> {
+    pub(crate) applied: LogIndex,
+    pub(crate) owner: Option<&'a [u8]>,
+    /// The directory that its state has got.
+    pub(crate) directory: &'a Path,
+}
+
+/// Where the stores of a replica end.
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    pub(crate) snapshot: LogIndex,
+    /// Of the log and the snapshot.
+    pub(crate) last: LogIndex,
+}
+
+/// How a replica continues with its database.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Keep,
+    /// It becomes the replica's own once the snapshot has replaced its content.
+    Rebuild,
+}
+
+impl Owner {
+    /// `None` until the node belongs to a cluster.
+    pub(crate) fn of_node(record: &Record) -> Option<Self> {
+        let (place, store) = (record.place?, record.store().0);
+        Some(Self { cluster: place.cluster, group: 0, member: place.id.get(), store, is_recovering: false })
+    }
+
+    pub(crate) fn of_group(cluster: ClusterId, key: Key) -> Self {
+        Self { cluster, group: key.group(), member: key.member().into(), store: 0, is_recovering: false }
+    }
+
+    pub(crate) fn recovering(self) -> Self {
+        Self { is_recovering: true, ..self }
+    }
+
+    /// Decides whether this replica may use a database.
+    pub(crate) fn judge(&self, content: &Content<'_>, extent: Extent) -> Result<Verdict, StartError> {
+        let (found, is_behind) = (content.decode()?, content.applied < extent.snapshot);
+        let is_empty = content.applied == LogIndex::ZERO;
+        match found {
+            Some(found) if found.group != self.group => return Err(content.foreign(&found, self)),
+            Some(found) if !is_empty && !self.continues(&found) => {
+                let is_earlier = found.cluster != self.cluster && is_recovered(self.cluster);
+                return match is_earlier && is_behind {
+                    true => Ok(Verdict::Rebuild),
+                    false => Err(content.foreign(&found, self)),
+                };
+            }
+            _ => {}
+        }
+        if content.applied > extent.last {
+            return Err(self.ahead(content, extent.last, found.is_some()));
+        }
+        Ok(if is_behind && found != Some(*self) { Verdict::Rebuild } else { Verdict::Keep })
+    }
+
+    /// Whether the database comes from this replica's log.
+    fn continues(&self, found: &Self) -> bool {
+        let is_same = (found.cluster, found.store) == (self.cluster, self.store)
+            && (self.group == 0 || found.member == self.member);
+        match (found.is_recovering, self.is_recovering) {
+            (false, _) => is_same,
+            (true, false) => false,
+            // An interrupted recovery may have stored the new ids of the cluster and the directory already.
+            (true, true) => is_same || (is_recovered(self.cluster) && found.member == self.member),
+        }
+    }
+
+    fn ahead(&self, content: &Content<'_>, last: LogIndex, is_own: bool) -> StartError {
+        let cause = format!("has applied entry {}, but the log ends at {last}", content.applied);
+        match (is_own, self.group) {
+            (false, _) => content.refuse(&format!("{cause}, so it comes from another log")),
+            (true, 0) => StartError::Database(format!(
+                "the database {cause}, so the data directory is an old copy or has lost entries; let this node join with an empty data \
+                 directory and an empty database. If no majority is left, keep a copy of the database, empty it, and recover the cluster"
+            )),
+            (true, _) => StoreError::Damaged(format!("the replica's database {cause}")).into(),
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.u8(VERSION);
+        out.u128(self.cluster.0);
+        [self.group, self.member, self.store].into_iter().for_each(|field| out.u64(field));
+        out.bool(self.is_recovering);
+        out.take().into()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+        let mut from = Reader::new(bytes.to_vec().into());
+        let version = from.u8()?;
+        if version != VERSION {
+            return Err(WireError::Undefined { field: "the version", value: version.into() });
+        }
+        let (cluster, group, member, store) =
+            (ClusterId(from.u128()?), from.u64()?, from.u64()?, from.u64()?);
+        Ok(Self { cluster, group, member, store, is_recovering: from.bool("the recovery")? })
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cluster: ClusterId(cluster), group, member, store, .. } = self;
+        match group {
+            0 => write!(f, "node {member} (store {store:016x}) of the cluster {cluster:032x}"),
+            _ => write!(f, "member {member} of the group {group} in the cluster {cluster:032x}"),
+        }
+    }
+}
+
+impl Content<'_> {
+    /// Fails unless a node without a log may use this database.
+    pub(crate) fn require_empty(&self) -> Result<(), StartError> {
+        if self.applied == LogIndex::ZERO {
+            return Ok(());
+        }
+        let owner = self.decode()?.map_or_else(|| "another node".to_owned(), |owner| owner.to_string());
+        Err(self
+            .refuse(&format!("has the data of {owner} up to entry {}, but this node is new", self.applied)))
+    }
+
+    fn decode(&self) -> Result<Option<Owner>, StartError> {
+        let unreadable =
+            |error| self.refuse(&format!("names an owner that this program can't read: {error}"));
+        self.owner.map(Owner::decode).transpose().map_err(unreadable)
+    }
+
+    fn foreign(&self, found: &Owner, own: &Owner) -> StartError {
+        self.refuse(&match found.is_recovering && own.recovering().continues(found) {
+            true => "has uncommitted entries from an interrupted recovery, which you can repeat".to_owned(),
+            false => format!("belongs to {found}, but this is {own}"),
+        })
+    }
+
+    fn refuse(&self, cause: &str) -> StartError {
+        StartError::Database(format!("the database {cause}; {}", remedy(self.directory)))
+    }
+}
+
+/// What an operator does about a database that can't be used.
+pub(crate) fn remedy(directory: &Path) -> String {
+    let action = match directory.exists() {
+        true => format!("move {} away", directory.display()),
+        false => "give the application an empty database".to_owned(),
+    };
+    format!("to rebuild the state from the cluster's snapshot and log, {action} and start the node again")
+}

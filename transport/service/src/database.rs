@@ -1,0 +1,31 @@
+//! Where the database of a replica is, and whose it is.
+
+use std::path::PathBuf;
+
+use crate::state::Note;
+
+/// The key of the note that names the owner. It is above all log indexes, and below the keys of timers.
+const OWNER_NOTE: u64 = (1 << 61) - 1;
+/// Precedes the owner. After a rollback, earlier releases read the note as the oldest session, which no client has.
+const AS_SESSION: &[u8] = &[1, 0, 0];
+
+/// Empty for a state in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Database {
+    /// What [`State::open_in`](crate::State::open_in) has got.
+    pub(crate) directory: Option<PathBuf>,
+    /// The owner that the database has named when it was opened.
+    pub(crate) owner: Option<Vec<u8>>,
+    /// Whether its content is known to come from this replica's log.
+    pub(crate) is_own: bool,
+}
+
+pub(crate) fn owner_note(owner: &[u8]) -> Note {
+    (OWNER_NOTE, Some([AS_SESSION, owner].concat()))
+}
+
+/// Removes the note, and returns the owner. Only an earlier release copies the note into a snapshot.
+pub(crate) fn take_owner(notes: &mut Vec<Note>) -> Option<Vec<u8>> {
+    let (_, note) = notes.remove(notes.iter().position(|(key, _)| *key == OWNER_NOTE)?);
+    Some(note?.strip_prefix(AS_SESSION).filter(|owner| !owner.is_empty())?.to_vec())
+}
