@@ -1,52 +1,48 @@
-//! Counts words. The counters live in a database, so there can be more than fit into memory.
+//! Counts words. The counters live in a database, so there can be more than fit into memory. `docs/databases.md` explains the pattern.
 //!
 //! ```sh
 //! cargo run -p synod --features raft --example stored -- the cat and the dog
 //! ```
-#![allow(clippy::unwrap_used, clippy::result_large_err, reason = "short code matters more here")]
+#![allow(clippy::result_large_err, reason = "the errors of redb are large")]
 
 use std::io::{self, Read};
 use std::path::Path;
 
 use redb::{Database, ReadableTable, TableDefinition, WriteTransaction};
-use synod::service::{Frozen, Note, StoreError};
+use synod::service::{ApplyError, Context, Frozen, Note, StoreError};
 use synod::{App, Node, Start, State};
 
 const COUNTS: TableDefinition<'_, &str, u64> = TableDefinition::new("counts");
 const NOTES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("notes");
-/// The key of the last command that was applied. Other notes have higher ones.
-const APPLIED: u64 = 0;
+/// Its only row is the index of the last command that was applied.
+const APPLIED: TableDefinition<'_, (), u64> = TableDefinition::new("applied");
 
+#[derive(Default)]
 struct Counts {
-    database: Database,
     /// Everything since the last commit. Commands read their own changes here.
     open: Option<WriteTransaction>,
+    /// `None` until the node says where it is.
+    database: Option<Database>,
 }
 
 impl Counts {
-    fn open(path: &Path) -> Result<Self, redb::Error> {
-        std::fs::create_dir_all(path)?;
-        let database = Database::create(path.join("counts.redb"))?;
-        let first = database.begin_write()?;
-        first.open_table(COUNTS)?;
-        first.open_table(NOTES)?;
-        first.commit()?;
-        Ok(Self { database, open: None })
+    fn database(&self) -> Result<&Database, redb::Error> {
+        self.database.as_ref().ok_or_else(|| io::Error::other("the database isn't open").into())
     }
 
     fn transaction(&mut self) -> Result<&WriteTransaction, redb::Error> {
-        if self.open.is_none() {
-            let mut transaction = self.database.begin_write()?;
-            // After a crash, the log has what isn't on disk yet.
-            transaction.set_durability(redb::Durability::Eventual);
-            self.open = Some(transaction);
-        }
-        self.open.as_ref().ok_or(redb::Error::PreviousIo)
+        let mut transaction = match self.open.take() {
+            Some(transaction) => transaction,
+            None => self.database()?.begin_write()?,
+        };
+        // After a crash, the log has what isn't on disk yet.
+        transaction.set_durability(redb::Durability::Eventual);
+        Ok(self.open.insert(transaction))
     }
 
     fn add(&mut self, word: &str, count: u64) -> Result<u64, redb::Error> {
         let mut counts = self.transaction()?.open_table(COUNTS)?;
-        let sum = counts.get(word)?.map_or(0, |count| count.value()) + count;
+        let sum = counts.get(word)?.map_or(0, |count| count.value()).saturating_add(count);
         counts.insert(word, sum)?;
         Ok(sum)
     }
@@ -54,10 +50,11 @@ impl Counts {
 
 impl App for Counts {
     type Command = String;
-    type Reply = Result<u64, String>;
+    type Reply = u64;
 
-    fn apply(&mut self, word: String, _index: u64) -> Result<u64, String> {
-        self.add(&word, 1).map_err(|error| error.to_string())
+    fn execute(&mut self, word: String, _cx: &mut Context<Self>) -> Result<u64, ApplyError> {
+        // An error of the database concerns only this replica. As a reply, it would let this replica skip a command that the others apply.
+        Ok(self.add(&word, 1)?)
     }
 }
 
@@ -66,9 +63,52 @@ fn failed(error: impl Into<redb::Error>) -> StoreError {
 }
 
 impl State for Counts {
+    fn open_in(&mut self, directory: &Path) -> Result<(), StoreError> {
+        std::fs::create_dir_all(directory)?;
+        let database = Database::create(directory.join("counts.redb")).map_err(failed)?;
+        let first = database.begin_write().map_err(failed)?;
+        first.open_table(COUNTS).map_err(failed)?;
+        first.open_table(NOTES).map_err(failed)?;
+        first.open_table(APPLIED).map_err(failed)?;
+        first.commit().map_err(failed)?;
+        self.database = Some(database);
+        Ok(())
+    }
+
+    /// A new database says `Some((0, []))`. `None` would mean that the state is in memory.
+    fn stored(&self) -> Result<Option<(u64, Vec<Note>)>, StoreError> {
+        let read = self.database().map_err(failed)?.begin_read().map_err(failed)?;
+        let applied = read.open_table(APPLIED).map_err(failed)?.get(()).map_err(failed)?;
+        let notes = read.open_table(NOTES).map_err(failed)?;
+        let rows = notes.iter().map_err(failed)?;
+        let notes = rows.map(|row| row.map(|(key, value)| (key.value(), Some(value.value().to_vec()))));
+        Ok(Some((applied.map_or(0, |it| it.value()), notes.collect::<Result<_, _>>().map_err(failed)?)))
+    }
+
+    fn commit(&mut self, applied: u64, changed: &[Note]) -> Result<(), StoreError> {
+        let transaction = self.transaction().map_err(failed)?;
+        transaction.open_table(APPLIED).map_err(failed)?.insert((), applied).map_err(failed)?;
+        let mut notes = transaction.open_table(NOTES).map_err(failed)?;
+        // In this order, because a key can occur twice.
+        for (key, value) in changed {
+            match value {
+                Some(value) => notes.insert(key, value.as_slice()).map_err(failed)?,
+                None => notes.remove(key).map_err(failed)?,
+            };
+        }
+        drop(notes);
+        self.open.take().map_or(Ok(()), |transaction| transaction.commit().map_err(failed))
+    }
+
+    /// The replica then executes the undone commands again.
+    fn rollback(&mut self) -> Result<bool, StoreError> {
+        self.open.take().map_or(Ok(()), WriteTransaction::abort).map_err(failed)?;
+        Ok(true)
+    }
+
     /// A read transaction sees the database as it was when it began.
     fn freeze(&self) -> Result<Frozen, StoreError> {
-        let frozen = self.database.begin_read().map_err(failed)?;
+        let frozen = self.database().map_err(failed)?.begin_read().map_err(failed)?;
         Ok(Box::new(move |out| {
             let counts = frozen.open_table(COUNTS).map_err(io::Error::other)?;
             for row in counts.iter().map_err(io::Error::other)? {
@@ -81,58 +121,26 @@ impl State for Counts {
         }))
     }
 
+    /// The next `commit` ends this transaction.
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        self.transaction().map_err(failed)?.delete_table(COUNTS).map_err(failed)?;
-        let mut head = [0; 16];
-        while snapshot.read(&mut head[..1])? == 1 {
-            snapshot.read_exact(&mut head[1..])?;
-            let (count, len) = (
-                u64::from_le_bytes(*head.first_chunk().unwrap()),
-                u64::from_le_bytes(*head.last_chunk().unwrap()),
-            );
-            let mut word = String::new();
-            snapshot.take(len).read_to_string(&mut word)?;
-            self.add(&word, count).map_err(failed)?;
+        let mut counts = self.transaction().and_then(|it| Ok(it.open_table(COUNTS)?)).map_err(failed)?;
+        counts.retain(|_, _| false).map_err(failed)?;
+        let (mut count, mut len) = ([0; 8], [0; 8]);
+        while snapshot.read(&mut count[..1])? == 1 {
+            snapshot.read_exact(&mut count[1..]).and_then(|()| snapshot.read_exact(&mut len))?;
+            let word = io::read_to_string(snapshot.take(u64::from_le_bytes(len)))?;
+            counts.insert(word.as_str(), u64::from_le_bytes(count)).map_err(failed)?;
         }
         Ok(())
-    }
-
-    fn stored(&self) -> Result<Option<(u64, Vec<Note>)>, StoreError> {
-        let notes = self.database.begin_read().map_err(failed)?.open_table(NOTES).map_err(failed)?;
-        let (mut applied, mut all) = (0, Vec::new());
-        for row in notes.iter().map_err(failed)? {
-            let (key, value) = row.map_err(failed)?;
-            match value.value().first_chunk() {
-                Some(index) if key.value() == APPLIED => applied = u64::from_le_bytes(*index),
-                _ => all.push((key.value(), Some(value.value().to_vec()))),
-            }
-        }
-        Ok(Some((applied, all)))
-    }
-
-    fn commit(&mut self, applied: u64, changed: &[Note]) -> Result<(), StoreError> {
-        {
-            let mut notes = self.transaction().map_err(failed)?.open_table(NOTES).map_err(failed)?;
-            notes.insert(APPLIED, applied.to_le_bytes().as_slice()).map_err(failed)?;
-            for (key, value) in changed {
-                match value {
-                    Some(value) => notes.insert(key, value.as_slice()).map_err(failed)?,
-                    None => notes.remove(key).map_err(failed)?,
-                };
-            }
-        }
-        self.open.take().map_or(Ok(()), |transaction| transaction.commit().map_err(failed))
     }
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let folder = Path::new("data/words");
-    let counts = Counts::open(&folder.join("state"))?;
-    let node = Node::open(folder.join("node"), counts).listen("127.0.0.1:7005").start(Start::Found).await?;
-    let client = node.client();
+    let node =
+        Node::builder("data/words", Counts::default()).listen("127.0.0.1:7005").start(Start::Found).await?;
     for word in std::env::args().skip(1) {
-        println!("{word}: {}", client.call(&word).await??);
+        println!("{word}: {}", node.call(&word).await?);
     }
     node.stop().await;
     Ok(())

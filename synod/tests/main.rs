@@ -6,6 +6,7 @@ mod compat;
 mod compose;
 mod data;
 mod data_directory;
+mod databases;
 mod deploy;
 mod lock_example;
 mod locks;

@@ -1,0 +1,220 @@
+//! Databases in real data directories.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use synod::testing::MemoryNetwork;
+use synod::{Node, NodeBuilder, Protocol, Start, StartError};
+use tempfile::TempDir;
+
+use super::ledger::{Content, Entries, Ledger, Probe};
+use super::{LedgerNode, PROTOCOLS, append, assert_entries, create, soon, until};
+
+/// The data directories of some nodes, which are numbered from 0.
+pub(super) struct Site {
+    pub(super) probe: Probe,
+    /// Whether the default group's database is outside the data directory.
+    pub(super) is_outside: bool,
+    data: TempDir,
+    network: MemoryNetwork,
+    protocol: Protocol,
+}
+
+impl Site {
+    pub(super) fn new(protocol: Protocol) -> Self {
+        let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
+        Self { probe: Probe::default(), is_outside: false, data, network, protocol }
+    }
+
+    pub(super) fn path(&self, name: impl ToString) -> PathBuf {
+        self.data.path().join(name.to_string())
+    }
+
+    pub(super) fn default_database(&self, at: usize) -> PathBuf {
+        if self.is_outside {
+            self.path(format!("{at}.db"))
+        } else {
+            self.path(at).join("replica-state/default")
+        }
+    }
+
+    /// Of the first member of a group.
+    pub(super) fn group_database(&self, at: usize, group: u64) -> PathBuf {
+        self.path(at).join(format!("replica-state/group-{group}-1"))
+    }
+
+    pub(super) fn builder(&self, at: usize) -> NodeBuilder<Ledger> {
+        let probe = self.probe.clone();
+        let ledger =
+            if self.is_outside { probe.ledger_in(&self.default_database(at)) } else { probe.ledger() };
+        let builder = Node::builder(self.path(at), ledger).group_kind("ledger", move || probe.ledger());
+        builder.network(self.network.host()).listen(format!("127.0.0.1:{}", 7001 + at)).options(|it| {
+            it.protocol = self.protocol;
+            it.consensus.election_timeout = Duration::from_millis(300);
+            it.consensus.heartbeat_interval = Duration::from_millis(30);
+        })
+    }
+
+    /// Node 0 bootstraps, and the others join it.
+    pub(super) async fn start(&self, at: usize) -> Result<LedgerNode, StartError> {
+        soon(self.builder(at).start(if at == 0 { Start::Found } else { Start::join(["127.0.0.1:7001"]) }))
+            .await
+    }
+
+    /// Starts node 0 with the entries 1 and 2 in both groups. Only the first is in the default group's snapshot.
+    pub(super) async fn filled(&self) -> LedgerNode {
+        let node = self.start(0).await.unwrap();
+        create(&node, "other", self.protocol).await;
+        append(&node, 1).await;
+        node.handle().snapshot().await.unwrap();
+        append(&node, 2).await;
+        node
+    }
+
+    /// Why the node doesn't start. Its database must stay as it is.
+    pub(super) async fn refusal(&self, at: usize) -> String {
+        let before = Content::of(&self.default_database(at));
+        let Err(StartError::Database(why)) = self.start(at).await else { panic!("no refusal") };
+        assert_eq!(Content::of(&self.default_database(at)), before);
+        why
+    }
+}
+
+/// Waits until the replica of "other" on the only node has failed, and checks that it serves nothing.
+pub(super) async fn assert_other_fails(node: &LedgerNode) {
+    until(async || {
+        node.admin().redundancy().await.is_ok_and(|it| it.at_risk.iter().any(|it| it.name == "other"))
+    })
+    .await;
+    let client = node.groups().open::<Ledger>("other").await.unwrap();
+    assert!(client.with_timeout(Duration::from_millis(300)).ask(&Entries).await.is_err());
+}
+
+pub(super) fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        match entry.file_type().unwrap().is_dir() {
+            true => copy(&entry.path(), &to.join(entry.file_name())),
+            false => drop(fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_restart_rebuilds_nothing_and_removes_only_our_leftovers() {
+    for protocol in PROTOCOLS {
+        let site = Site::new(protocol);
+        site.filled().await.stop().await;
+        let work = site.probe.work();
+        // This snapshot ends with the entry of a new leader, so it looks newer than the database.
+        let node = site.start(0).await.unwrap();
+        let snapshot = node.handle().snapshot().await.unwrap();
+        node.stop().await;
+        assert!(snapshot.at.index.get() > Content::of(&site.default_database(0)).applied);
+
+        let root = site.path(0).join("replica-state");
+        let (ours, foreign) = (["group-9-1", "group-1-1.scratch"], ["notes", "group-09-1", "group-9-1.old"]);
+        ours.iter().chain(&foreign).for_each(|name| Content::default().write(&root.join(name)));
+        let node = site.start(0).await.unwrap();
+        assert_entries(&node, &[1, 2]).await;
+        assert_eq!(site.probe.work(), work);
+        until(async || ours.iter().all(|name| !root.join(name).exists())).await;
+        assert!(foreign.iter().all(|name| root.join(name).exists()));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_state_in_memory_gets_no_directory() {
+    let data = tempfile::tempdir().unwrap();
+    let builder = Node::builder(data.path(), ()).group_kind("unit", || ()).network(MemoryNetwork::new());
+    let node = builder.start(Start::Found).await.unwrap();
+    node.groups().create("unit", "unit").await.unwrap();
+    node.groups().open::<()>("unit").await.unwrap().call(&()).await.unwrap();
+    node.stop().await;
+    assert!(!data.path().join("replica-state").exists());
+}
+
+#[tokio::test]
+async fn a_corrupt_database_names_its_directory_and_is_rebuilt_once_that_is_gone() {
+    for protocol in PROTOCOLS {
+        let site = Site::new(protocol);
+        let node = site.filled().await;
+        node.registers().set("colour", "red").await.unwrap();
+        node.stop().await;
+        let (default, other) = (site.default_database(0), site.group_database(0, 1));
+        [&default, &other].into_iter().for_each(|it| Content::corrupt(it));
+        let Err(StartError::Database(why)) = site.start(0).await else { panic!("no refusal") };
+        assert!(why.contains("expected value") && why.contains("replica-state/default away"), "{why}");
+
+        fs::remove_dir_all(&default).unwrap();
+        let node = site.start(0).await.unwrap();
+        assert_eq!(node.ask(&Entries).await, Ok(vec![1, 2]));
+        assert_other_fails(&node).await;
+        node.stop().await;
+
+        fs::remove_dir_all(&other).unwrap();
+        let node = site.start(0).await.unwrap();
+        assert_entries(&node, &[1, 2]).await;
+        assert_eq!(node.registers().get("colour").await, Ok(Some("red".into())));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_repair_sets_the_databases_aside_with_their_logs() {
+    for protocol in PROTOCOLS {
+        let site = Site::new(protocol);
+        let nodes = [site.filled().await, site.start(1).await.unwrap(), site.start(2).await.unwrap()];
+        let complete = |root: &Path| {
+            let is_complete = |it: &&PathBuf| it.starts_with(root) && Content::of(it).entries == [1, 2];
+            site.probe.directories().iter().filter(is_complete).count()
+        };
+        until(async || complete(&site.path(2)) == 2 && nodes[0].admin().can_stop(&[3]).await.is_ok()).await;
+        nodes[2].stop().await;
+        fs::remove_dir_all(site.path(2).join("log")).unwrap();
+        let segments = fs::read_dir(site.path(2).join("groups-log")).unwrap().map(|it| it.unwrap().path());
+        segments.filter(|it| !it.ends_with("LOCK")).for_each(|it| fs::write(it, [7; 4096]).unwrap());
+        let before: Vec<_> =
+            site.probe.directories().into_iter().filter(|it| it.starts_with(site.path(2))).collect();
+        let repaired = site.start(2).await.unwrap();
+        until(async || complete(&site.path(2)) == 2).await;
+        for (incident, old) in ["damaged/1", "damaged/2"].into_iter().zip(&before) {
+            let kept = site.path(2).join(incident).join(old.strip_prefix(site.path(2)).unwrap());
+            assert_eq!(Content::of(&kept).entries, [1, 2], "{}", kept.display());
+        }
+        assert!(!before[1].exists());
+        for node in nodes.iter().chain([&repaired]) {
+            node.stop().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_is_restored_and_recovered_with_its_databases_inside_or_outside() {
+    for (protocol, is_outside) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let site = Site { is_outside, ..Site::new(protocol) };
+        let node = site.filled().await;
+        node.admin().backup(site.path("backup")).await.unwrap();
+        append(&node, 99).await;
+        node.stop().await;
+        fs::remove_dir_all(site.path(0)).unwrap();
+        site.builder(0).restore(site.path("backup")).await.unwrap();
+        let node = site.start(0).await.unwrap();
+        assert_entries(&node, &[1, 2]).await;
+        append(&node, 3).await;
+        node.stop().await;
+
+        for _ in 0..2 {
+            site.builder(0).recover().await.unwrap();
+        }
+        let node = site.start(0).await.unwrap();
+        assert_entries(&node, &[1, 2, 3]).await;
+        node.stop().await;
+        let (work, node) = (site.probe.work(), site.start(0).await.unwrap());
+        assert_entries(&node, &[1, 2, 3]).await;
+        assert_eq!((site.probe.work(), site.probe.directories().len()), (work, 2));
+        node.stop().await;
+    }
+}

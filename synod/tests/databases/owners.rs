@@ -1,0 +1,183 @@
+//! Databases that are foreign, stale, ahead of the log, or from an earlier release.
+
+use std::fs;
+use std::time::Duration;
+
+use synod::{Consistency, Protocol, StartError};
+
+use super::files::{Site, assert_other_fails, copy};
+use super::ledger::{Content, Entries, OWNER};
+use super::{PROTOCOLS, append, assert_entries, create, until};
+
+fn outside(protocol: Protocol) -> Site {
+    let mut site = Site::new(protocol);
+    site.is_outside = true;
+    site
+}
+
+fn without_owner(mut content: Content) -> Content {
+    assert!(content.notes.remove(&OWNER).is_some());
+    content
+}
+
+#[tokio::test]
+async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstrap_or_join() {
+    for protocol in PROTOCOLS {
+        let site = outside(protocol);
+        site.filled().await.stop().await;
+        fs::remove_dir_all(site.path(0)).unwrap();
+        let old = Content::of(&site.default_database(0));
+        let why = site.refusal(0).await;
+        assert!(why.contains("has the data of node 1") && why.contains("an empty database"), "{why}");
+
+        Content::default().write(&site.default_database(0));
+        let node = site.start(0).await.unwrap();
+        for database in [old.clone(), without_owner(old)] {
+            database.write(&site.default_database(1));
+            assert!(site.refusal(1).await.contains("but this node is new"));
+        }
+        assert_eq!((node.members().iter().count(), node.ask(&Entries).await), (1, Ok(vec![])));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_database_of_another_cluster_node_or_group_is_refused() {
+    for protocol in PROTOCOLS {
+        let (site, elsewhere) = (Site::new(protocol), Site::new(protocol));
+        elsewhere.filled().await.stop().await;
+        let node = site.filled().await;
+        create(&node, "third", protocol).await;
+        append(&node, 3).await;
+        let builder = site.builder(1).options(|it| (it.votes, it.groups.max_replicas) = (false, 0));
+        let learner = builder.start(synod::Start::join(["127.0.0.1:7001"])).await.unwrap();
+        learner.stop().await;
+        node.stop().await;
+
+        let (default, other) = (site.default_database(0), site.group_database(0, 1));
+        let own = Content::of(&default);
+        for (source, owner) in [
+            (elsewhere.default_database(0), "belongs to node 1"),
+            (site.default_database(1), "belongs to node 2"),
+            (other.clone(), "belongs to member 1 of the group 1"),
+        ] {
+            Content::of(&source).write(&default);
+            let why = site.refusal(0).await;
+            assert!(why.contains(owner) && why.contains("replica-state/default away"), "{why}");
+        }
+        let mut later = own.clone();
+        later.notes.get_mut(&OWNER).unwrap()[3] = 2;
+        later.write(&default);
+        assert!(site.refusal(0).await.contains("an owner that this program can't read"));
+        own.write(&default);
+
+        for source in [elsewhere.group_database(0, 1), site.group_database(0, 2)] {
+            let foreign = Content::of(&source);
+            foreign.write(&other);
+            let node = site.start(0).await.unwrap();
+            assert_other_fails(&node).await;
+            node.stop().await;
+            assert_eq!(Content::of(&other), foreign);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stale_database_catches_up_and_one_of_an_earlier_release_gets_an_owner() {
+    for protocol in PROTOCOLS {
+        let site = outside(protocol);
+        let node = site.filled().await;
+        let databases = [site.default_database(0), site.group_database(0, 1)];
+        let stale = databases.clone().map(|it| Content::of(&it));
+        append(&node, 3).await;
+        node.handle().snapshot().await.unwrap();
+        append(&node, 4).await;
+        node.stop().await;
+        let current = Content::of(&databases[0]);
+
+        without_owner(current.clone()).write(&databases[0]);
+        let (work, node) = (site.probe.work(), site.start(0).await.unwrap());
+        assert_entries(&node, &[1, 2, 3, 4]).await;
+        node.stop().await;
+        assert_eq!(site.probe.work(), work);
+        for default in [stale[0].clone(), without_owner(stale[0].clone())] {
+            assert_eq!(Content::of(&databases[0]).notes[&OWNER], current.notes[&OWNER]);
+            default.write(&databases[0]);
+            stale[1].write(&databases[1]);
+            let node = site.start(0).await.unwrap();
+            assert_entries(&node, &[1, 2, 3, 4]).await;
+            node.stop().await;
+        }
+        assert_eq!(Content::of(&databases[0]).notes[&OWNER], current.notes[&OWNER]);
+    }
+}
+
+#[tokio::test]
+async fn a_database_that_is_ahead_of_its_log_is_refused() {
+    for protocol in PROTOCOLS {
+        let site = outside(protocol);
+        site.filled().await.stop().await;
+        copy(&site.path(0), &site.path("copy"));
+        let (default, node) = (Content::of(&site.default_database(0)), site.start(0).await.unwrap());
+        append(&node, 3).await;
+        node.stop().await;
+        let other = Content::of(&site.group_database(0, 1));
+        fs::remove_dir_all(site.path(0)).unwrap();
+        fs::rename(site.path("copy"), site.path(0)).unwrap();
+
+        assert!(site.refusal(0).await.contains("the data directory is an old copy"));
+        without_owner(Content::of(&site.default_database(0))).write(&site.default_database(0));
+        assert!(site.refusal(0).await.contains("so it comes from another log"));
+        default.write(&site.default_database(0));
+        other.write(&site.group_database(0, 1));
+        let node = site.start(0).await.unwrap();
+        assert_other_fails(&node).await;
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_database_from_an_interrupted_recovery_is_served_only_after_the_next_one() {
+    let site = Site::new(Protocol::Raft);
+    site.filled().await.stop().await;
+    let too_far = Duration::from_secs(1 << 40);
+    let failed = site.builder(0).recovery_options(|it| it.clock_offset = too_far).recover().await;
+    assert!(matches!(failed, Err(StartError::Option(_))));
+    assert!(site.refusal(0).await.contains("an interrupted recovery"));
+    site.builder(0).recover().await.unwrap();
+    let node = site.start(0).await.unwrap();
+    assert_entries(&node, &[1, 2]).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_database_from_before_a_recovery_is_rebuilt() {
+    for protocol in PROTOCOLS {
+        let site = Site::new(protocol);
+        site.filled().await.stop().await;
+        let databases = [site.default_database(0), site.group_database(0, 1)];
+        // The index is that of the recovered state, but the history is another one.
+        let earlier = databases.clone().map(|it| Content { entries: vec![99], ..Content::of(&it) });
+        site.builder(0).recover().await.unwrap();
+        for _ in 0..2 {
+            earlier.iter().zip(&databases).for_each(|(content, directory)| content.write(directory));
+            let node = site.start(0).await.unwrap();
+            assert_eq!(node.read(Consistency::Stale, |it| it.content.entries.clone()).await, Ok(vec![1, 2]));
+            assert_entries(&node, &[1, 2]).await;
+            node.stop().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_group_cannot_keep_its_database_outside_its_directory() {
+    let site = Site::new(Protocol::Raft);
+    let (probe, path) = (site.probe.clone(), site.path("shared.db"));
+    let builder = site.builder(0).group_kind("ledger", move || probe.ledger_in(&path));
+    let node = builder.start(synod::Start::Found).await.unwrap();
+    create(&node, "other", Protocol::Raft).await;
+    until(async || site.path("shared.db").exists()).await;
+    assert_other_fails(&node).await;
+    node.stop().await;
+    assert_eq!(Content::of(&site.path("shared.db")), Content::default());
+}
