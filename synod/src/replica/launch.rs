@@ -205,6 +205,7 @@ impl Launch {
         let protocol = L::restore(config, history, &summary)?;
 
         let (labels, directory) = (metrics::labels(place), record.sentinel.as_deref().and_then(Path::parent));
+        log.holds_time = self.environment.is_simulated();
         log.meter = Some(Box::new(LogMeter::new(labels.clone(), directory)));
         (snapshots.labels, snapshots.max_bytes) = (labels.clone(), options.max_snapshot_bytes);
         let stored =

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryRef};
@@ -14,11 +15,18 @@ use super::meter::LogMeter;
 use super::scrub::Integrity;
 use super::slow::{SlowSyncs, SyncTime};
 
+/// How long a real disk can hold up virtual time. One that is full may never finish.
+const LONGEST_HOLD: Duration = Duration::from_secs(10);
+
 /// Any log store. A protocol numbers its writes from 1, so this shifts them past the earlier ones.
 pub(crate) struct Log {
     store: Box<dyn LogStore + Send>,
     earlier: u64,
     slow: Option<SlowSyncs>,
+    /// Whether to block until a write is durable. Virtual time doesn't wait for the thread of a real store, so all timeouts would pass first.
+    pub(crate) holds_time: bool,
+    /// The last write, until it is durable.
+    unsynced: Option<WriteId>,
     pub(crate) meter: Option<Box<LogMeter>>,
     /// A message with a damaged entry is dropped. A damaged entry that has to be applied still stops the replica.
     pub(crate) integrity: Integrity,
@@ -33,6 +41,8 @@ impl Log {
             store,
             earlier,
             slow: None,
+            holds_time: false,
+            unsynced: None,
             meter: None,
             integrity: Integrity::default(),
             wait: SpaceWait::default(),
@@ -81,6 +91,19 @@ impl Log {
         (self.earlier, self.slow) = (self.earlier + 1, slow);
         Ok(())
     }
+
+    /// Blocks until there is a receipt, but not for ever.
+    fn hold_time(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
+        let (waker, begun) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
+        while let Some(left) = LONGEST_HOLD.checked_sub(begun.elapsed()) {
+            match self.store.poll_durable(&mut Context::from_waker(&waker)) {
+                Poll::Pending => thread::park_timeout(left),
+                receipt => return receipt,
+            }
+        }
+        self.unsynced = None;
+        self.store.poll_durable(cx)
+    }
 }
 
 impl LogStore for Log {
@@ -94,7 +117,10 @@ impl LogStore for Log {
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
         self.meter.iter_mut().for_each(|meter| meter.submitting(batch.id));
-        self.store.submit(Batch { id: WriteId::new(batch.id.get() + self.earlier), ..batch })
+        let id = WriteId::new(batch.id.get() + self.earlier);
+        self.store.submit(Batch { id, ..batch })?;
+        self.unsynced = Some(id);
+        Ok(())
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
@@ -102,9 +128,11 @@ impl LogStore for Log {
         loop {
             let receipt = match &mut self.slow {
                 Some(slow) => slow.poll_durable(&mut *self.store, cx),
+                None if self.holds_time && self.unsynced.is_some() => self.hold_time(cx),
                 None => self.store.poll_durable(cx),
             };
             let through = ready!(receipt)?.through().get();
+            self.unsynced.take_if(|it| it.get() <= through);
             if through > self.earlier {
                 let through = WriteId::new(through - self.earlier);
                 self.meter.iter_mut().for_each(|meter| meter.synced(through));

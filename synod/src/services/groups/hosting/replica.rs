@@ -145,6 +145,7 @@ impl Factory {
     ) -> Result<(Replica, Running), StartError> {
         let (kind, member) = (find(&self.kinds, &record.definition.kind)?, key.member());
         let (mut log, mut snapshots) = self.stores.open(key.0)?;
+        log.holds_time = self.environment.is_simulated();
         let newest = snapshots.newest()?;
         let snapshot = newest.as_ref().map_or(Position::ZERO, |it| it.at);
         let extent = Extent { snapshot: snapshot.index, last: last_entry(&log, snapshot)?.index };
