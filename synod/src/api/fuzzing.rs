@@ -80,6 +80,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
         Response::NamedOverview(overview, vec![name.clone()]),
         Response::Description(Box::new(Description {
             is_full: true,
+            is_stalled: true,
             contender: None,
             id: Some(1),
             connected: vec![2],

@@ -167,6 +167,9 @@ pub(crate) struct Description {
     /// Whether its disk is full. Earlier releases don't say.
     #[serde(default)]
     pub(crate) is_full: bool,
+    /// Whether one of its replicas can't apply its next command.
+    #[serde(default)]
+    pub(crate) is_stalled: bool,
     /// Set while it is about to start as the only member of its cluster.
     #[serde(default)]
     pub(crate) contender: Option<Contender>,

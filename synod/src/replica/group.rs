@@ -165,6 +165,7 @@ impl Group {
             time: wall_time(),
             stage,
             is_full: self.space.is_full(self.store.0),
+            is_stalled: self.stall().is_some(),
             contender: None,
         }))
     }

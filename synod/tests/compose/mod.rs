@@ -8,6 +8,8 @@ mod parts;
 mod services;
 mod slow_disks;
 mod slow_links;
+mod stalls;
+mod timers;
 
 use std::time::Duration;
 

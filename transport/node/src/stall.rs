@@ -39,12 +39,8 @@ impl Stall {
         }
     }
 
-    /// Whether a leader should try to hand over now. If all members stall, this keeps them from passing the leadership on without a pause.
-    pub(crate) fn resigns(&mut self, now: Instant) -> bool {
-        let is_due = self.resign_at <= now;
-        if is_due {
-            self.resign_at = now.plus(LONGEST_PAUSE);
-        }
-        is_due
+    /// If all members stall, this keeps them from passing the leadership on without a pause.
+    pub(crate) fn resigned(&mut self, now: Instant) {
+        self.resign_at = now.plus(LONGEST_PAUSE);
     }
 }

@@ -105,10 +105,11 @@ where
             return Ok(false);
         }
         if let Some(stall) = &mut self.stall {
-            let resigns = leads && stall.resigns(now);
-            let Some(command) = resigns.then(|| self.host.machine().resignation()).flatten() else {
+            let is_due = leads && stall.resign_at <= now;
+            let Some(command) = is_due.then(|| self.host.machine().resignation()).flatten() else {
                 return Ok(false);
             };
+            stall.resigned(now);
             let tag = self.next_tag();
             return self.host.command(now, tag, command).map(|()| true);
         }

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use synod_transport::ids::NodeId;
 use synod_transport::replication::News;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::host::Host;
 use super::replica::Replica;
+use crate::net::rpc::{Request, Response};
 use crate::services::groups::catalog::{Assignment, Change, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::groups::steps::{Goal, id};
@@ -26,6 +28,7 @@ pub(super) type Moving = Arc<Mutex<BTreeSet<Key>>>;
 pub(super) async fn run(host: Arc<Host>, moving: Moving) {
     let mut ticks = interval(host.election_timeout / TICKS);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let stalls = Stalls::default();
     // When each replica that is running or has failed may be tried again.
     let (mut running, mut waiting) = (FuturesUnordered::new(), BTreeMap::<Key, Instant>::new());
     let (mut due, mut tick, limit) = (BTreeSet::new(), 0, host.election_timeout * RETRY_TIMEOUTS);
@@ -51,20 +54,29 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
                 host.replicas().get(&key).filter(|it| it.leads() && !waiting.contains_key(&key)).cloned();
             let Some(replica) = replica else { continue };
             waiting.insert(key, Instant::now() + limit);
-            let host = &host;
-            running.push(async move { (key, timeout(limit, steer(host, &replica)).await.unwrap_or(true)) });
+            let (host, stalls) = (&host, &stalls);
+            running.push(async move {
+                (key, timeout(limit, steer(host, stalls, &replica)).await.unwrap_or(true))
+            });
         }
     }
 }
 
 /// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
-async fn steer(host: &Host, replica: &Replica) -> bool {
+async fn steer(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
     let group = replica.key.group();
     loop {
+        let preferred = host.catalog.read(|catalog| {
+            let record = catalog.groups.get(&group)?;
+            record.replica(record.leader).and_then(|it| catalog.node_of(it)).filter(|node| host.is_up(*node))
+        });
+        let can_lead = match preferred {
+            Some(node) => !stalls.has_one(host, node).await,
+            None => false,
+        };
         let goal = host.catalog.read(|catalog| {
             let record = catalog.groups.get(&group)?;
-            let node = record.replica(record.leader).and_then(|it| catalog.node_of(it));
-            let leader = node.filter(|node| host.is_up(*node)).map(|_| record.leader);
+            let leader = can_lead.then_some(record.leader);
             (leader.is_some() || record.is_moving())
                 .then(|| Goal { replicas: record.replicas.clone(), leader })
         });
@@ -87,5 +99,27 @@ async fn steer(host: &Host, replica: &Replica) -> bool {
             host.report(changes).await;
         }
         return true;
+    }
+}
+
+/// Which nodes have a stalled replica, and when they said so. Such a replica would hand its leadership back at once.
+#[derive(Default)]
+struct Stalls(tokio::sync::Mutex<BTreeMap<u64, (bool, Instant)>>);
+
+impl Stalls {
+    /// Asks a node at most once per election timeout. One that doesn't answer counts as healthy, as those of earlier releases do.
+    async fn has_one(&self, host: &Host, node: u64) -> bool {
+        let target = host.default.changes.target(NodeId::new(node)).filter(|_| node != host.place.id.get());
+        let Some(target) = target else { return false };
+        let mut known = self.0.lock().await;
+        known.retain(|_, (_, at)| at.elapsed() < host.election_timeout);
+        if let Some((is_stalled, _)) = known.get(&node) {
+            return *is_stalled;
+        }
+        let asked =
+            timeout(host.election_timeout / 4, host.router.request_to(&target, Request::DESCRIBE)).await;
+        let is_stalled = matches!(asked, Ok(Response::Description(peer)) if peer.is_stalled);
+        known.insert(node, (is_stalled, Instant::now()));
+        is_stalled
     }
 }

@@ -1,0 +1,134 @@
+//! A replica that can't apply a command keeps storing and voting, and the others go on.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod::groups::GroupSpec;
+use synod::testing::Cluster;
+use synod::{App, ApplyError, CallError, Client, Consistency, Context, Node, Protocol};
+
+use super::PROTOCOLS;
+use crate::support::{pass, soon};
+
+/// A broken one fails on [`FATAL`], after it has changed its state.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum {
+    sum: u64,
+    #[serde(skip)]
+    is_broken: bool,
+}
+
+const FATAL: u64 = 13;
+
+impl App for Sum {
+    type Command = u64;
+    type Reply = u64;
+
+    fn execute(&mut self, number: u64, _: &mut Context<Self>) -> Result<u64, ApplyError> {
+        self.sum += number;
+        if self.is_broken && number == FATAL {
+            return Err(ApplyError::local("the disk is on fire"));
+        }
+        Ok(self.sum)
+    }
+
+    fn query(&self, _: u64) -> Option<u64> {
+        Some(self.sum)
+    }
+}
+
+/// The nodes with these numbers are broken until they restart.
+async fn start(nodes: usize, protocol: Protocol, broken: &[usize]) -> Cluster<Sum> {
+    let (started, broken) = (Arc::new(AtomicU64::new(0)), broken.to_vec());
+    let build = move |storage| {
+        let is_broken = broken.contains(&usize::try_from(started.fetch_add(1, Relaxed)).unwrap());
+        let new = move || Sum { sum: 0, is_broken };
+        Node::builder(storage, new()).group_kind("sum", new).options(|it| it.protocol = protocol)
+    };
+    Cluster::start_with(nodes, build).await.unwrap()
+}
+
+async fn assert_stalled(node: &Node<synod::Replica<Sum>>, text: &str) {
+    let why = node.check_ready().await.unwrap_err();
+    assert!(why.contains(text) && why.contains("the disk is on fire"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
+    for protocol in PROTOCOLS {
+        let mut cluster = start(3, *protocol, &[0, 1]).await;
+        assert_eq!(cluster.leader().await, 0);
+        assert_eq!(cluster.node(0).call(&FATAL).await, Ok(13));
+        assert_eq!(cluster.leader().await, 2);
+        for at in 0..2 {
+            assert_stalled(cluster.node(at), "is stalled: can't apply entry").await;
+            let read = cluster.node(at).read(Consistency::Stale, |it| it.sum).await;
+            assert!(read.unwrap_err().to_string().contains("on fire"));
+            assert_eq!(cluster.node(at).client().query(&0).await, Ok(13));
+        }
+        cluster.crash(1);
+        assert_eq!(cluster.node(0).call(&1).await, Ok(14));
+        cluster.restart(1).await.unwrap();
+        assert_eq!(soon(cluster.node(1).read(Consistency::Linearizable, |it| it.sum)).await, Ok(14));
+        pass(Duration::from_secs(2)).await;
+        cluster.node(1).check_ready().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
+    for protocol in PROTOCOLS {
+        let mut cluster = start(3, *protocol, &[0]).await;
+        let (groups, broken) = (cluster.node(1).groups(), cluster.node(0).place().id.get());
+        let mut clients: Vec<(String, Client<Sum>)> = Vec::new();
+        for name in ["a", "b", "c"] {
+            groups.create(name, GroupSpec::new("sum").protocol(*protocol)).await.unwrap();
+            clients.push((name.to_owned(), groups.open(name).await.unwrap()));
+        }
+        let led = async || {
+            let mut led = 0;
+            for (name, _) in &clients {
+                led += usize::from(groups.leader(name).await.unwrap() == broken);
+            }
+            led
+        };
+        assert_eq!(led().await, 1);
+        for (_, client) in &clients {
+            assert_eq!(client.call(&FATAL).await, Ok(13));
+        }
+        pass(Duration::from_secs(10)).await;
+        assert_stalled(cluster.node(0), "the replica of group").await;
+        // A transfer would add an entry.
+        let indexes = async || {
+            let mut indexes = Vec::new();
+            for (_, client) in &clients {
+                let mut watch = client.watch_from_now().await.unwrap();
+                client.call(&0).await.unwrap();
+                indexes.push(watch.next().await.unwrap().index);
+            }
+            indexes
+        };
+        let before = indexes().await;
+        pass(Duration::from_secs(20)).await;
+        assert_eq!(indexes().await, before.iter().map(|index| index + 1).collect::<Vec<_>>());
+
+        cluster.restart(0).await.unwrap();
+        pass(Duration::from_secs(20)).await;
+        cluster.node(0).check_ready().await.unwrap();
+        assert_eq!(led().await, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_healthy_node_clients_learn_the_cause_but_get_no_reply() {
+    for nodes in [1, 3] {
+        let cluster = start(nodes, Protocol::Raft, &[0, 1, 2]).await;
+        assert!(matches!(cluster.node(0).call(&FATAL).await, Err(CallError::Unknown(_))));
+        let term = cluster.node(0).handle().status().term.get();
+        let error = cluster.node(0).call(&1).await.unwrap_err();
+        assert!(!error.may_have_happened() && error.to_string().contains("on fire"), "{error}");
+        assert!(cluster.node(0).handle().status().term.get() - term < 50);
+    }
+}
