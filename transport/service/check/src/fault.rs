@@ -17,7 +17,7 @@ synod_plant::faults! {
 
     /// Loses the sessions when a snapshot is restored.
     SnapshotWithoutSessions = "snapshot-without-sessions" breaks "a retry has no effect after a snapshot"
-        edit("replica::restore", "read_notes(notes.clone())?", "(Sessions::default(), Vec::new(), Format::Postcard)");
+        edit("replica::read_notes", "Sessions::from_notes(sessions)?", "Sessions::default()");
 
     /// Reads a state of another version as if it were its own.
     AnyVersion = "any-version" breaks "old states are upgraded"
@@ -46,6 +46,26 @@ synod_plant::faults! {
     /// Doesn't compare a postcard value with its bytes.
     TrustPostcard = "trust-postcard" breaks "a command runs as sent"
         edit("codec::positional::decode", "same_but_for_order(&encode(&value)?, bytes)", "true");
+
+    /// Advances the timers by the wall clock.
+    EarlyTimer = "early-timer" breaks "a timer never fires early"
+        edit("timers::advance", "nanos(stamp.since)", "nanos(stamp.wall).saturating_sub(clock.wall)");
+
+    /// Counts an interval that another stamp has counted already.
+    OverlappingStamps = "overlapping-stamps" breaks "a timer never fires early"
+        edit("timers::advance", "stamp.after.get() == clock.stamp", "true");
+
+    /// Doesn't store that a timer has fired.
+    DoubleTimer = "double-timer" breaks "a timer fires once"
+        edit("timers::remove", "self.note_change(id)", "()");
+
+    /// Replies with a local error.
+    ErrorAsReply = "error-as-reply" breaks "a local error never becomes a reply"
+        edit("executor::run", "error.is_local", "false");
+
+    /// Forgets the commands that a rollback has undone.
+    NoRedo = "no-redo" breaks "a local error loses no command"
+        edit("executor::run", "uncommitted.push((moment, format, bytes.to_vec()))", "()");
 
     /// Considers all states equal.
     AllEqual = "all-equal" breaks "copies that differ are noticed"

@@ -7,6 +7,9 @@
 #[cfg(test)]
 extern crate self as synod_service;
 
+#[cfg(test)]
+#[path = "../../tests/execute.rs"]
+mod execute;
 mod fault;
 #[cfg(test)]
 #[path = "../../tests/formats/mod.rs"]
@@ -24,7 +27,7 @@ pub use planted::*;
 
 #[cfg(test)]
 mod tests {
-    use super::{Fault, formats, service};
+    use super::{Fault, execute, formats, service};
 
     /// The test that must fail.
     fn test_for(fault: Fault) -> fn() {
@@ -43,6 +46,13 @@ mod tests {
             Fault::IgnoreFields => formats::changes::a_renamed_or_moved_field_is_not_defaulted,
             Fault::TrustBuffers => formats::changes::nor_is_one_in_a_tagged_enum_or_a_flattened_struct,
             Fault::TrustPostcard => formats::shapes::a_variant_after_a_skipped_one_runs_as_sent_or_not_at_all,
+            Fault::EarlyTimer | Fault::OverlappingStamps => {
+                execute::only_time_that_was_measured_since_the_previous_stamp_fires_a_timer
+            }
+            Fault::DoubleTimer => execute::timers_survive_a_restart_and_a_snapshot_at_any_entry,
+            Fault::ErrorAsReply | Fault::NoRedo => {
+                execute::local_errors_at_any_two_points_change_neither_the_replies_nor_the_database
+            }
             Fault::AllEqual => service::copies_that_differ_are_noticed,
         }
     }
