@@ -5,6 +5,8 @@ mod fault;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let edits: Vec<_> = fault::Fault::ALL.iter().flat_map(|fault| fault.edits()).copied().collect();
+    let edits: Vec<_> =
+        edits.into_iter().map(|it| synod_plant::Edit { fault: fault::FIRST + it.fault, ..it }).collect();
     synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits }
         .write("planted.rs")?;
     println!(r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "tls"))"#);
@@ -12,12 +14,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::copy("../src/services/locks/recipes.md", copy.join("services/locks/recipes.md"))?;
     let memory = copy.join("storage/memory.rs");
     std::fs::write(&memory, std::fs::read_to_string(&memory)? + include_str!("src/replicas.rs.in"))?;
-    // The client of a backup writes its file on other threads, whose timing no seed repeats.
     let environment = copy.join("base/environment.rs");
-    let (text, condition) = (std::fs::read_to_string(&environment)?, "if self.is_simulated() {");
-    if text.matches(condition).count() != 1 {
-        return Err(format!("`Environment::blocking` must be the only `{condition}` in its file").into());
+    let mut text = std::fs::read_to_string(&environment)?;
+    for (original, replacement) in [
+        // The client of a backup writes its file on other threads, whose timing no seed repeats.
+        ("if self.is_simulated() {", "if true {"),
+        ("SIMULATED_START + it.elapsed()", "crate::timers::wrong_wall_clock(SIMULATED_START + it.elapsed())"),
+    ] {
+        if text.matches(original).count() != 1 {
+            return Err(format!("`base/environment.rs` must contain `{original}` exactly once").into());
+        }
+        text = text.replace(original, replacement);
     }
-    std::fs::write(&environment, text.replace(condition, "if true {"))?;
+    std::fs::write(&environment, text)?;
     Ok(())
 }

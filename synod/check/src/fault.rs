@@ -1,5 +1,8 @@
 //! The planted faults of `synod`. The simulation must find each.
 
+/// The number of the first fault. Lower ones are those of `synod-service-check`.
+pub(crate) const FIRST: u32 = 1000;
+
 synod_plant::faults! {
     /// Answers a linearizable query from the node's own state.
     StaleQuery = "stale-query" breaks "reads are linearizable"

@@ -12,6 +12,7 @@ mod planted {
     include!(concat!(env!("OUT_DIR"), "/planted.rs"));
     pub(crate) use services::groups::catalog::Key;
 }
+mod timers;
 mod workload;
 mod world;
 
@@ -19,6 +20,11 @@ use std::collections::BTreeMap;
 
 use episodes::Episode;
 pub use fault::Fault;
+pub use synod_service::Fault as ServiceFault;
+
+/// The faults of `synod-service` that the simulation with timers must find.
+pub const TIMER_FAULTS: [ServiceFault; 4] =
+    [ServiceFault::EarlyTimer, ServiceFault::DoubleTimer, ServiceFault::ErrorAsReply, ServiceFault::NoRedo];
 
 /// What a run without a violation has done.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -34,7 +40,7 @@ pub struct Report {
 /// # Errors
 /// The first violation.
 pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
-    block_on(seed, fault, episodes::simulate(seed))
+    block_on(seed, fault.map(number), episodes::simulate(seed))
 }
 
 /// Runs one simulation with groups.
@@ -43,12 +49,31 @@ pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
 /// The first violation.
 pub fn run_groups(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
     let gauges = groups::Gauges::default();
-    metrics::with_local_recorder(&gauges, || block_on(seed, fault, groups::simulate(seed, gauges.clone())))
+    metrics::with_local_recorder(&gauges, || {
+        block_on(seed, fault.map(number), groups::simulate(seed, gauges.clone()))
+    })
+}
+
+/// Runs one simulation with timers and local errors.
+///
+/// # Errors
+/// The first violation.
+pub fn run_timers(seed: u64, fault: Option<ServiceFault>) -> Result<Report, String> {
+    block_on(seed, fault.map(|fault| fault as u32), timers::simulate(seed))
+}
+
+/// Like [`find`], in the simulation with timers.
+pub fn find_with_timers(fault: ServiceFault, mut seeds: std::ops::Range<u64>) -> Option<(u64, String)> {
+    seeds.find_map(|seed| Some((seed, run_timers(seed, Some(fault)).err()?)))
+}
+
+fn number(fault: Fault) -> u32 {
+    fault::FIRST + fault as u32
 }
 
 fn block_on(
     seed: u64,
-    fault: Option<Fault>,
+    fault: Option<u32>,
     simulation: impl Future<Output = Result<Report, String>>,
 ) -> Result<Report, String> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -56,7 +81,7 @@ fn block_on(
     #[cfg(tokio_unstable)]
     runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let runtime = runtime.build().map_err(|error| error.to_string())?;
-    synod_plant::with(fault.map(|fault| fault as u32), || runtime.block_on(simulation))
+    synod_plant::with(fault, || runtime.block_on(simulation))
 }
 
 /// The counter of each kind of episode. As many seeds in a row begin with all of them.

@@ -8,7 +8,9 @@ use std::sync::{Mutex, OnceLock};
 
 use clap::Parser;
 use indicatif::ProgressBar;
-use synod_node_check::{Fault, Report, find, needs_groups, run, run_groups};
+use synod_node_check::{
+    Fault, Report, TIMER_FAULTS, find, find_with_timers, needs_groups, run, run_groups, run_timers,
+};
 use tokio::time::Instant;
 use tracing_subscriber::fmt::format::Writer;
 
@@ -19,6 +21,9 @@ struct Flags {
     /// Simulate many groups, which are created, moved and deleted. With --faults: plant only their faults.
     #[arg(long)]
     groups: bool,
+    /// Simulate timers, failing databases and wrong wall clocks. With --faults: plant only their faults.
+    #[arg(long, conflicts_with_all = ["groups", "only"])]
+    timers: bool,
     /// How many threads run seeds. Default: one for each core.
     #[arg(long)]
     jobs: Option<NonZero<usize>>,
@@ -41,7 +46,20 @@ struct Flags {
 
 impl Flags {
     fn run(&self, seed: u64) -> Result<Report, String> {
-        if self.groups { run_groups(seed, None) } else { run(seed, None) }
+        match (self.groups, self.timers) {
+            (true, _) => run_groups(seed, None),
+            (_, true) => run_timers(seed, None),
+            _ => run(seed, None),
+        }
+    }
+
+    /// The flag that selects this simulation.
+    fn mode(&self) -> &'static str {
+        match (self.groups, self.timers) {
+            (true, _) => " --groups",
+            (_, true) => " --timers",
+            _ => "",
+        }
     }
 }
 
@@ -61,11 +79,7 @@ fn main() -> ExitCode {
                 .inspect_err(|violation| println!("{violation}"))
                 .is_ok()
         }
-        None if !flags.only.is_empty() => plant(&flags.only, flags.seeds),
-        None if flags.faults => {
-            let faults = Fault::ALL.iter().copied().filter(|fault| !flags.groups || needs_groups(*fault));
-            plant(&faults.collect::<Vec<_>>(), flags.seeds)
-        }
+        None if flags.faults => plant(&flags),
         None => sweep(&flags),
     };
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -77,22 +91,28 @@ fn simulated_time(out: &mut Writer<'_>) -> std::fmt::Result {
     write!(out, "{:7.3}", ORIGIN.get_or_init(Instant::now).elapsed().as_secs_f64())
 }
 
-fn plant(faults: &[Fault], seeds: u64) -> bool {
-    let is_found = |fault: &&Fault| {
-        let found = find(**fault, 0..seeds);
-        let text = found
-            .as_ref()
-            .map_or("NOT FOUND".to_owned(), |(seed, violation)| format!("seed {seed}: {violation}"));
-        println!("{:26} {text}", fault.name());
-        found.is_some()
+fn plant(flags: &Flags) -> bool {
+    let is_chosen = |fault: &&Fault| match flags.only.is_empty() {
+        true => !flags.timers && (!flags.groups || needs_groups(**fault)),
+        false => flags.only.contains(fault),
     };
-    let found = faults.iter().filter(is_found).count();
-    println!("{found} of {} planted faults were found", faults.len());
-    found == faults.len()
+    let of_node = Fault::ALL.iter().filter(is_chosen).map(|it| (it.name(), find(*it, 0..flags.seeds)));
+    let of_service = TIMER_FAULTS.iter().filter(|_| !flags.groups && flags.only.is_empty());
+    let (mut found, mut all) = (0, 0);
+    for (name, outcome) in
+        of_node.chain(of_service.map(|it| (it.name(), find_with_timers(*it, 0..flags.seeds))))
+    {
+        (found, all) = (found + usize::from(outcome.is_some()), all + 1);
+        let text =
+            outcome.map_or("NOT FOUND".to_owned(), |(seed, violation)| format!("seed {seed}: {violation}"));
+        println!("{name:26} {text}");
+    }
+    println!("{found} of {all} planted faults were found");
+    found == all
 }
 
 fn sweep(flags: &Flags) -> bool {
-    let (seeds, mode) = (flags.seeds, if flags.groups { " --groups" } else { "" });
+    let (seeds, mode) = (flags.seeds, flags.mode());
     let (next, progress) = (AtomicU64::new(flags.from), ProgressBar::new(seeds));
     let totals = Mutex::new(BTreeMap::from([("violations", 0)]));
     let work = || {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_node_check::{Fault, episodes, find, run};
+use synod_node_check::{Fault, TIMER_FAULTS, episodes, find, find_with_timers, run, run_timers};
 
 #[test]
 fn real_nodes_survive_every_kind_of_episode() {
@@ -25,5 +25,19 @@ fn a_seed_repeats_a_run_exactly() {
 #[test]
 fn every_planted_fault_is_found() {
     let missed: Vec<_> = Fault::ALL.iter().filter(|fault| find(**fault, 0..400).is_none()).collect();
+    assert!(missed.is_empty(), "no run reveals {missed:?}");
+}
+
+#[test]
+fn timers_survive_every_accident_and_their_planted_faults_are_found() {
+    let mut seen = BTreeMap::new();
+    for seed in 0..10 {
+        seen.extend(
+            run_timers(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters,
+        );
+    }
+    assert_eq!(seen.len(), 10, "{seen:?}");
+    let missed: Vec<_> =
+        TIMER_FAULTS.iter().filter(|fault| find_with_timers(**fault, 0..100).is_none()).collect();
     assert!(missed.is_empty(), "no run reveals {missed:?}");
 }

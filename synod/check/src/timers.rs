@@ -1,0 +1,187 @@
+//! The simulation with timers and local errors. Three nodes keep the default group and another one in databases, and every reading of a wall
+//! clock can be wrong by years. It checks that:
+//!
+//! - each timer fires exactly once unless it was cancelled before, and never early
+//! - the time never goes back, and all replicas see the same time, command and state at each index
+//! - no local error reaches a client, and no acknowledged command is lost
+//! - no database is served or written to that belongs to another replica
+//! - all nodes become ready again
+
+mod alarms;
+mod oracle;
+
+use std::time::Duration;
+
+use synod_service::{CallError, Client};
+use synod_transport::rng::Rng;
+use tokio::time::{sleep, timeout};
+
+use crate::Report;
+use crate::planted::groups::GroupSpec;
+use crate::planted::testing::Cluster;
+use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol};
+use crate::world::{ELECTION_TIMEOUT, RECOVERY};
+use alarms::{Alarms, Rows};
+pub(crate) use oracle::wrong_wall_clock;
+use oracle::{Command, GROUPS, Oracle};
+
+const NODES: usize = 3;
+const ACCIDENTS: usize = 5;
+const KIND: &str = "alarms";
+const LONGEST_DELAY_MS: u64 = 3000;
+
+pub(crate) async fn simulate(seed: u64) -> Result<Report, String> {
+    Oracle::begin(seed);
+    let ended = timeout(RECOVERY * 10, play(seed)).await;
+    Oracle::with(|it| it.verdict(ended.unwrap_or_else(|_| Err("the run doesn't end".to_owned()))))
+}
+
+async fn play(seed: u64) -> Result<(), String> {
+    let (mut rng, protocol) = (Rng::new(seed), if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos });
+    let snapshot_after = match seed % 3 {
+        0 => 5,
+        1 => 50,
+        _ => u64::MAX,
+    };
+    let build = move |storage| builder(storage, protocol, snapshot_after);
+    let mut cluster = Cluster::start_with(NODES, build).await.map_err(text)?;
+    let remote = cluster.remote();
+    remote.groups().create(KIND, GroupSpec::new(KIND).protocol(protocol)).await.map_err(text)?;
+    let clients: [Client<Alarms>; GROUPS] =
+        [remote.client(), remote.groups().open(KIND).await.map_err(text)?];
+    let [default, other] = [0, 1].map(|group| (group, Rng::new(rng.next_u64())));
+    tokio::select! {
+        biased;
+        ended = accidents(&mut cluster, &mut rng) => ended?,
+        () = use_group(&clients[0], default) => {}
+        () = use_group(&clients[1], other) => {}
+    }
+    for at in 0..NODES {
+        await_ready(&cluster, at).await?;
+    }
+    for (group, client) in clients.iter().enumerate() {
+        audit(group, client).await?;
+    }
+    Ok(())
+}
+
+fn builder(storage: MemoryStorage, protocol: Protocol, snapshot_after: u64) -> NodeBuilder<Alarms> {
+    let node = Oracle::with(Oracle::next_node);
+    Node::builder(storage, Alarms::new(node, 0)).group_kind(KIND, move || Alarms::new(node, 1)).options(
+        |it| {
+            it.protocol = protocol;
+            it.consensus.election_timeout = ELECTION_TIMEOUT;
+            it.consensus.heartbeat_interval = ELECTION_TIMEOUT / 4;
+            it.groups.replace_after = ELECTION_TIMEOUT * 5;
+            (it.consensus.keep_entries, it.driver.snapshot_after_commands) = (2, snapshot_after);
+        },
+    )
+}
+
+async fn use_group(client: &Client<Alarms>, (group, mut rng): (usize, Rng)) {
+    for number in 1.. {
+        // Sometimes long enough for the group to fall asleep.
+        let pause = if rng.below(10) == 0 { 3000 } else { 200 };
+        sleep(Duration::from_millis(rng.below(pause))).await;
+        let command = match rng.below(4) {
+            0 => Command::Cancel(number - rng.below(number.min(5))),
+            _ => Command::Set(number, Duration::from_millis(rng.below(LONGEST_DELAY_MS))),
+        };
+        Oracle::with(|it| it.invoke(group, command));
+        match client.call(&command).await {
+            Ok(position) => Oracle::with(|it| it.acknowledge(group, command, position)),
+            Err(CallError::Unknown(_) | CallError::Unavailable(_)) => {}
+            Err(error) => Oracle::with(|it| it.violate(format!("a client has got an error: {error}"))),
+        }
+        if let Ok(rows) = client.ask_stale(&Rows).await {
+            Oracle::with(|it| it.observe(group, &rows));
+        }
+    }
+}
+
+async fn accidents(cluster: &mut Cluster<Alarms>, rng: &mut Rng) -> Result<(), String> {
+    for _ in 0..ACCIDENTS {
+        sleep(Duration::from_millis(rng.below(1500))).await;
+        let at = if rng.below(2) == 0 { cluster.leader().await } else { usize::from(rng.below(2) == 0) };
+        let pause = sleep(Duration::from_millis(rng.below(2500)));
+        let name = match rng.below(7) {
+            0 | 1 => {
+                let failing = [at, (at + usize::from(rng.below(2) == 0)) % NODES];
+                Oracle::with(|it| it.failing = failing.to_vec());
+                pause.await;
+                Oracle::with(|it| it.failing.clear());
+                "local errors"
+            }
+            2 => {
+                cluster.network(at).isolate();
+                pause.await;
+                cluster.network(at).heal();
+                "partitions"
+            }
+            3 => {
+                (0..NODES).for_each(|at| cluster.crash(at));
+                pause.await;
+                for at in 0..NODES {
+                    restart(cluster, at).await?;
+                }
+                "power failures"
+            }
+            kind => {
+                let name = harm(cluster, at, kind).await?;
+                pause.await;
+                restart(cluster, at).await?;
+                name
+            }
+        };
+        Oracle::with(|it| it.count(name));
+    }
+    Ok(())
+}
+
+/// Kills a node, and may do something to its data.
+async fn harm(cluster: &mut Cluster<Alarms>, at: usize, kind: u64) -> Result<&'static str, String> {
+    if kind == 4 {
+        for at in 0..NODES {
+            await_ready(cluster, at).await?;
+        }
+        cluster.wipe(at);
+        return Ok("lost disks");
+    }
+    cluster.crash(at);
+    let (name, harmed) = match kind {
+        5 => ("stale databases", Oracle::with(|it| it.rewind_databases(at))),
+        _ => ("foreign databases", Oracle::with(|it| it.swap_databases(at))),
+    };
+    harmed.map(|()| name).map_err(text)
+}
+
+async fn restart(cluster: &mut Cluster<Alarms>, at: usize) -> Result<(), String> {
+    Oracle::with(|it| it.starting = at);
+    cluster.restart(at).await.map_err(|error| format!("node {at} doesn't start: {error}"))
+}
+
+async fn await_ready(cluster: &Cluster<Alarms>, at: usize) -> Result<(), String> {
+    let deadline = tokio::time::Instant::now() + RECOVERY;
+    loop {
+        match cluster.node(at).check_ready().await {
+            Err(_) if tokio::time::Instant::now() < deadline => sleep(ELECTION_TIMEOUT / 2).await,
+            ready => return ready.map_err(|why| format!("node {at} isn't ready: {why}")),
+        }
+    }
+}
+
+/// Reads write nothing to the log, so the last timers fire without the help of a client.
+async fn audit(group: usize, client: &Client<Alarms>) -> Result<(), String> {
+    let deadline = tokio::time::Instant::now() + RECOVERY;
+    loop {
+        let rows = client.ask(&Rows).await.map_err(text)?;
+        match Oracle::with(|it| it.audit(group, &rows)) {
+            Err(_) if tokio::time::Instant::now() < deadline => sleep(ELECTION_TIMEOUT * 2).await,
+            audited => return audited,
+        }
+    }
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    format!("{error}")
+}
