@@ -127,6 +127,10 @@ tests:
         values: 1x40
       - series: synod_disk_full{node="2"}
         values: 0x40
+      - series: synod_stalled{node="1"}
+        values: 0x40
+      - series: synod_stalled{node="2"}
+        values: 1x40
       - series: synod_quarantined_incidents{node="1"}
         values: 0x40
       - series: synod_quarantined_incidents{node="2"}
@@ -138,6 +142,12 @@ tests:
           - exp_labels: { severity: critical, node: "1" }
             exp_annotations:
               summary: The disk is full. Writes are refused unless a quorum has room.
+      - alertname: SynodReplicaStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, node: "2" }
+            exp_annotations:
+              summary: A replica can't apply its next command. The node's /readyz names the cause.
       - alertname: SynodDamagedFiles
         eval_time: 30m
         exp_alerts:

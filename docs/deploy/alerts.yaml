@@ -68,6 +68,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The disk is full. Writes are refused unless a quorum has room.
+      - alert: SynodReplicaStalled
+        expr: synod_stalled == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A replica can't apply its next command. The node's /readyz names the cause.
       - alert: SynodDamagedFiles
         expr: synod_quarantined_incidents > 0
         labels: { severity: warning }
