@@ -187,6 +187,10 @@ synod_plant::faults! {
     IgnoreRivals = "ignore-rivals" breaks "two clusters are never ready"
         edit("cluster::entry::exclude_rivals", "rivals.exclude(launch, lobby).await", "Ok::<(), StartError>(())");
 
+    /// Continues with any database.
+    ForeignDatabase = "foreign-database" breaks "a foreign database is never served"
+        edit("replica::database::claim", "owner.judge(&content, extent)", "Ok::<_, StartError>(Verdict::Keep)");
+
     /// Lets an operator stop a node whichever groups need it.
     UncheckedStop = "unchecked-stop" breaks "an operator who asks first loses no group"
         edit("services::redundancy::can_stop", "require_unneeded(&survey.census, &nodes, Doubt::Distrust)", "Ok(())");

@@ -96,6 +96,10 @@ pub fn needs_groups(fault: Fault) -> bool {
 
 /// The first of these seeds that reveals a fault, and the violation. To save time, it tries only runs that begin with a promising episode.
 pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> {
+    if fault == Fault::ForeignDatabase {
+        let run = |seed| block_on(seed, Some(number(fault)), timers::simulate(seed));
+        return seeds.into_iter().find_map(|seed| Some((seed, run(seed).err()?)));
+    }
     if let Some(episode) = groups::Episode::revealing(fault) {
         let needs_autopilot = matches!(fault, Fault::UncheckedAutopilot | Fault::ReadyBesideFormerVoter);
         let mut seeds = seeds.filter(|seed| {

@@ -93,7 +93,8 @@ fn simulated_time(out: &mut Writer<'_>) -> std::fmt::Result {
 
 fn plant(flags: &Flags) -> bool {
     let is_chosen = |fault: &&Fault| match flags.only.is_empty() {
-        true => !flags.timers && (!flags.groups || needs_groups(**fault)),
+        true if flags.timers => **fault == Fault::ForeignDatabase,
+        true => !flags.groups || needs_groups(**fault),
         false => flags.only.contains(fault),
     };
     let of_node = Fault::ALL.iter().filter(is_chosen).map(|it| (it.name(), find(*it, 0..flags.seeds)));

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::Report;
 use crate::planted::groups::GroupSpec;
 use crate::planted::testing::Cluster;
-use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol};
+use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol, StartError};
 use crate::world::{ELECTION_TIMEOUT, RECOVERY};
 use alarms::{Alarms, Rows};
 pub(crate) use oracle::wrong_wall_clock;
@@ -155,9 +155,19 @@ async fn harm(cluster: &mut Cluster<Alarms>, at: usize, kind: u64) -> Result<&'s
     harmed.map(|()| name).map_err(text)
 }
 
+/// If the node refuses a foreign database, this follows the advice in the error.
 async fn restart(cluster: &mut Cluster<Alarms>, at: usize) -> Result<(), String> {
-    Oracle::with(|it| it.starting = at);
-    cluster.restart(at).await.map_err(|error| format!("node {at} doesn't start: {error}"))
+    let mut start = async || {
+        Oracle::with(|it| it.starting = at);
+        cluster.restart(at).await
+    };
+    let mut started = start().await;
+    if matches!(started, Err(StartError::Database(_)))
+        && Oracle::with(Oracle::remove_foreign_databases).map_err(text)?
+    {
+        started = start().await;
+    }
+    started.map_err(|error| format!("node {at} doesn't start: {error}"))
 }
 
 async fn await_ready(cluster: &Cluster<Alarms>, at: usize) -> Result<(), String> {

@@ -46,6 +46,8 @@ pub(super) struct Oracle {
     pub(super) failing: Vec<usize>,
     /// By node and group.
     databases: BTreeMap<(usize, usize), Database>,
+    /// The files that contain the database of another group.
+    foreign: Vec<PathBuf>,
     /// By group: the longest history of any replica.
     histories: BTreeMap<usize, Vec<Row>>,
     /// By group and number: before when an alarm must not ring.
@@ -77,6 +79,7 @@ impl Oracle {
             starting: 0,
             failing: Vec::new(),
             databases: BTreeMap::new(),
+            foreign: Vec::new(),
             histories: BTreeMap::new(),
             deadlines: BTreeMap::new(),
             counters: BTreeMap::new(),
@@ -138,8 +141,15 @@ impl Oracle {
     pub(super) fn swap_databases(&mut self, node: usize) -> io::Result<()> {
         let file = |group| self.databases.get(&(node, group)).map(|it| &it.file).filter(|it| it.exists());
         let Some((one, other)) = file(0).zip(file(1)) else { return Ok(()) };
+        self.foreign = vec![one.clone(), other.clone()];
         let bytes = fs::read(one)?;
         fs::copy(other, one).and_then(|_| fs::write(other, bytes))
+    }
+
+    /// Returns whether there were any.
+    pub(super) fn remove_foreign_databases(&mut self) -> io::Result<bool> {
+        let files = std::mem::take(&mut self.foreign);
+        files.iter().try_for_each(fs::remove_file).map(|()| !files.is_empty())
     }
 
     pub(super) fn invoke(&mut self, group: usize, command: Command) {
