@@ -5,6 +5,7 @@
 //! be repeated.
 //!
 //! A [state in a database](crate::State::open_in) gets a temporary directory on each node, and a node that restarts opens its database again.
+//! A command with a [local error](crate::service::ApplyError::local) is rolled back and retried. Timers fire in simulated time, while clients run.
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
@@ -54,13 +55,18 @@ use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::quorum::{Members, Static};
 use synod_transport::rng::Rng;
-use synod_transport::service::Service as _;
+use synod_transport::service::{Service as _, Stamp};
 use synod_transport::time::Instant;
 
+use crate::base::environment::SIMULATED_START;
 use crate::storage::databases::{Databases, Slot};
 
 /// How many entries are between two snapshots. Each is read back at once, and a copy can restart from it.
 const SNAPSHOT_EVERY: usize = 16;
+/// How often a command is executed before its local error fails the run.
+const MAX_ATTEMPTS: usize = 100;
+/// The pause between two entries that only fire a timer.
+const TICK: Duration = Duration::from_millis(10);
 
 /// Simulated clusters that run an application.
 pub struct Simulation<A> {
@@ -220,6 +226,10 @@ struct Run<A> {
     rng: Rng,
     /// The checksum of the state after each command, and the node that has applied it first.
     states: BTreeMap<u64, (u64, NodeId)>,
+    /// When each entry was first applied. That is its time in the log.
+    times: BTreeMap<u64, Instant>,
+    /// When a timer is due, according to the node that has applied the most.
+    tick_at: Option<Instant>,
 }
 
 impl<A: App> Run<A> {
@@ -243,6 +253,8 @@ impl<A: App> Run<A> {
             leader: NodeId::new(1),
             rng: Rng::new(seed),
             states: BTreeMap::new(),
+            times: BTreeMap::new(),
+            tick_at: None,
         }
     }
 
@@ -274,6 +286,7 @@ impl<A: App> Run<A> {
                     panic!("node {node} has stopped: {error}");
                 }
             }
+            self.tick();
             is_due = self.pass_answers();
             let mut shared = lock(&self.shared);
             shared.now = Instant::from_nanos(self.nodes.now());
@@ -298,6 +311,19 @@ impl<A: App> Run<A> {
         }
     }
 
+    /// Proposes an entry without a command while a timer is due.
+    fn tick(&mut self) {
+        let now = Instant::from_nanos(self.nodes.now());
+        if self.tick_at.is_some_and(|at| at <= now) {
+            self.tick_at = Some(now.plus(TICK));
+            let leads =
+                |node: &NodeId| self.nodes.role(*node).is_some_and(|(.., leader)| leader == Some(*node));
+            for leader in Vec::from_iter(self.nodes.node_ids().filter(leads)) {
+                self.nodes.request(leader, Request::Propose { count: 1 });
+            }
+        }
+    }
+
     /// Returns whether a client has got an answer.
     fn pass_answers(&mut self) -> bool {
         let before = self.asked.len();
@@ -313,7 +339,7 @@ impl<A: App> Run<A> {
                 (Status::Refused, _) => Answer::NotDone("the node doesn't lead".to_owned()),
                 (Status::Unknown, _) => Answer::InDoubt("the node did not answer".to_owned()),
                 (Status::Done(index), Ask::Call(_)) => copy
-                    .and_then(|copy| copy.replies.get(&index.get()).cloned())
+                    .and_then(|copy| copy.replies.get(&command_index::<A>(index)).cloned())
                     .map_or_else(|| Answer::InDoubt("the node has crashed".to_owned()), Answer::Done),
                 (Status::Done(_), Ask::Query(question) | Ask::Stale(question)) => copy
                     .and_then(|copy| copy.replica.query(question).ok())
@@ -340,9 +366,15 @@ impl<A: App> Run<A> {
                 Copied::restart((self.new)(), incarnation, disk, entries.len())?
             }
         };
+        let now = Instant::from_nanos(self.nodes.now());
         for entry in entries.iter().skip(copy.applied) {
-            let Some(state) = copy.apply(entry, self.new)? else { continue };
             let index = entry.position.index.get();
+            self.times.entry(index).or_insert(now);
+            let Some(state) = copy.apply(entry, &self.times, self.new)? else { continue };
+            if !self.states.contains_key(&index) {
+                self.tick_at =
+                    copy.replica.timing().and_then(|timing| timing.next).map(|next| now.plus(next));
+            }
             let (expected, first) = *self.states.entry(index).or_insert((state, node));
             if state != expected {
                 panic!(
@@ -371,7 +403,7 @@ struct Copied<A> {
     incarnation: Incarnation,
     /// The number of entries applied.
     applied: usize,
-    replies: BTreeMap<u64, Bytes>,
+    replies: BTreeMap<LogIndex, Bytes>,
     /// After `replica`, which must close its database first.
     disk: Disk,
 }
@@ -420,21 +452,54 @@ impl<A: App> Copied<A> {
         self.disk
     }
 
-    /// Returns a checksum of the reply and the new state, if the entry is a command.
-    fn apply(&mut self, entry: &Entry, new: fn() -> A) -> Result<Option<u64>, StoreError> {
+    /// Returns a checksum of the reply and the new state, if the entry has changed the replica.
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        times: &BTreeMap<u64, Instant>,
+        new: fn() -> A,
+    ) -> Result<Option<u64>, StoreError> {
         self.applied += 1;
+        let mut commands = self.commands(entry, times);
         // A database has kept what the node applied before its restart.
-        if entry.kind != EntryKind::Command || entry.position.index <= self.replica.applied() {
-            return Ok(None);
-        }
+        commands.retain(|it| it.position.index > self.replica.applied());
+        let Some(last) = commands.last().map(|it| it.position.index) else { return Ok(None) };
         let mut replies = Vec::new();
-        self.replica.apply(std::slice::from_ref(entry), &mut replies)?;
-        let reply = replies.pop().unwrap_or_default();
-        if self.applied % SNAPSHOT_EVERY == 0 {
-            self.disk.snapshots.insert(self.applied, (entry.position.index, self.snapshot(new)?));
+        for attempt in 1.. {
+            match self.replica.apply(commands.get(replies.len()..).unwrap_or_default(), &mut replies) {
+                Err(StoreError::Stalled(_)) if attempt < MAX_ATTEMPTS => {}
+                Err(error) => return Err(error),
+                Ok(()) => break,
+            }
         }
-        self.replies.insert(entry.position.index.get(), reply);
+        if self.applied % SNAPSHOT_EVERY == 0 {
+            self.disk.snapshots.insert(self.applied, (last, self.snapshot(new)?));
+        }
+        self.replies.insert(last, replies.pop().unwrap_or_default());
         self.replica.checksum().map(Some)
+    }
+
+    /// What the replica applies for an entry of the simulated log: a stamp if it uses time, and then the command if there is one.
+    fn commands(&self, entry: &Entry, times: &BTreeMap<u64, Instant>) -> Vec<Entry> {
+        if entry.kind != EntryKind::Command {
+            return Vec::new();
+        }
+        let time = |index: u64| times.get(&index).copied().unwrap_or_default();
+        let (now, index) = (time(entry.position.index.get()), command_index::<A>(entry.position.index));
+        let at = |index, payload| Entry {
+            position: Position { index, ..entry.position },
+            kind: entry.kind,
+            payload,
+        };
+        let stamp = self.replica.timing().map(|timing| {
+            let (after, wall) = (timing.last, SIMULATED_START + now.since(Instant::ZERO));
+            let stamp = Stamp { after, since: now.since(time(after.get() / 2)), wall };
+            at(LogIndex::new(index.get() - 1), (timing.encode)(stamp))
+        });
+        stamp
+            .into_iter()
+            .chain((!entry.payload.is_empty()).then(|| at(index, entry.payload.clone())))
+            .collect()
     }
 
     /// Takes a snapshot, and checks that a new copy can be restored from it.
@@ -445,4 +510,9 @@ impl<A: App> Copied<A> {
         scratch.open(new())?.restore(&mut snapshot.as_slice())?;
         Ok(snapshot)
     }
+}
+
+/// The index that the application sees for the command in an entry. If it uses time, the even index before that is for a stamp.
+fn command_index<A: App>(entry: LogIndex) -> LogIndex {
+    if A::USES_TIME { LogIndex::new(2 * entry.get() + 1) } else { entry }
 }

@@ -17,7 +17,7 @@ pub(crate) fn wall_time() -> u64 {
 }
 
 /// Where the simulated wall clock starts: 2025-01-01, 00:00 UTC.
-const SIMULATED_START: Duration = Duration::from_secs(1_735_689_600);
+pub(crate) const SIMULATED_START: Duration = Duration::from_secs(1_735_689_600);
 
 /// By default, the system's.
 #[derive(Clone, Debug, Default)]

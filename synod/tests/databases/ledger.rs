@@ -61,7 +61,13 @@ struct Seen {
 
 impl Probe {
     pub(super) fn ledger(&self) -> Ledger {
-        Ledger { probe: self.clone(), outside: None, directory: None, content: Content::default() }
+        Ledger {
+            probe: self.clone(),
+            outside: None,
+            directory: None,
+            failures: (0, usize::MAX),
+            content: Content::default(),
+        }
     }
 
     /// A ledger that ignores the node's directory, as programs for earlier releases do.
@@ -89,10 +95,18 @@ pub(super) struct Ledger {
     probe: Probe,
     outside: Option<PathBuf>,
     directory: Option<PathBuf>,
+    /// How many commands this instance has executed, and which of them fail.
+    failures: (usize, usize),
     pub(super) content: Content,
 }
 
 impl Ledger {
+    /// Such a command fails after it has changed the state.
+    pub(super) fn failing_every(mut self, commands: usize) -> Self {
+        self.failures.1 = commands;
+        self
+    }
+
     pub(super) fn directory(&self) -> &Path {
         self.directory.as_ref().expect("`open_in` comes first")
     }
@@ -111,6 +125,10 @@ impl App for Ledger {
     fn execute(&mut self, entry: u64, _: &mut Context<Self>) -> Result<usize, ApplyError> {
         self.probe.0.lock().unwrap().work += 1;
         self.content.entries.push(entry);
+        self.failures.0 += 1;
+        if self.failures.0 % self.failures.1 == 0 {
+            return Err(ApplyError::local("the database is busy"));
+        }
         Ok(self.content.entries.len())
     }
 
@@ -161,6 +179,11 @@ impl State for Ledger {
     fn stored(&self) -> Result<Option<(u64, Vec<Note>)>, StoreError> {
         let Content { applied, notes, .. } = Content::read(self.directory())?;
         Ok(Some((applied, notes.into_iter().map(|(key, note)| (key, Some(note))).collect())))
+    }
+
+    fn rollback(&mut self) -> Result<bool, StoreError> {
+        self.content = Content::read(self.directory())?;
+        Ok(true)
     }
 
     fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {

@@ -1,11 +1,9 @@
-//! The temporary directories of `testing::Cluster` and the simulation.
+//! The temporary directories of `testing::Cluster`.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::sync::LazyLock;
 
 use synod::groups::ReplicaState;
-use synod::sim::Simulation;
 use synod::testing::Cluster;
 use synod::{Consistency, Node, Protocol};
 
@@ -132,20 +130,4 @@ async fn one_group_is_restored_and_recovered_without_leftovers() {
         assert_entries(cluster.node(at(nodes[0])), &[1, 2, 3]).await;
         until_all_have(&probe, 6, &[1, 2, 3]).await;
     }
-}
-
-#[test]
-fn a_simulated_node_continues_with_its_own_database() {
-    static PROBE: LazyLock<Probe> = LazyLock::new(Probe::default);
-    Simulation::of(|| PROBE.ledger()).seeds(0..8).run(
-        2,
-        |client, _| async move {
-            for entry in 0..20 {
-                client.call(&entry).await.unwrap();
-            }
-        },
-        |_, ledger| assert_eq!(ledger.content.entries.len(), 40),
-    );
-    assert!(PROBE.reopened() > 0, "no node has restarted with data");
-    assert_eq!(PROBE.directories(), Vec::<PathBuf>::new());
 }

@@ -5,6 +5,7 @@ mod files;
 mod ledger;
 mod memory;
 mod owners;
+mod simulation;
 
 use std::time::Duration;
 
