@@ -85,9 +85,8 @@ impl NodeSpec {
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
                 let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
-                let (owner, extent) = directory.owner()?;
                 let replica = app.open(&directory, Builtins::empty(None), skipped)?;
-                let (replica, _) = replica.claim(owner.recovering(), extent)?;
+                let (replica, _) = replica.claim_for(&mut directory, true)?;
                 directory.recover(replica, address, &recovery)
             };
             environment.blocking(recover).await

@@ -128,10 +128,7 @@ async fn claim_and_run(
     mut directory: Directory,
     replica: Unchecked,
 ) -> Result<(Launched, Feed), StartError> {
-    let claim = move || {
-        let (owner, extent) = directory.owner()?;
-        Ok((replica.claim(owner, extent)?, directory))
-    };
+    let claim = move || replica.claim_for(&mut directory, false).map(|claimed| (claimed, directory));
     match launch.environment.blocking(claim).await {
         Ok(((replica, feed), directory)) => Ok((launch.run(directory, replica).await?, feed)),
         Err(error) => {

@@ -1,13 +1,17 @@
 //! Opens the database of a state, and lets a replica use it only if it is its own. All functions block.
 
+use std::path::Path;
+
 use synod_service::StoreError;
 use synod_service::internal::Feed;
+use synod_transport::ids::LogIndex;
 use synod_transport::service::Service as _;
 
 use super::erased::{AnyService, AppType};
 use crate::base::error::StartError;
 use crate::storage::databases::Slot;
-use crate::storage::owner::{Content, Extent, Owner, Verdict, remedy};
+use crate::storage::directory::Directory;
+use crate::storage::owner::{Content, Expected, Owner, Verdict, remedy};
 
 /// A replica whose database, if it has one, hasn't been compared with the log yet.
 pub(crate) struct Unchecked {
@@ -21,7 +25,7 @@ impl Unchecked {
     pub(crate) fn open(
         app: AppType,
         slot: Slot,
-        open: impl FnOnce(&std::path::Path) -> Result<(AnyService, Feed), StoreError>,
+        open: impl FnOnce(&Path) -> Result<(AnyService, Feed), StoreError>,
     ) -> Result<Self, StartError> {
         let (mut service, feed) = match open(&slot.path) {
             Ok(opened) => opened,
@@ -54,9 +58,30 @@ impl Unchecked {
         self.content().is_some_and(|content| !content.directory.exists())
     }
 
+    /// Like [`claim`](Self::claim), for the default group of a node that starts or is recovered.
+    pub(crate) fn claim_for(
+        self,
+        directory: &mut Directory,
+        is_recovery: bool,
+    ) -> Result<(AnyService, Feed), StartError> {
+        let Some(content) = self.content() else { return Ok((self.service, self.feed)) };
+        // A database needn't sync, so it may still lose a note that it gets now, and keep its older commands.
+        let stays_marked = content.owner.is_some() || content.applied == LogIndex::ZERO;
+        let (owner, expected) = directory.owner()?;
+        let claimed = self.claim(if is_recovery { owner.recovering() } else { owner }, expected)?;
+        if stays_marked {
+            directory.record.set_database_marked()?;
+        }
+        Ok(claimed)
+    }
+
     /// The caller must restore the snapshot before anything else if that is ahead of the result, as a driver does.
-    pub(crate) fn claim(mut self, owner: Owner, extent: Extent) -> Result<(AnyService, Feed), StartError> {
-        if let Some(verdict) = self.content().map(|content| owner.judge(&content, extent)).transpose()? {
+    pub(crate) fn claim(
+        mut self,
+        owner: Owner,
+        expected: Expected,
+    ) -> Result<(AnyService, Feed), StartError> {
+        if let Some(verdict) = self.content().map(|content| owner.judge(&content, expected)).transpose()? {
             (self.app.claim)(&mut self.service, &owner.encode(), verdict == Verdict::Rebuild)?;
         }
         Ok((self.service, self.feed))

@@ -27,7 +27,7 @@ use synod_transport::wire::Reader;
 use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
-use super::owner::{Extent, Owner};
+use super::owner::{Expected, Owner};
 use super::record::{Place, Record};
 use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
@@ -79,7 +79,7 @@ pub(crate) struct Parts {
 impl Directory {
     pub(crate) fn open(storage: Storage, environment: Environment) -> Result<Self, StartError> {
         let mut directory = Self::load(storage, environment)?;
-        directory.record.save()?;
+        directory.record.begin()?;
         Ok(directory)
     }
 
@@ -92,7 +92,7 @@ impl Directory {
         if directory.record.place.is_some() {
             directory.verify(location)?;
         }
-        directory.record.save()?;
+        directory.record.begin()?;
         Ok(directory)
     }
 
@@ -195,10 +195,15 @@ impl Directory {
         Ok(self.stores.log()?.summary().last().max(self.stores.snapshots()?.end()?))
     }
 
-    /// The replica of the default group, and where its stores end.
-    pub(crate) fn owner(&mut self) -> Result<(Owner, Extent), StartError> {
-        let extent = Extent { snapshot: self.stores.snapshots()?.end()?.index, last: self.last()?.index };
-        Ok((Owner::of_node(&self.record).ok_or(StartError::New)?, extent))
+    /// The replica of the default group, and which database fits its stores.
+    pub(crate) fn owner(&mut self) -> Result<(Owner, Expected), StartError> {
+        let may_be_unmarked = !self.record.is_database_marked()?;
+        let expected = Expected {
+            snapshot: self.stores.snapshots()?.end()?.index,
+            last: self.last()?.index,
+            may_be_unmarked,
+        };
+        Ok((Owner::of_node(&self.record).ok_or(StartError::New)?, expected))
     }
 
     /// Checks that the node has lost nothing. Returns its latest snapshot.

@@ -8,8 +8,9 @@
 //! | is empty, and of no other group | takes it |
 //! | is of the cluster that this one was recovered or restored from, and behind the snapshot | restores it from the snapshot |
 //! | names another cluster, group or replica, or has entries from a recovery | refuses it |
-//! | is ahead of the log | refuses it |
-//! | names this replica, or nobody because an earlier release has written it | takes it, and applies what is missing |
+//! | names nobody, although no earlier release has run this replica since it had an owner | refuses it |
+//! | is ahead of the log | refuses it, unless it recovers the cluster |
+//! | names this replica, or nobody | takes it, and applies what is missing |
 
 use std::fmt;
 use std::path::Path;
@@ -47,12 +48,14 @@ pub(crate) struct Content<'a> {
     pub(crate) directory: &'a Path,
 }
 
-/// Where the stores of a replica end.
+/// What the stores of a replica say about its database.
 #[derive(Clone, Copy)]
-pub(crate) struct Extent {
+pub(crate) struct Expected {
     pub(crate) snapshot: LogIndex,
     /// Of the log and the snapshot.
     pub(crate) last: LogIndex,
+    /// Whether an earlier release may have written the database, without an owner.
+    pub(crate) may_be_unmarked: bool,
 }
 
 /// How a replica continues with its database.
@@ -79,8 +82,9 @@ impl Owner {
     }
 
     /// Decides whether this replica may use a database.
-    pub(crate) fn judge(&self, content: &Content<'_>, extent: Extent) -> Result<Verdict, StartError> {
-        let (found, is_behind) = (content.decode()?, content.applied < extent.snapshot);
+    pub(crate) fn judge(&self, content: &Content<'_>, expected: Expected) -> Result<Verdict, StartError> {
+        let found = content.decode()?.filter(|found| !(expected.may_be_unmarked && self.may_inherit(found)));
+        let is_behind = content.applied < expected.snapshot;
         let is_empty = content.applied == LogIndex::ZERO;
         match found {
             Some(found) if found.group != self.group => return Err(content.foreign(&found, self)),
@@ -91,12 +95,22 @@ impl Owner {
                     false => Err(content.foreign(&found, self)),
                 };
             }
+            None if !is_empty && !expected.may_be_unmarked => {
+                return Err(content.refuse(&format!("names no owner, unlike the one that {self} has used")));
+            }
             _ => {}
         }
-        if content.applied > extent.last {
-            return Err(self.ahead(content, extent.last, found.is_some()));
+        // A recovery gives up the log, and keeps as much as it can.
+        if content.applied > expected.last && !self.is_recovering {
+            return Err(self.ahead(content, expected.last, found.is_some()));
         }
         Ok(if is_behind && found != Some(*self) { Verdict::Rebuild } else { Verdict::Keep })
+    }
+
+    /// Whether an earlier release may have taken this note from a snapshot, or kept it in a recovery. It copies notes like sessions.
+    fn may_inherit(&self, found: &Self) -> bool {
+        let is_related = found.cluster == self.cluster || is_recovered(self.cluster);
+        is_related && found.group == self.group && !found.is_recovering && !self.continues(found)
     }
 
     /// Whether the database comes from this replica's log.
@@ -117,7 +131,7 @@ impl Owner {
             (false, _) => content.refuse(&format!("{cause}, so it comes from another log")),
             (true, 0) => StartError::Database(format!(
                 "the database {cause}, so the data directory is an old copy or has lost entries; let this node join with an empty data \
-                 directory and an empty database. If no majority is left, keep a copy of the database, empty it, and recover the cluster"
+                 directory and an empty database. If no majority is left, recover the cluster"
             )),
             (true, _) => StoreError::Damaged(format!("the replica's database {cause}")).into(),
         }

@@ -22,6 +22,7 @@ const CHARTER: &str = "charter";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
+const DATABASE: &str = "database";
 
 /// The host names of the members, by data directory. `None` for a member that is known to have no name.
 pub(crate) type Book = BTreeMap<u64, Option<String>>;
@@ -164,6 +165,24 @@ impl Record {
 
     pub(crate) fn set_rivals(&mut self, rivals: &[String]) -> Result<(), StoreError> {
         self.set(RIVALS, Some(&rivals).filter(|rivals| !rivals.is_empty()))
+    }
+
+    /// Whether the default group's database must name its owner. An earlier release may drop that note, but it also begins an incarnation
+    /// without renewing this record.
+    pub(crate) fn is_database_marked(&self) -> Result<bool, StoreError> {
+        Ok(self.identity.get(DATABASE)? == Some(self.identity.incarnation.get()))
+    }
+
+    pub(crate) fn set_database_marked(&mut self) -> Result<(), StoreError> {
+        self.set(DATABASE, Some(&self.identity.incarnation.get()))
+    }
+
+    /// Saves the incarnation that [`load`](Self::load) has begun.
+    pub(super) fn begin(&mut self) -> Result<(), StoreError> {
+        let was_marked =
+            self.identity.get(DATABASE)? == Some(self.identity.incarnation.get().wrapping_sub(1));
+        self.save()?;
+        if was_marked { self.set_database_marked() } else { Ok(()) }
     }
 
     /// Writes only what has changed.

@@ -20,6 +20,14 @@ fn without_owner(mut content: Content) -> Content {
     content
 }
 
+/// Like an earlier release, which begins an incarnation and knows nothing about owners.
+fn run_earlier_release(site: &Site) {
+    let record = site.path(0).join("identity/database.state");
+    let before = fs::read(&record).unwrap();
+    drop(synod::Folder::open(site.path(0)).unwrap());
+    fs::write(record, before).unwrap();
+}
+
 #[tokio::test]
 async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstrap_or_join() {
     for protocol in PROTOCOLS {
@@ -65,14 +73,22 @@ async fn a_database_of_another_cluster_node_or_group_is_refused() {
             let why = site.refusal(0).await;
             assert!(why.contains(owner) && why.contains("replica-state/default away"), "{why}");
         }
+        without_owner(Content::of(&elsewhere.default_database(0))).write(&default);
+        assert!(site.refusal(0).await.contains("names no owner"));
         let mut later = own.clone();
         later.notes.get_mut(&OWNER).unwrap()[3] = 2;
         later.write(&default);
         assert!(site.refusal(0).await.contains("an owner that this program can't read"));
-        own.write(&default);
+        // After a rollback, a snapshot from node 2 may bring that node's note.
+        let mut inherited = own.clone();
+        inherited.notes.insert(OWNER, Content::of(&site.default_database(1)).notes[&OWNER].clone());
+        inherited.write(&default);
+        run_earlier_release(&site);
+        site.start(0).await.unwrap().stop().await;
+        assert_eq!(Content::of(&default).notes[&OWNER], own.notes[&OWNER]);
 
-        for source in [elsewhere.group_database(0, 1), site.group_database(0, 2)] {
-            let foreign = Content::of(&source);
+        let foreign = Content::of(&elsewhere.group_database(0, 1));
+        for foreign in [without_owner(foreign.clone()), foreign, Content::of(&site.group_database(0, 2))] {
             foreign.write(&other);
             let node = site.start(0).await.unwrap();
             assert_other_fails(&node).await;
@@ -96,6 +112,7 @@ async fn a_stale_database_catches_up_and_one_of_an_earlier_release_gets_an_owner
         let current = Content::of(&databases[0]);
 
         without_owner(current.clone()).write(&databases[0]);
+        run_earlier_release(&site);
         let (work, node) = (site.probe.work(), site.start(0).await.unwrap());
         assert_entries(&node, &[1, 2, 3, 4]).await;
         node.stop().await;
@@ -104,6 +121,7 @@ async fn a_stale_database_catches_up_and_one_of_an_earlier_release_gets_an_owner
             assert_eq!(Content::of(&databases[0]).notes[&OWNER], current.notes[&OWNER]);
             default.write(&databases[0]);
             stale[1].write(&databases[1]);
+            run_earlier_release(&site);
             let node = site.start(0).await.unwrap();
             assert_entries(&node, &[1, 2, 3, 4]).await;
             node.stop().await;
@@ -113,7 +131,7 @@ async fn a_stale_database_catches_up_and_one_of_an_earlier_release_gets_an_owner
 }
 
 #[tokio::test]
-async fn a_database_that_is_ahead_of_its_log_is_refused() {
+async fn a_database_that_is_ahead_of_its_log_is_good_only_for_a_recovery() {
     for protocol in PROTOCOLS {
         let site = outside(protocol);
         site.filled().await.stop().await;
@@ -121,17 +139,25 @@ async fn a_database_that_is_ahead_of_its_log_is_refused() {
         let (default, node) = (Content::of(&site.default_database(0)), site.start(0).await.unwrap());
         append(&node, 3).await;
         node.stop().await;
-        let other = Content::of(&site.group_database(0, 1));
+        let (ahead, other) =
+            (Content::of(&site.default_database(0)), Content::of(&site.group_database(0, 1)));
         fs::remove_dir_all(site.path(0)).unwrap();
         fs::rename(site.path("copy"), site.path(0)).unwrap();
 
         assert!(site.refusal(0).await.contains("the data directory is an old copy"));
         without_owner(Content::of(&site.default_database(0))).write(&site.default_database(0));
+        run_earlier_release(&site);
         assert!(site.refusal(0).await.contains("so it comes from another log"));
         default.write(&site.default_database(0));
         other.write(&site.group_database(0, 1));
         let node = site.start(0).await.unwrap();
         assert_other_fails(&node).await;
+        node.stop().await;
+
+        Content { applied: ahead.applied + 100, ..ahead }.write(&site.default_database(0));
+        site.builder(0).recover().await.unwrap();
+        let node = site.start(0).await.unwrap();
+        assert_eq!(node.ask(&Entries).await, Ok(vec![1, 2, 3]));
         node.stop().await;
     }
 }

@@ -29,3 +29,16 @@ pub(crate) fn take_owner(notes: &mut Vec<Note>) -> Option<Vec<u8>> {
     let (_, note) = notes.remove(notes.iter().position(|(key, _)| *key == OWNER_NOTE)?);
     Some(note?.strip_prefix(AS_SESSION).filter(|owner| !owner.is_empty())?.to_vec())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sessions::Sessions;
+
+    #[test]
+    fn an_earlier_release_reads_the_note_as_a_session() {
+        let sessions = Sessions::from_notes(vec![owner_note(b"node 1")]).unwrap();
+        assert_eq!(sessions.count(), 1);
+        assert_eq!(take_owner(&mut sessions.notes().unwrap()), Some(b"node 1".to_vec()));
+    }
+}

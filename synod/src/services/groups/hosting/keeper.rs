@@ -205,14 +205,8 @@ impl Keeper {
         self.host.replicas_mut().remove(&key);
         let name = self.host.catalog.read(|it| Some(it.groups.get(&key.group())?.definition.name.clone()));
         if let Some(name) = name.filter(|_| self.assigned.contains(&key)) {
-            // The service's own advice is for the default group.
-            let advice = if failure.is_damage {
-                ""
-            } else {
-                ". In this group, `skip_in_group` takes the place of `skip`"
-            };
             let (id, why) = (key.group(), &failure.why);
-            tracing::error!(node = %self.host.place.id, "the replica of the group {name:?} with the id {id} has failed: {why}{advice}");
+            tracing::error!(node = %self.host.place.id, "the replica of the group {name:?} with the id {id} has failed: {why}");
             self.factory
                 .inventory
                 .set(key, Some(if failure.is_damage { Item::Damaged } else { Item::Failed }));

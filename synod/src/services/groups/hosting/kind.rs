@@ -17,7 +17,7 @@ use crate::replica::erased::{AnyService, AppType, migration};
 use crate::services::builtin::Builtins;
 use crate::services::groups::catalog::Key;
 use crate::storage::databases::{Databases, Slot};
-use crate::storage::owner::{Extent, Owner};
+use crate::storage::owner::{Expected, Owner};
 
 /// How many bytes of commands and replies a group keeps while nobody watches it.
 pub(super) const WATCH_BYTES: usize = 256 << 10;
@@ -47,15 +47,15 @@ impl Kind {
         Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>() }
     }
 
-    /// The state of a replica whose stores have this extent, and where its watches get their changes. It is new, unless it has a database.
+    /// The state of a replica, and where its watches get their changes. It is new, unless it has a database.
     pub(super) fn open(
         &self,
         databases: &Arc<Databases>,
         (cluster, key): (ClusterId, Key),
-        extent: Extent,
+        expected: Expected,
     ) -> Result<(AnyService, Feed), StartError> {
         let replica = self.create(key, databases.of_group(key))?;
-        contain(|| begin(replica.claim(Owner::of_group(cluster, key), extent)?))
+        contain(|| begin(replica.claim(Owner::of_group(cluster, key), expected)?))
     }
 
     /// A new state, for entries that may never be committed. Its database is removed with it.

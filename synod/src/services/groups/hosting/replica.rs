@@ -28,7 +28,7 @@ use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{Key, Record};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
-use crate::storage::owner::Extent;
+use crate::storage::owner::Expected;
 use crate::storage::{GroupStores, Log};
 
 /// A replica that runs until its driver is told to stop.
@@ -103,7 +103,10 @@ impl From<NodeError> for Failure {
             | NodeError::VerdictNotStored(_) => true,
             _ => false,
         };
-        Self { why: error.to_string(), is_damage }
+        // The service's own advice is for the default group.
+        let advice =
+            if is_damage { "" } else { ". In this group, `skip_in_group` takes the place of `skip`" };
+        Self { why: format!("{error}{advice}"), is_damage }
     }
 }
 
@@ -148,8 +151,9 @@ impl Factory {
         log.holds_time = self.environment.is_simulated();
         let newest = snapshots.newest()?;
         let snapshot = newest.as_ref().map_or(Position::ZERO, |it| it.at);
-        let extent = Extent { snapshot: snapshot.index, last: last_entry(&log, snapshot)?.index };
-        let (application, feed) = kind.open(&self.stores.databases, (self.cluster, key), extent)?;
+        let last = last_entry(&log, snapshot)?.index;
+        let expected = Expected { snapshot: snapshot.index, last, may_be_unmarked: false };
+        let (application, feed) = kind.open(&self.stores.databases, (self.cluster, key), expected)?;
         let stored = log.resume(newest.as_ref())?;
         let history = match member <= record.founders {
             true => History::new(Position::ZERO, steps::voters(1..=record.founders).map_err(failed)?),
