@@ -1,0 +1,72 @@
+//! The program, as the README runs it.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+/// The status and the body. Repeats the request while the service is unavailable.
+fn request(address: SocketAddr, line: &str, body: &str) -> (u16, String) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let mut response = String::new();
+        if let Ok(mut stream) = TcpStream::connect(address) {
+            let len = body.len();
+            write!(stream, "{line} HTTP/1.0\r\nContent-Length: {len}\r\n\r\n{body}").unwrap();
+            stream.read_to_string(&mut response).unwrap();
+            let status = response[9..12].parse().unwrap();
+            if status != 503 {
+                return (status, response.split_once("\r\n\r\n").unwrap().1.to_owned());
+            }
+        }
+        assert!(Instant::now() < deadline, "{line}: {response}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn a_sold_seat_stays_sold_when_all_processes_are_killed() {
+    let data = tempfile::tempdir().unwrap();
+    let http = synod_ports::reserve_many::<3>().unwrap();
+    let nodes = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
+    let serve = |at: usize| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_synod-booking"));
+        command.arg(data.path().join(at.to_string())).args([
+            &http[at].to_string(),
+            &nodes[at],
+            &nodes.join(","),
+        ]);
+        Server(command.stderr(Stdio::null()).spawn().unwrap())
+    };
+
+    let servers = [0, 1, 2].map(serve);
+    assert_eq!(request(http[0], "POST /opera/open/100", "").0, 200);
+    let (status, hold) = request(http[1], "POST /opera/seats/7/hold", "Ada");
+    assert_eq!(status, 200);
+    let confirm = format!("POST /opera/holds/{hold}/confirm");
+    assert_eq!(request(http[2], &confirm, "").0, 200);
+
+    drop(servers);
+    let _servers = [0, 1, 2].map(serve);
+    assert_eq!(request(http[0], &confirm, "").0, 200);
+    for (line, status) in [
+        ("POST /opera/seats/7/hold", 409),
+        ("POST /opera/seats/101/hold", 409),
+        ("POST /opera/holds/0/confirm", 409),
+        ("POST /opera/open/100", 409),
+        ("POST /circus/seats/7/hold", 404),
+        ("POST /opera/seats/8/hold", 200),
+        ("GET /opera/reports", 200),
+    ] {
+        assert_eq!(request(http[1], line, "Grace").0, status, "{line}");
+    }
+}
