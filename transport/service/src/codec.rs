@@ -13,10 +13,10 @@ use std::io::{self, Read};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use cbor::Origin;
 pub(crate) use error::CodecError;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
 pub use limits::{MAX_DEPTH, MAX_STATE_DEPTH};
+pub(crate) use order::is_unordered;
 use window::with_window;
 
 /// The first bytes of a CBOR value where postcard could stand instead: a state, a query, or the answer to one. They are no valid varint,
@@ -59,7 +59,7 @@ impl Format {
     ) -> Result<T, CodecError> {
         match self {
             Self::Postcard => positional::decode(bytes, limits),
-            Self::Cbor => cbor::decode(bytes, limits, Origin::Unknown),
+            Self::Cbor => cbor::decode(bytes, limits),
         }
     }
 
@@ -70,7 +70,7 @@ impl Format {
     ) -> Result<T, CodecError> {
         match self {
             Self::Postcard => positional::decode_unchecked(bytes),
-            Self::Cbor => cbor::decode(bytes, Limits::MESSAGE, Origin::Unknown),
+            Self::Cbor => cbor::decode(bytes, Limits::MESSAGE),
         }
     }
 
@@ -82,7 +82,7 @@ impl Format {
         }
     }
 
-    /// Encodes a value and drops it, and checks that it reads back. Returns what was read, too.
+    /// Encodes a value and drops it, and checks that it reads back. Its type may normalise it. Returns what was read, too.
     pub(crate) fn round_trip<T: Serialize + DeserializeOwned>(
         self,
         value: impl Borrow<T>,
@@ -91,17 +91,13 @@ impl Format {
         if self == Self::Cbor {
             let bytes = cbor::encode(value.borrow(), limits)?;
             drop(value);
-            return cbor::decode(&bytes, limits, Origin::SameTypes).map(|read| (bytes, read));
+            return cbor::decode(&bytes, limits).map(|read| (bytes, read));
         }
-        // Two values can have the same postcard, if a field is skipped. This also limits the depth, which postcard doesn't.
+        // This also limits the depth, which postcard doesn't.
         let original = cbor::summarize(value.borrow(), limits)?;
         let bytes = positional::encode(value.borrow())?;
         drop(value);
-        let read = positional::decode(&bytes, limits)?;
-        if cbor::summarize(&read, limits)? != original {
-            return Err(CodecError::new("it reads back as another value"));
-        }
-        Ok((bytes, read))
+        positional::read_back(&bytes, original.as_ref(), limits)
     }
 
     /// Encodes a command, and checks that it reads back.

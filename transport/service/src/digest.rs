@@ -6,10 +6,12 @@
 //! Checksums of different programs aren't compared, so a rolling upgrade raises no alarm.
 
 mod fingerprint;
+mod survey;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub(crate) use fingerprint::{Fingerprint, FrozenFingerprint, MAX_LAYOUTS};
+pub(crate) use fingerprint::{Fingerprint, FrozenFingerprint, MAX_LAYOUTS, survey};
+pub(crate) use survey::Extent;
 
 use crate::codec::large_stack;
 

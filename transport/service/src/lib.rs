@@ -12,6 +12,7 @@ mod error;
 mod executor;
 mod extension;
 mod feed;
+mod freezing;
 mod panics;
 mod query;
 mod replica;

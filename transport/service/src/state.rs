@@ -1,5 +1,6 @@
 //! How the state of an application gets into snapshots, and out of them.
 
+use core::borrow::Borrow;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -10,6 +11,7 @@ use synod_transport::store::StoreError;
 
 use crate::codec::{CodecError, Format, Limits, stream_state, with_large_stack};
 use crate::digest::{Fingerprint, FrozenFingerprint};
+use crate::freezing::{Deferred, freeze};
 
 /// The state of an [`App`](crate::App): how it gets into snapshots, and out of them.
 ///
@@ -98,14 +100,10 @@ pub type Note = (u64, Option<Vec<u8>>);
 impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     /// The caller is a `State` that wraps this one, and older nodes may have to read the result. So it is postcard if possible.
     fn freeze(&self) -> Result<Frozen, StoreError> {
-        let state = self.clone();
-        Ok(Box::new(move |out| {
-            let (copy, format) = (state.clone(), Format::Postcard);
-            write(copy, format, out).or_else(|error| match error.kind() {
-                io::ErrorKind::InvalidData => write(state, Format::Cbor, out),
-                _ => Err(error),
-            })
-        }))
+        Ok(frozen(freeze(self, |state| {
+            let postcard = encode::<T>(Borrow::<T>::borrow(&state), Format::Postcard);
+            postcard.or_else(|_| encode::<T>(state, Format::Cbor))
+        })))
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
@@ -123,13 +121,12 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     }
 
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {
-        let state = self.clone();
-        Ok(Box::new(move |out| write(state, format, out)))
+        Ok(frozen(freeze(self, move |state| encode::<T>(state, format))))
     }
 
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
-        let state = self.clone();
-        Ok(Box::new(move || Ok(Fingerprint::of(&state)?)))
+        let fingerprint = freeze(self, |state| Fingerprint::of(Borrow::<T>::borrow(&state)));
+        Ok(Box::new(move || Ok(fingerprint()?)))
     }
 }
 
@@ -143,18 +140,24 @@ pub fn from_snapshot<T: DeserializeOwned>(snapshot: &[u8]) -> Option<T> {
     .ok()
 }
 
-/// Writes nothing unless the state reads back, because the log is purged on the strength of it.
-fn write<T>(state: T, format: Format, out: &mut dyn io::Write) -> io::Result<()>
-where
-    T: Serialize + DeserializeOwned + Send,
-{
-    let encoded = with_large_stack(move || Ok(format.round_trip::<T>(state, Limits::STATE)?.0));
-    let bytes = encoded.map_err(|error| {
-        let text = format!("the state could not be restored from a snapshot: {}", format.advise(&error));
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    })?;
-    out.write_all(format.mark())?;
-    out.write_all(&bytes)
+/// Fails unless the state reads back, because the log is purged on the strength of it.
+fn encode<T: Serialize + DeserializeOwned>(
+    state: impl Borrow<T>,
+    format: Format,
+) -> Result<(Format, Vec<u8>), CodecError> {
+    let encoded = format.round_trip::<T>(state, Limits::STATE);
+    encoded.map(|(bytes, _)| (format, bytes)).map_err(|error| CodecError::new(format.advise(&error)))
+}
+
+fn frozen(encoded: Deferred<(Format, Vec<u8>)>) -> Frozen {
+    Box::new(move |out| {
+        let (format, bytes) = encoded().map_err(|error| {
+            let text = format!("the state could not be restored from a snapshot: {error}");
+            io::Error::new(io::ErrorKind::InvalidData, text)
+        })?;
+        out.write_all(format.mark())?;
+        out.write_all(&bytes)
+    })
 }
 
 fn read<T: Serialize + DeserializeOwned + Send>(snapshot: &[u8]) -> Result<T, CodecError> {

@@ -37,15 +37,15 @@ synod_plant::faults! {
 
     /// Lets a type ignore a stored field.
     IgnoreFields = "ignore-fields" breaks "a renamed field is not defaulted"
-        edit("codec::cbor::decode", "doubts.ignored.is_empty()", "true");
+        edit("codec::cbor::decode", "doubts.is_none()", "true");
 
     /// Trusts what serde reads from its own buffer.
     TrustBuffers = "trust-buffers" breaks "a renamed field is not defaulted"
-        edit("codec::cbor::lost::check_vanished", "self.is_unread(name)", "false");
+        edit("codec::cbor::lost::is_read", "self.has_effect(value, OTHER_TEXT)", "true");
 
     /// Doesn't compare a postcard value with its bytes.
     TrustPostcard = "trust-postcard" breaks "a command runs as sent"
-        edit("codec::positional::decode", "same_but_for_order(&encode(&value)?, bytes)", "true");
+        edit("codec::positional::decode", "same_but_for_order(&kept, bytes)", "true");
 
     /// Advances the timers by the wall clock.
     EarlyTimer = "early-timer" breaks "a timer never fires early"

@@ -3,9 +3,13 @@
 //! The mapping is our own because the usual ones lose data: they read `Some(None)` as `None`, and they drop a field that was renamed.
 
 mod input;
+mod item;
 mod lost;
 mod names;
+mod number;
+mod output;
 mod read;
+mod renames;
 mod tags;
 mod unread;
 mod write;
@@ -18,48 +22,49 @@ use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
 use super::window::Window;
 
-pub(super) use lost::Origin;
+use item::Item;
+pub(super) use output::{Encoded, Summary};
+use read::Doubts;
+use renames::Renames;
 
 /// Most commands fit, so that their buffer never grows.
 const FIRST_CAPACITY: usize = 512;
+/// Beyond this size, saving the memory of a second encoding matters more than speed.
+const LARGE_BYTES: usize = 64 << 10;
 
 pub(super) fn encode(value: &impl Serialize, limits: Limits) -> Result<Vec<u8>, CodecError> {
     append(value, limits, Vec::with_capacity(FIRST_CAPACITY))
 }
 
 pub(super) fn append(value: &impl Serialize, limits: Limits, out: Vec<u8>) -> Result<Vec<u8>, CodecError> {
-    write::write(value, out, limits.depth)
+    write::write(value, Encoded::plain(out), limits.depth).map(|encoded| encoded.bytes)
 }
 
-/// Stands for a value, whatever the order of its maps. Fails only if the value is too deep: other errors are left to the format that will
-/// encode it.
-pub(super) fn summarize(value: &impl Serialize, limits: Limits) -> Result<Option<Histogram>, CodecError> {
-    match write::write(value, Histogram::default(), limits.depth) {
+/// Also says which items are structs, variants or sets.
+pub(super) fn encode_marked(value: &impl Serialize, limits: Limits) -> Result<Encoded, CodecError> {
+    write::write(value, Encoded::marked(), limits.depth)
+}
+
+/// Fails only if the value is too deep: other errors are left to the format that will encode it.
+pub(super) fn summarize(value: &impl Serialize, limits: Limits) -> Result<Option<Summary>, CodecError> {
+    match write::write(value, Summary::default(), limits.depth) {
         Err(error) if error.is_too_deep() => Err(error),
         result => Ok(result.ok()),
     }
 }
 
-/// Fails if `T` has no use for a stored field or variant.
-pub(super) fn decode<T: Serialize + DeserializeOwned>(
-    bytes: &[u8],
-    limits: Limits,
-    origin: Origin,
-) -> Result<T, CodecError> {
-    let (value, doubts) = read::read::<T>(bytes, limits.depth)?;
-    if doubts.is_none() {
-        return Ok(value);
-    }
-    let kept = encode(&value, limits)?;
-    if !same_but_for_order(bytes, &kept) {
-        if !doubts.ignored.is_empty() {
-            let (_, own) = read::read::<T>(&kept, limits.depth)?;
-            lost::check_ignored((bytes, &doubts.ignored), (&kept, &own.ignored))?;
-        }
-        let repeat = |bytes: &[u8]| encode(&read::read::<T>(bytes, limits.depth)?.0, limits);
-        lost::RoundTrip { stored: bytes, kept: &kept, repeat: &repeat }.check_vanished(origin)?;
-    }
-    Ok(value)
+/// Fails if `T` would lose a stored field, variant or element, or round a number.
+pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
+    let first = match read::read::<T>(bytes, limits.depth, None) {
+        Ok((value, doubts)) if doubts.is_none() || encodes_to(&value, bytes, limits)? => return Ok(value),
+        Ok((value, doubts)) => Ok((encode_marked(&value, limits)?, doubts)),
+        Err(error) => Err(error),
+    };
+    let renames = examine(bytes, first, &|bytes, renames| {
+        let (value, doubts) = read::read::<T>(bytes, limits.depth, renames)?;
+        Ok((encode_marked(&value, limits)?, doubts))
+    })?;
+    read::read(bytes, limits.depth, renames.as_ref()).map(|(value, _)| value)
 }
 
 /// Like [`decode`], as far as that is possible without the stored bytes. The window has already consumed `prefix`.
@@ -68,17 +73,63 @@ pub(super) fn stream<T: Serialize + DeserializeOwned>(
     prefix: &[u8],
     limits: Limits,
 ) -> Option<T> {
-    let (value, doubts) = read::read_from::<T>(&mut *window, limits.depth).ok()?;
-    let kept = || write::write(&value, Histogram::of(prefix), limits.depth).ok();
-    (doubts.is_none() || kept()? == window.histogram).then_some(value)
+    let (value, doubts) = read::read_from::<T>(&mut *window, limits.depth, None).ok()?;
+    if doubts.is_none() {
+        return Some(value);
+    }
+    let mut kept = summarize(&value, limits).ok()??.histogram;
+    kept.add(prefix);
+    (kept == window.histogram).then_some(value)
 }
 
-/// Like [`decode`], without a way to encode the value again. This doesn't notice a variant that `#[serde(other)]` takes in.
+/// Like [`decode`], without a way to encode the value again. This doesn't notice a variant that `#[serde(other)]` takes in, nor what happens
+/// to numbers and sets in serde's buffer.
 pub(super) fn decode_foreign<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
-    let (value, doubts) = read::read::<T>(bytes, limits.depth)?;
-    lost::check_ignored((bytes, &doubts.ignored), (&[], &[]))?;
-    if !doubts.is_none() {
-        unread::check(bytes, &|bytes| read::read::<T>(bytes, limits.depth).is_ok())?;
-    }
+    let (value, doubts) = read::read::<T>(bytes, limits.depth, None)?;
+    check_foreign(bytes, &doubts, &|bytes| read::read::<T>(bytes, limits.depth, None).is_ok())?;
     Ok(value)
+}
+
+fn encodes_to(value: &impl Serialize, bytes: &[u8], limits: Limits) -> Result<bool, CodecError> {
+    if bytes.len() < LARGE_BYTES {
+        return Ok(same_but_for_order(bytes, &encode(value, limits)?));
+    }
+    Ok(summarize(value, limits)?.is_some_and(|kept| kept.histogram == Histogram::of(bytes)))
+}
+
+/// The result of decoding bytes and encoding the value again.
+type Recoded = Result<(Encoded, Doubts), CodecError>;
+
+/// Judges an input that doesn't come back as it was, and returns the renames that it needs. This isn't generic, so it is compiled once.
+fn examine<'a>(
+    stored: &'a [u8],
+    first: Recoded,
+    recode: &dyn Fn(&[u8], Option<&Renames<'_>>) -> Recoded,
+) -> Result<Option<Renames<'a>>, CodecError> {
+    let renames = match &first {
+        Ok((_, doubts)) if doubts.ignored.is_empty() && !doubts.has_unknown_variant => None,
+        first => Renames::search(stored, first.as_ref().ok().map(|(kept, _)| kept), &|renames| {
+            recode(stored, Some(renames)).ok().map(|(kept, _)| kept)
+        })?,
+    };
+    let recode = |bytes: &[u8]| recode(bytes, renames.as_ref());
+    let (kept, doubts) = if renames.is_some() { recode(stored) } else { first }?;
+    if !doubts.ignored.is_empty() {
+        lost::check_ignored((stored, &doubts.ignored), (&kept.bytes, &recode(&kept.bytes)?.1.ignored))?;
+    }
+    lost::check(stored, &kept, &|bytes| recode(bytes).ok().map(|(kept, _)| kept.bytes))?;
+    Ok(renames)
+}
+
+fn check_foreign(stored: &[u8], doubts: &Doubts, accepts: &dyn Fn(&[u8]) -> bool) -> Result<(), CodecError> {
+    lost::check_ignored((stored, &doubts.ignored), (&[], &[]))?;
+    for set in &doubts.sets {
+        if Item::at(stored, *set)?.has_duplicates()? {
+            return Err(CodecError::duplicates());
+        }
+    }
+    if doubts.may_have_buffered_fields {
+        unread::check(stored, accepts)?;
+    }
+    Ok(())
 }

@@ -28,6 +28,10 @@ impl CodecError {
         Self::new(format_args!("{count} bytes are left over, so it was written with other types"))
     }
 
+    pub(crate) fn duplicates() -> Self {
+        Self::new("a set or a map would drop a duplicate")
+    }
+
     pub(crate) fn is_too_deep(&self) -> bool {
         matches!(*self.0, Cause::TooDeep(_))
     }

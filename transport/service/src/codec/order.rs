@@ -1,8 +1,17 @@
 //! A hash map that is decoded and encoded again has another order, so encodings are compared without theirs.
 
-use core::convert::Infallible;
-
-use minicbor::encode::Write;
+/// Serde presents sets as sequences, so only the name of the type tells them apart.
+pub(crate) fn is_unordered(type_name: &str) -> bool {
+    let mut outer_names = type_name.split('<').map(|path| path.rsplit("::").next().unwrap_or(path));
+    let name = outer_names.find(|name| !matches!(*name, "Box" | "Arc" | "Rc")).unwrap_or_default();
+    let iterators = ["hash::map::Iter", "hash::map::Keys", "hash::map::Values", "hash::set::Iter"];
+    // The type of a sequence that serde has buffered is unknown.
+    let is_buffered = type_name.contains("private::ser::content::Content");
+    name.ends_with("Set")
+        || name.ends_with("Heap")
+        || is_buffered
+        || iterators.iter().any(|it| type_name.contains(it))
+}
 
 /// Whether two encodings consist of the same bytes, in any order.
 pub(super) fn same_but_for_order(left: &[u8], right: &[u8]) -> bool {
@@ -20,6 +29,10 @@ impl Histogram {
         histogram
     }
 
+    pub(super) fn count(&self, byte: u32) -> u32 {
+        self.0.get(byte as usize).copied().unwrap_or(0)
+    }
+
     pub(super) fn add(&mut self, bytes: &[u8]) {
         for byte in bytes {
             if let Some(count) = self.0.get_mut(usize::from(*byte)) {
@@ -32,15 +45,6 @@ impl Histogram {
 impl Default for Histogram {
     fn default() -> Self {
         Self([0; 256])
-    }
-}
-
-impl Write for Histogram {
-    type Error = Infallible;
-
-    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
-        self.add(bytes);
-        Ok(())
     }
 }
 

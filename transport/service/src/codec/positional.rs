@@ -4,7 +4,7 @@ use postcard::de_flavors::{Flavor, Slice};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::cbor::summarize;
+use super::cbor::{Encoded, Summary, encode_marked, summarize};
 use super::error::CodecError;
 use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
@@ -19,25 +19,95 @@ pub(super) fn append(value: &impl Serialize, mut out: Vec<u8>) -> Result<Vec<u8>
     Ok(out)
 }
 
-/// Checks that all bytes are read, and that the value encodes to them again. It doesn't if an enum has a skipped variant: serde counts
-/// that one when it writes the number of a variant, but not when it reads it.
+/// Checks that all bytes are read, and that the value encodes to them again, unless its type has normalised it.
 pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
-    let mut is_too_deep = false;
-    let read = read(Bounded::new(Slice::new(bytes), limits, &mut is_too_deep));
-    if is_too_deep {
-        return Err(CodecError::too_deep(limits.depth));
-    }
-    let value = read?;
+    let (value, tally) = read_bounded::<T>(bytes, limits)?;
     summarize(&value, limits)?;
-    if !same_but_for_order(&encode(&value)?, bytes) {
-        return Err(CodecError::new("it reads back as another value"));
+    let kept = encode(&value)?;
+    if !same_but_for_order(&kept, bytes) {
+        let change = Change::of(&value, (bytes, tally), &kept, limits)?;
+        if change.may_have_merged() {
+            return Err(CodecError::duplicates());
+        }
+        if change.may_have_caught_variant() {
+            return Err(another_value());
+        }
     }
     Ok(value)
 }
 
+/// Reads back what a value with this summary has encoded to. Returns the encoding of what was read, which [`decode`] accepts, too.
+pub(super) fn read_back<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    original: Option<&Summary>,
+    limits: Limits,
+) -> Result<(Vec<u8>, T), CodecError> {
+    let (value, tally) = read_bounded::<T>(bytes, limits)?;
+    let (summary, kept) = (summarize(&value, limits)?, encode(&value)?);
+    let is_right = if same_but_for_order(&kept, bytes) {
+        // Two values can have the same postcard, if a field is skipped.
+        summary.as_ref() == original
+    } else {
+        let change = Change::of(&value, (bytes, tally), &kept, limits)?;
+        original.zip(summary).is_some_and(|(original, read)| {
+            !original.has_skipped_field
+                && (original.variants == read.variants || !change.may_have_caught_variant())
+        })
+    };
+    if is_right { Ok((kept, value)) } else { Err(another_value()) }
+}
+
+/// How the encoding of a value differs from the bytes that it was read from. Postcard doesn't say where, so we can only count.
+struct Change {
+    stored: (Histogram, Tally),
+    kept: (Histogram, Tally),
+    value: Encoded,
+}
+
+impl Change {
+    /// Fails unless the value stays as it is from now on. A normalised one does. One with a skipped variant doesn't: serde counts that
+    /// variant when it writes the number of another, but not when it reads it.
+    fn of<T: Serialize + DeserializeOwned>(
+        value: &T,
+        (stored, tally): (&[u8], Tally),
+        kept: &[u8],
+        limits: Limits,
+    ) -> Result<Self, CodecError> {
+        let (again, kept_tally) = read_bounded::<T>(kept, limits).map_err(|_| another_value())?;
+        if !same_but_for_order(&encode(&again)?, kept) {
+            return Err(another_value());
+        }
+        let value = encode_marked(value, limits)?;
+        Ok(Self { stored: (Histogram::of(stored), tally), kept: (Histogram::of(kept), kept_tally), value })
+    }
+
+    fn may_have_merged(&self) -> bool {
+        self.kept.1.scalars < self.stored.1.scalars && self.value.has_set()
+    }
+
+    /// Whether `#[serde(other)]` explains the change: nothing but integers has changed, and one has become the number of a unit variant.
+    fn may_have_caught_variant(&self) -> bool {
+        let is_gained = |index| index > 0 && self.kept.0.count(index) > self.stored.0.count(index);
+        self.kept.1 == self.stored.1 && self.value.unit_variants().any(is_gained)
+    }
+}
+
+fn another_value() -> CodecError {
+    CodecError::new("it reads back as another value")
+}
+
+fn read_bounded<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<(T, Tally), CodecError> {
+    let mut tally = Tally::default();
+    let read = read(Bounded::new(Slice::new(bytes), limits, &mut tally));
+    if tally.is_too_deep {
+        return Err(CodecError::too_deep(limits.depth));
+    }
+    read.map(|value| (value, tally))
+}
+
 /// Like [`decode`], from a stream.
 pub(super) fn stream<T: Serialize + DeserializeOwned>(window: &mut Window, limits: Limits) -> Option<T> {
-    let value = read(Bounded::new(Streamed(window), limits, &mut false)).ok()?;
+    let value = read(Bounded::new(Streamed(window), limits, &mut Tally::default())).ok()?;
     summarize(&value, limits).ok()?;
     let kept: Histogram = postcard::serialize_with_flavor(&value, Histogram::default()).ok()?;
     (kept == window.histogram).then_some(value)
@@ -80,18 +150,34 @@ fn explain(error: postcard::Error) -> CodecError {
     }
 }
 
+/// What a decoder has read.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Tally {
+    /// Integers, lengths, variants, strings and floats.
+    scalars: usize,
+    /// The total length of the strings and floats.
+    taken_bytes: usize,
+    is_too_deep: bool,
+}
+
+impl Tally {
+    fn take(&mut self, count: usize) {
+        (self.scalars, self.taken_bytes) = (self.scalars + 1, self.taken_bytes.wrapping_add(count));
+    }
+}
+
 /// An input that ends when the decoder has used too much stack. A type can only recurse behind a variant, an option or a length, and
 /// postcard reads each of them with `pop`.
 struct Bounded<'a, F> {
     input: F,
     start: usize,
     budget: usize,
-    is_too_deep: &'a mut bool,
+    tally: &'a mut Tally,
 }
 
 impl<'a, F> Bounded<'a, F> {
-    fn new(input: F, limits: Limits, is_too_deep: &'a mut bool) -> Self {
-        Self { input, start: stack_address(), budget: limits.stack_bytes, is_too_deep }
+    fn new(input: F, limits: Limits, tally: &'a mut Tally) -> Self {
+        Self { input, start: stack_address(), budget: limits.stack_bytes, tally }
     }
 }
 
@@ -101,10 +187,13 @@ impl<'de, F: Flavor<'de, Remainder = &'de [u8]>> Flavor<'de> for Bounded<'de, F>
 
     fn pop(&mut self) -> postcard::Result<u8> {
         if stack_address().abs_diff(self.start) > self.budget {
-            *self.is_too_deep = true;
+            self.tally.is_too_deep = true;
             return Err(postcard::Error::DeserializeBadEncoding);
         }
-        self.input.pop()
+        let byte = self.input.pop()?;
+        // The last byte of a varint has no continuation bit.
+        self.tally.scalars += usize::from(byte < 0x80);
+        Ok(byte)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -112,6 +201,7 @@ impl<'de, F: Flavor<'de, Remainder = &'de [u8]>> Flavor<'de> for Bounded<'de, F>
     }
 
     fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
+        self.tally.take(count);
         self.input.try_take_n(count)
     }
 
@@ -119,6 +209,7 @@ impl<'de, F: Flavor<'de, Remainder = &'de [u8]>> Flavor<'de> for Bounded<'de, F>
     where
         'de: 'a,
     {
+        self.tally.take(count);
         self.input.try_take_n_temp(count)
     }
 

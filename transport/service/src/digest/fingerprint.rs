@@ -12,7 +12,8 @@ use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::crc32c;
 
-use crate::codec::{CodecError, MAX_STATE_DEPTH};
+use super::survey::{Extent, Survey};
+use crate::codec::{CodecError, MAX_STATE_DEPTH, is_unordered};
 
 type Hashed = Result<u64, CodecError>;
 
@@ -34,7 +35,7 @@ pub struct Fingerprint {
 
 impl Fingerprint {
     pub(crate) fn of(value: &impl Serialize) -> Result<Self, CodecError> {
-        let mut hasher = Hasher { depth: 0, current: "", layouts: BTreeSet::new() };
+        let mut hasher = Hasher::new(None);
         let checksum = fold(hasher.nested(value)?);
         Ok(Self { checksum, layouts: hasher.layouts })
     }
@@ -51,6 +52,13 @@ impl Fingerprint {
         let own: BTreeSet<_> = self.layouts.difference(&other.layouts).map(|(name, _)| name).collect();
         other.layouts.difference(&self.layouts).any(|(name, _)| own.contains(name))
     }
+}
+
+/// Hashes as much of a value as `extent` allows, and reports what it has met.
+pub(crate) fn survey(value: &impl Serialize, extent: Extent) -> Result<Survey, CodecError> {
+    let mut hasher = Hasher::new(Some(Survey::new(extent)));
+    let hash = hasher.nested(value)?;
+    Ok(hasher.survey.unwrap_or_else(|| Survey::new(extent)).with_hash(hash))
 }
 
 struct Checksum(u32);
@@ -84,30 +92,34 @@ fn fold(hash: u64) -> u32 {
     mix(0, hash) as u32
 }
 
-/// Serde presents sets as sequences, so only the name of the type tells them apart.
-fn is_unordered(type_name: &str) -> bool {
-    let mut outer_names = type_name.split('<').map(|path| path.rsplit("::").next().unwrap_or(path));
-    let name = outer_names.find(|name| !matches!(*name, "Box" | "Arc" | "Rc")).unwrap_or_default();
-    let iterators = ["hash::map::Iter", "hash::map::Keys", "hash::map::Values", "hash::set::Iter"];
-    // The type of a sequence that serde has buffered is unknown.
-    let is_buffered = type_name.contains("private::ser::content::Content");
-    name.ends_with("Set")
-        || name.ends_with("Heap")
-        || is_buffered
-        || iterators.iter().any(|it| type_name.contains(it))
-}
-
 struct Hasher {
     depth: usize,
     /// The name of the type that is being hashed.
     current: &'static str,
     layouts: BTreeSet<Layout>,
+    survey: Option<Survey>,
 }
 
 impl Hasher {
+    fn new(survey: Option<Survey>) -> Self {
+        Self { depth: 0, current: "", layouts: BTreeSet::new(), survey }
+    }
+
+    /// Whether a collection ends early, after this many items.
+    fn stops_after(&mut self, items: usize) -> bool {
+        self.survey.as_mut().is_some_and(|survey| survey.stops_after(items))
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) -> u64 {
+        hash_bytes(self.survey.as_mut().map_or(bytes, |survey| survey.part_of(bytes)))
+    }
+
     fn nested<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed {
         if self.depth > MAX_STATE_DEPTH {
             return Err(CodecError::too_deep(MAX_STATE_DEPTH));
+        }
+        if self.survey.as_mut().is_some_and(|survey| !survey.visits(type_name::<T>(), self.depth)) {
+            return Ok(0);
         }
         (self.depth, self.current) = (self.depth + 1, type_name::<T>());
         let hash = value.serialize(&mut *self);
@@ -130,7 +142,15 @@ impl Hasher {
 
     /// `number` is that of the variant.
     fn items(&mut self, name: u64, number: u32) -> Items<'_> {
-        Items { hasher: self, hash: mix(2, number.into()), is_unordered: false, key: 0, name, fields: None }
+        Items {
+            hasher: self,
+            hash: mix(2, number.into()),
+            is_unordered: false,
+            count: 0,
+            key: 0,
+            name,
+            fields: None,
+        }
     }
 }
 
@@ -185,11 +205,11 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     }
 
     fn serialize_str(self, value: &str) -> Hashed {
-        Ok(hash_bytes(value.as_bytes()))
+        Ok(self.bytes(value.as_bytes()))
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Hashed {
-        Ok(hash_bytes(value))
+        Ok(self.bytes(value))
     }
 
     fn serialize_none(self) -> Hashed {
@@ -235,8 +255,24 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Hashed {
         self.current = type_name::<I>();
         let mut list = self.serialize_seq(None)?;
-        items.into_iter().try_for_each(|item| list.item(&item))?;
+        for item in items {
+            if list.is_cut() {
+                break;
+            }
+            list.item(&item)?;
+        }
         Ok(list.finish())
+    }
+
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Hashed {
+        let mut map = self.serialize_map(None)?;
+        for (key, value) in entries {
+            if map.is_cut() {
+                break;
+            }
+            ser::SerializeMap::serialize_entry(&mut map, &key, &value)?;
+        }
+        Ok(map.finish())
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Items<'a>, CodecError> {
@@ -286,6 +322,7 @@ struct Items<'a> {
     hasher: &'a mut Hasher,
     hash: u64,
     is_unordered: bool,
+    count: usize,
     /// The hash of the key whose value is next.
     key: u64,
     /// The two parts of a struct's [`Layout`].
@@ -294,7 +331,17 @@ struct Items<'a> {
 }
 
 impl Items<'_> {
+    fn is_cut(&mut self) -> bool {
+        self.hasher.stops_after(self.count)
+    }
+
+    /// Adds an element of a sequence whose type runs the loop itself.
+    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CodecError> {
+        if self.is_cut() { Ok(()) } else { self.item(value) }
+    }
+
     fn add(&mut self, item: u64) {
+        self.count += 1;
         self.hash =
             if self.is_unordered { self.hash.wrapping_add(mix(6, item)) } else { mix(self.hash, item) };
     }
@@ -349,7 +396,7 @@ macro_rules! lists {
 }
 
 lists! {
-    SerializeSeq::serialize_element as item,
+    SerializeSeq::serialize_element as element,
     SerializeTuple::serialize_element as item,
     SerializeTupleStruct::serialize_field as unnamed,
     SerializeTupleVariant::serialize_field as unnamed

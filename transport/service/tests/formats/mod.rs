@@ -3,6 +3,11 @@
 pub(crate) mod changes;
 mod comparing;
 mod failures;
+mod freezing;
+mod generated;
+mod losses;
+mod normalising;
+mod renames;
 pub(crate) mod shapes;
 mod streaming;
 mod support;

@@ -25,7 +25,7 @@ fn works_in<T: Data + PartialEq + Debug>(format: Format, values: &[T]) {
 }
 
 #[track_caller]
-fn works<T: Data + PartialEq + Debug>(values: &[T]) {
+pub(crate) fn works<T: Data + PartialEq + Debug>(values: &[T]) {
     works_in(Format::Cbor, values);
     works_in(Format::Postcard, values);
 }

@@ -126,3 +126,35 @@ pub(crate) fn assert_says<T>(result: Result<T, impl ToString>, expected: &str) {
     let error = result.err().expect("an error").to_string();
     assert!(error.contains(expected), "{expected:?} is not in {error:?}");
 }
+
+/// Reads with the type `T` what a program with other types has stored. A command must fare like the state.
+#[track_caller]
+pub(crate) fn convert<T: Data + PartialEq + std::fmt::Debug>(stored: impl Data) -> Result<T, String> {
+    fn call<S: Data, T: Data>(node: &Arc<Single<Keep<T>>>, command: &S) -> Result<(), String> {
+        now(node.client::<Keep<S>>().call(command)).map(drop).map_err(|error| error.to_string())
+    }
+    let node = Single::new(Format::Cbor, Keep::<T>(Vec::new()));
+    let called = call(&node, &stored);
+    let state = restore::<T, 0>(&Single::new(Format::Cbor, Keep::<_>(vec![stored])).snapshot().unwrap());
+    let state = state.map(|mut values| values.remove(0));
+    assert_eq!(node.replica().app().0.first(), state.as_ref().ok(), "{called:?}, {state:?}");
+    state
+}
+
+/// Serde reads `T` from a buffer of its own.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(tag = "type")]
+pub(crate) enum Buffered<T> {
+    In { value: T },
+}
+
+/// Like [`convert`]. The value must fare the same in serde's buffer.
+#[track_caller]
+pub(crate) fn convert_anywhere<T: Data + PartialEq + std::fmt::Debug>(
+    stored: impl Data,
+) -> Result<T, String> {
+    let buffered = convert(Buffered::In { value: stored.clone() }).map(|Buffered::In { value }| value);
+    let direct = convert::<T>(stored);
+    assert_eq!(direct.as_ref().ok(), buffered.as_ref().ok(), "{direct:?}, {buffered:?}");
+    direct
+}

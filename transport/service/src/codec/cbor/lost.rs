@@ -1,173 +1,336 @@
-//! Finds stored fields and variants that a type drops silently.
+//! Finds stored data that a type drops silently.
 //!
-//! Serde ignores unknown fields and fills in missing ones, so renaming an `Option` or a field with a default loses its value without an
-//! error. `#[serde(other)]` does the same to a variant. A deserializer can't always see this, because serde reads tagged, untagged and
-//! flattened values from a buffer of its own.
+//! Serde ignores unknown fields, lets `#[serde(other)]` take in unknown variants, rounds numbers to floats, and merges duplicates in
+//! sets and maps. A deserializer can't always see this, because serde reads tagged, untagged and flattened values from a buffer of its own.
 //!
-//! So we encode the decoded value again, and look for names that have vanished. That alone proves nothing: an `alias` makes a name vanish
-//! too. We therefore replace the value under that name and decode once more. If that makes no difference, the type doesn't read it.
+//! So we encode the decoded value again, and walk through the *stored* and the *kept* encoding side by side. A difference alone proves
+//! nothing: a name may have an alias, and a type may normalise its values. A *probe* decides, by decoding the input with one item replaced.
+//! Probes are made once for each place in the types, so their number doesn't grow with the data.
 //!
-//! All this runs only if a value doesn't encode to the bytes that it was read from.
+//! Sets and maps come back in another order, so their entries are paired by content. A wrong pair can hide a loss, but can't invent one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::names::{Name, for_each_name, names_where};
+use super::item::{Entry, Item};
+use super::names::keys_where;
+use super::output::{Encoded, Mark, Role};
 use crate::codec::error::CodecError;
-use crate::codec::order::same_but_for_order;
+
+type Checked = Result<(), CodecError>;
 
 /// Replacements for a value: a string, and a float. No ordinary type reads both without a trace.
 const OTHER_TEXT: &[u8] = b"\x6c\0synod probe";
 const OTHER_NUMBER: &[u8] = b"\xfa\x3f\x9d\x70\xa4";
 
-/// How many places are tried for one field of one struct, and for all fields together.
-const MAX_PROBES_PER_FIELD: usize = 16;
-const MAX_PROBES: usize = 512;
-/// If more different keys than this have vanished under one key, they are the data of a map.
-const MAX_FIELDS: usize = 32;
+/// The bytes around an array or a map of indefinite length (RFC 8949, section 3.2.2).
+const BEGIN_ARRAY: u8 = 0x9f;
+const BEGIN_MAP: u8 = 0xbf;
+const BREAK: u8 = 0xff;
+const NULL: &[u8] = b"\xf6";
 
-/// Which types have written the input.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::codec) enum Origin {
-    /// Those that read it, so no value may change.
-    SameTypes,
-    /// Perhaps others. A value may be converted, but not ignored.
-    Unknown,
-}
+/// How many places of the types are probed for one value, and how many entries of a collection that has shrunk.
+const MAX_PLACES: usize = 1024;
+const MAX_ENTRIES: usize = 4;
 
 /// Fails if the deserializer was told to skip a field. `stored` and `kept` are bytes, with the offsets of the skipped values. `kept` is
 /// what the type writes itself: a field with `skip_deserializing` is skipped there too, and doesn't count.
-pub(super) fn check_ignored(stored: (&[u8], &[usize]), kept: (&[u8], &[usize])) -> Result<(), CodecError> {
+pub(super) fn check_ignored(stored: (&[u8], &[usize]), kept: (&[u8], &[usize])) -> Checked {
     let mut own = BTreeMap::<_, usize>::new();
-    ignored_names(kept)?.iter().for_each(|name| *own.entry(name.text).or_default() += 1);
+    ignored_names(kept)?.into_iter().for_each(|name| *own.entry(name).or_default() += 1);
     for name in ignored_names(stored)? {
-        let left = own.get_mut(name.text).filter(|left| **left > 0).ok_or_else(|| lost(&name))?;
+        let left = own.get_mut(name).filter(|left| **left > 0).ok_or_else(|| unknown("field", name))?;
         *left -= 1;
     }
     Ok(())
 }
 
-/// Decodes bytes, and encodes the value again.
-type Recode<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>, CodecError>;
-
-/// An input, and what is left of it after decoding and encoding.
-pub(super) struct RoundTrip<'a> {
-    pub(super) stored: &'a [u8],
-    pub(super) kept: &'a [u8],
-    pub(super) repeat: Recode<'a>,
+/// Fails if `kept` lacks something of `stored`. `recode` decodes bytes and encodes the value again.
+pub(super) fn check(stored: &[u8], kept: &Encoded, recode: &dyn Fn(&[u8]) -> Option<Vec<u8>>) -> Checked {
+    let is_name = |mark: &Mark| matches!(mark.role, Role::Variant { .. } | Role::Literal);
+    let digest = Item::whole(&kept.bytes).digest()?;
+    let mut comparison = Comparison { stored, kept, digest, recode, cleared: BTreeSet::new(), places: 0 };
+    // A name that the type writes is known to it.
+    for (at, mark) in kept.marks().iter().filter(|(_, mark)| is_name(mark)) {
+        comparison.cleared.extend(kept.name_at(*at).map(|name| Question::Variant(mark.type_name, name)));
+    }
+    comparison.items(Item::whole(stored), Item::whole(&kept.bytes), Place::default())
 }
 
-impl RoundTrip<'_> {
-    /// Fails if something has vanished that the type doesn't read, or that must not change.
-    pub(super) fn check_vanished(&self, origin: Origin) -> Result<(), CodecError> {
-        let mut texts = BTreeMap::<_, i64>::new();
-        for_each_name(self.stored, &mut |name| *texts.entry(name.text).or_default() += 1)?;
-        for_each_name(self.kept, &mut |name| *texts.entry(name.text).or_default() -= 1)?;
-        texts.retain(|_, vanished| *vanished > 0);
-        let has_vanished = |name: &Name<'_>| texts.contains_key(name.text);
-        let (before, after) =
-            (names_where(self.stored, has_vanished)?, names_where(self.kept, has_vanished)?);
-        let mut places = BTreeMap::<_, i64>::new();
-        before.iter().for_each(|name| *places.entry(place(name)).or_default() += 1);
-        after.iter().for_each(|name| *places.entry(place(name)).or_default() -= 1);
+pub(super) fn unknown(what: &str, name: &str) -> CodecError {
+    CodecError::new(format_args!(
+        "the {what} `{name}` is unknown, so its value would be lost; if it was renamed, add `#[serde(alias = {name:?})]`, and if it is new, upgrade this program"
+    ))
+}
 
-        let (mut budget, mut unread) = (Budget::default(), BTreeMap::new());
-        for name in &before {
-            let is_exempt =
-                unread.range(..=name.value.start).next_back().is_some_and(|(_, end)| name.value.start < *end);
-            // A scalar that has vanished with its field is covered by that field.
-            let is_covered = is_exempt || (!name.is_key && texts.contains_key(name.under));
-            if is_covered
-                || places.remove(&place(name)).is_none_or(|count| count <= 0)
-                || !budget.allows(name)?
-            {
-                continue;
-            }
-            if origin == Origin::Unknown && !self.is_unread(name) {
-                continue;
-            }
-            // The type may write a field that it doesn't read, as with `skip_deserializing`. Then the name stays, and only its value goes.
-            let above =
-                |key: &Name<'_>| key.is_key && key.value.contains(&name.value.start) && !has_vanished(key);
-            let Some(field) = names_where(self.stored, above)?.into_iter().find(|key| self.is_unread(key))
-            else {
-                return Err(if origin == Origin::Unknown { lost(name) } else { changed(name) });
+/// The closest field above an item.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Place<'a> {
+    owner: Option<Mark>,
+    variant: &'a str,
+    field: &'a str,
+}
+
+/// What a probe finds out. The answer is the same for all values.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Question<'a> {
+    /// Does this enum know this name?
+    Variant(&'static str, &'a str),
+    /// Is this field read?
+    Field(Place<'a>),
+    /// Is a value read that comes back as null, or a map that comes back as something else?
+    Converted(Place<'a>),
+    /// Is the value of this field dropped on purpose?
+    Dropped(Place<'a>),
+    /// Does this collection lose entries only because its type filters them?
+    Filtered(Place<'a>, &'static str),
+}
+
+struct Comparison<'a> {
+    stored: &'a [u8],
+    kept: &'a Encoded,
+    /// Of `kept`.
+    digest: u64,
+    recode: &'a dyn Fn(&[u8]) -> Option<Vec<u8>>,
+    /// The questions whose answer is yes.
+    cleared: BTreeSet<Question<'a>>,
+    places: usize,
+}
+
+impl<'a> Comparison<'a> {
+    fn items(&mut self, stored: Item<'a>, kept: Item<'a>, place: Place<'a>) -> Checked {
+        if stored.bytes == kept.bytes {
+            return Ok(());
+        }
+        let mark = self.kept.mark_of(kept);
+        let is_variant = mark.is_some_and(|mark| matches!(mark.role, Role::Variant { .. }));
+        let has_lost_shape = kept.bytes == NULL || (stored.is_map() && !kept.is_map() && !is_variant);
+        if has_lost_shape && !self.ask(Question::Converted(place), |this| this.is_read(stored))? {
+            return Err(changed(place.field, &CodecError::new("its type ignores the stored one")));
+        }
+        let Some(mark) = mark else {
+            let Some((stored, kept)) = stored.number().zip(kept.number()) else {
+                return self.collections(stored, kept, None, place);
             };
-            let same = names_where(self.stored, |key| key.is_key && field_of(key) == field_of(&field))?;
-            unread.extend(same.into_iter().map(|key| (key.value.start, key.value.end)));
+            return stored.check_kept(kept).map_err(|cause| changed(place.field, &cause));
+        };
+        match mark.role {
+            Role::Variant { .. } | Role::Literal => self.variants(stored, kept, mark, place),
+            Role::Struct { .. } => self.structs(stored, kept, Place { owner: Some(mark), ..place }),
+            Role::Map if self.has_only_fields(kept)? => {
+                self.structs(stored, kept, Place { owner: Some(mark), ..place })
+            }
+            Role::Map | Role::Sequence => self.collections(stored, kept, Some(mark), place),
+        }
+    }
+
+    fn variants(&mut self, stored: Item<'a>, kept: Item<'a>, mark: Mark, place: Place<'a>) -> Checked {
+        let data = |item: Item<'a>| item.entries().map(|all| all.first().copied().filter(|_| item.is_map()));
+        let (old, new) = (data(stored)?, data(kept)?);
+        let name = old.map_or(stored, |entry| entry.key);
+        let Some(variant) = name.text() else { return Ok(()) };
+        if !self.ask(Question::Variant(mark.type_name, variant), |this| this.has_effect(name, OTHER_TEXT))? {
+            return Err(unknown("variant", variant));
+        }
+        old.zip(new).map_or(Ok(()), |(old, new)| self.items(old.value, new.value, Place { variant, ..place }))
+    }
+
+    /// Serde writes a struct with a flattened field as a map of indefinite length.
+    fn has_only_fields(&self, map: Item<'a>) -> Result<bool, CodecError> {
+        let entries = map.entries()?;
+        let is_field = |entry: &Entry<'a>| self.is_literal(entry.key);
+        Ok(entries.iter().all(is_field) && (!entries.is_empty() || map.bytes.first() == Some(&BEGIN_MAP)))
+    }
+
+    fn structs(&mut self, stored: Item<'a>, kept: Item<'a>, place: Place<'a>) -> Checked {
+        if !stored.is_map() {
+            return self.collections(stored, kept, None, place);
+        }
+        let all = stored.entries()?;
+        let mut pairing = Pairing { pairs: Vec::new(), stored: all.clone(), kept: kept.entries()? };
+        pairing.pair_by(|entry| entry.key.bytes);
+        let tag = pairing.pairs.iter().find(|(_, new)| self.is_literal(new.value));
+        let variant = tag.and_then(|(old, _)| old.value.text()).unwrap_or(place.variant);
+        let place_of = |entry: &Entry<'a>| Place { variant, field: entry.key.text().unwrap_or("?"), ..place };
+        let vanished = pairing.stored.clone();
+        pairing.pair_by_content();
+        for (old, new) in pairing.pairs {
+            let place = place_of(&old);
+            if self.cleared.contains(&Question::Dropped(place)) {
+                continue;
+            }
+            let Err(loss) = self.items(old.value, new.value, Place { variant: "", ..place }) else {
+                continue;
+            };
+            // That is what `skip_deserializing` does to a name that stays, and `skip_serializing` to one that vanishes.
+            let is_dropped = |this: &Self| match old.key.bytes == new.key.bytes {
+                true => !this.is_read(old.value),
+                false => !this.has_effect(stored, &rebuild(stored, without(&all, old))),
+            };
+            if !self.ask(Question::Dropped(place), is_dropped).unwrap_or(false) {
+                return Err(loss);
+            }
+        }
+        for old in vanished {
+            if !self.ask(Question::Field(place_of(&old)), |this| this.is_read(old.value))? {
+                return Err(unknown("field", place_of(&old).field));
+            }
         }
         Ok(())
     }
 
-    /// Whether the type reads the same value, whatever stands under this name.
-    fn is_unread(&self, name: &Name<'_>) -> bool {
-        let has_no_effect = |other: &[u8]| {
-            let mut changed = self.stored.to_vec();
-            changed.splice(name.value.clone(), other.iter().copied());
-            (self.repeat)(&changed).is_ok_and(|result| same_but_for_order(&result, self.kept))
-        };
-        has_no_effect(OTHER_TEXT) && (!name.is_key || has_no_effect(OTHER_NUMBER))
+    fn collections(
+        &mut self,
+        stored: Item<'a>,
+        kept: Item<'a>,
+        mark: Option<Mark>,
+        place: Place<'a>,
+    ) -> Checked {
+        let unique = mark.filter(|mark| mark.role == Role::Map || mark.is_set());
+        let mut pairing = Pairing { pairs: Vec::new(), stored: stored.entries()?, kept: kept.entries()? };
+        let len = |item: Item<'a>, entries: &[_]| item.packed().map_or(entries.len(), <[u8]>::len);
+        let (before, after) = (len(stored, &pairing.stored), len(kept, &pairing.kept));
+        if unique.is_some() || before != after {
+            pairing.pair_by(|entry| entry.key.bytes);
+            pairing.pair_by_content();
+        } else {
+            pairing.pair_by(|_| ());
+        }
+        if let Some(mark) = unique.filter(|_| after < before) {
+            let is_filtered = |this: &Self| !this.is_merged(stored, &pairing.stored).unwrap_or(true);
+            if !self.ask(Question::Filtered(place, mark.type_name), is_filtered)? {
+                return Err(changed(place.field, &CodecError::duplicates()));
+            }
+        }
+        for (old, new) in pairing.pairs {
+            if stored.is_map() && kept.is_map() {
+                self.items(old.key, new.key, place)?;
+            }
+            // Outside of any struct, the key of a map is the best name for an error.
+            let key = old.key.text().filter(|_| place.owner.is_none() && old.value.number().is_some());
+            self.items(old.value, new.value, Place { field: key.unwrap_or(place.field), ..place })?;
+        }
+        Ok(())
     }
-}
 
-/// Each probe decodes the whole input, so their number is limited.
-#[derive(Default)]
-struct Budget<'a> {
-    keys_under: BTreeMap<&'a [u8], BTreeSet<&'a [u8]>>,
-    by_field: BTreeMap<Field<'a>, usize>,
-    total: usize,
-}
-
-impl<'a> Budget<'a> {
-    /// `false` if enough names like this one have been tried.
-    fn allows(&mut self, name: &Name<'a>) -> Result<bool, CodecError> {
-        if name.is_key {
-            let keys = self.keys_under.entry(name.under).or_default();
-            if keys.len() == MAX_FIELDS && !keys.contains(name.text) {
+    /// Whether a collection has shrunk because two entries are equal for its type. `missing` are the entries without a counterpart.
+    fn is_merged(&self, stored: Item<'a>, missing: &[Entry<'a>]) -> Result<bool, CodecError> {
+        let nothing = self.probe(stored, &rebuild(stored, []));
+        let is_filtered = |only: &[u8]| nothing.is_some() && self.probe(stored, only) == nothing;
+        if let Some(bytes) = stored.packed() {
+            let mut seen = BTreeSet::new();
+            let twice = bytes.iter().find(|byte| !seen.insert(**byte));
+            // An array of one integer that follows in a byte.
+            return Ok(twice.is_some_and(|byte| !is_filtered(&[0x81, 0x18, *byte])));
+        }
+        let (all, mut seen) = (stored.entries()?, BTreeSet::new());
+        if let Some(twice) = all.iter().find(|entry| !seen.insert(entry.key.bytes)) {
+            let others = all.iter().copied().filter(|entry| entry.key.bytes != twice.key.bytes);
+            return Ok(self.has_effect(stored, &rebuild(stored, others)));
+        }
+        for entry in missing.iter().chain(&all).copied().take(MAX_ENTRIES) {
+            if is_filtered(&rebuild(stored, [entry])) {
                 return Ok(false);
             }
-            keys.insert(name.text);
+            // A set keeps the first of two equal entries, and a map the last.
+            let at_front = || rebuild(stored, [entry].into_iter().chain(without(&all, entry)));
+            if !self.has_effect(stored, &rebuild(stored, without(&all, entry)))
+                || (stored.is_map() && self.has_effect(stored, &at_front()))
+            {
+                return Ok(true);
+            }
         }
-        let count = self.by_field.entry(field_of(name)).or_default();
-        if *count == MAX_PROBES_PER_FIELD {
-            return Ok(false);
+        Ok(false)
+    }
+
+    fn is_literal(&self, kept: Item<'a>) -> bool {
+        self.kept.mark_of(kept).is_some_and(|mark| mark.role == Role::Literal)
+    }
+
+    fn ask(&mut self, question: Question<'a>, probe: impl FnOnce(&Self) -> bool) -> Result<bool, CodecError> {
+        if self.cleared.contains(&question) {
+            return Ok(true);
         }
-        (*count, self.total) = (*count + 1, self.total + 1);
-        if self.total > MAX_PROBES {
+        if self.places == MAX_PLACES {
             return Err(CodecError::new("too many names have changed to rule out that a value is lost"));
         }
-        Ok(true)
+        self.places += 1;
+        Ok(probe(self) && self.cleared.insert(question))
+    }
+
+    fn is_read(&self, value: Item<'a>) -> bool {
+        self.has_effect(value, OTHER_TEXT) || self.has_effect(value, OTHER_NUMBER)
+    }
+
+    /// Whether the type fails, or reads another value, if this item is replaced.
+    fn has_effect(&self, item: Item<'a>, other: &[u8]) -> bool {
+        self.probe(item, other) != Some(self.digest)
+    }
+
+    /// The digest of what is kept if this item is replaced.
+    fn probe(&self, item: Item<'a>, other: &[u8]) -> Option<u64> {
+        let changed = [self.stored.get(..item.at)?, other, self.stored.get(item.range().end..)?].concat();
+        Item::whole(&(self.recode)(&changed)?).digest().ok()
     }
 }
 
-/// A key with its siblings, or the key above a scalar.
-type Field<'a> = (&'a [u8], u64);
-
-fn field_of<'a>(name: &Name<'a>) -> Field<'a> {
-    (if name.is_key { name.text } else { name.under }, name.siblings)
+/// The entries of a stored and a kept collection: those that correspond, and those that have no counterpart yet.
+struct Pairing<'a> {
+    pairs: Vec<(Entry<'a>, Entry<'a>)>,
+    stored: Vec<Entry<'a>>,
+    kept: Vec<Entry<'a>>,
 }
 
-/// Names with the same place fare the same.
-fn place<'a>(name: &Name<'a>) -> (&'a [u8], Field<'a>, &'a str) {
-    (name.text, field_of(name), name.tag)
+impl<'a> Pairing<'a> {
+    /// Pairs the most similar values first, and the rest in their order.
+    fn pair_by_content(&mut self) {
+        self.pair_by(|entry| entry.value.signature().sum());
+        self.pair_by(|entry| entry.value.signature().distinct_sum());
+        self.pair_by(|entry| entry.value.signature().max());
+        self.pair_by(|_| ());
+    }
+
+    fn pair_by<K: Ord>(&mut self, key: impl Fn(&Entry<'a>) -> K) {
+        if self.stored.is_empty() || self.kept.is_empty() {
+            return;
+        }
+        let mut by_key = BTreeMap::<_, Vec<_>>::new();
+        self.kept.drain(..).rev().for_each(|new| by_key.entry(key(&new)).or_default().push(new));
+        self.stored.retain(|old| {
+            let new = by_key.get_mut(&key(old)).and_then(Vec::pop);
+            self.pairs.extend(new.map(|new| (*old, new)));
+            new.is_none()
+        });
+        self.kept.extend(by_key.into_values().flatten());
+        self.kept.sort_by_key(|new| new.key.at);
+    }
 }
 
-fn ignored_names<'a>((bytes, offsets): (&'a [u8], &[usize])) -> Result<Vec<Name<'a>>, CodecError> {
+/// Encodes a collection like `original`, with other entries.
+fn rebuild<'a>(original: Item<'a>, entries: impl IntoIterator<Item = Entry<'a>>) -> Vec<u8> {
+    let mut bytes = vec![if original.is_map() { BEGIN_MAP } else { BEGIN_ARRAY }];
+    for entry in entries {
+        bytes.extend(if original.is_map() { entry.key.bytes } else { &[] });
+        bytes.extend(entry.value.bytes);
+    }
+    bytes.push(BREAK);
+    bytes
+}
+
+fn without<'a>(entries: &[Entry<'a>], gone: Entry<'a>) -> impl Iterator<Item = Entry<'a>> {
+    entries.iter().copied().filter(move |entry| entry.key.at != gone.key.at)
+}
+
+fn ignored_names<'a>((bytes, offsets): (&'a [u8], &[usize])) -> Result<Vec<&'a str>, CodecError> {
     if offsets.is_empty() {
         return Ok(Vec::new());
     }
-    names_where(bytes, |name| name.is_key && offsets.binary_search(&name.value.start).is_ok())
+    let keys = keys_where(bytes, |key| offsets.binary_search(&key.value.start).is_ok())?;
+    Ok(keys.into_iter().map(|key| key.text).collect())
 }
 
-pub(super) fn lost(name: &Name<'_>) -> CodecError {
-    let (what, text) = (if name.is_key { "field" } else { "variant" }, String::from_utf8_lossy(name.text));
-    CodecError::new(format_args!(
-        "the {what} `{text}` is unknown, so its value would be lost; if it was renamed, add `#[serde(alias = {text:?})]`, and if it is new, upgrade this program"
-    ))
-}
-
-fn changed(name: &Name<'_>) -> CodecError {
-    match String::from_utf8_lossy(field_of(name).0) {
-        field if field.is_empty() => CodecError::new("it reads back as another value"),
-        field => CodecError::new(format_args!("`{field}` reads back as another value")),
+fn changed(field: &str, cause: &CodecError) -> CodecError {
+    match field {
+        "" => CodecError::new(format_args!("it reads back as another value: {cause}")),
+        field => CodecError::new(format_args!("`{field}` reads back as another value: {cause}")),
     }
 }

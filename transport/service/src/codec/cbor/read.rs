@@ -4,43 +4,66 @@
     reason = "a path to a method would fix the lifetime of the decoder"
 )]
 
+use core::any::type_name;
+use core::mem::take;
+use core::num::Saturating;
 use std::borrow::Cow;
 
 use minicbor::Decoder;
 use minicbor::data::Type;
-use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer, StrDeserializer};
-use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
+use serde::de::value::{
+    BorrowedStrDeserializer, MapDeserializer, SeqDeserializer, StrDeserializer, U64Deserializer,
+};
+use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
 use super::input::{Input, Names};
+use super::number::{Float, Number};
+use super::renames::{Expected, Renames};
 use super::tags;
 use crate::codec::error::CodecError;
+use crate::codec::order::is_unordered;
 
 type Read<T> = Result<T, CodecError>;
+
+/// The initial bytes of floats (RFC 8949, section 3.3).
+const INITIAL_F32: u8 = 0xfa;
+const INITIAL_F64: u8 = 0xfb;
 
 /// The ways in which a type may have lost a part of its input.
 #[derive(Default)]
 pub(super) struct Doubts {
     /// Where the values begin that it has ignored, in order.
     pub(super) ignored: Vec<usize>,
-    /// Whether it has buffered a value, accepted a variant that it doesn't know, or ignored a value in a stream.
+    /// Where the sets begin that may have merged elements.
+    pub(super) sets: Vec<usize>,
+    /// Whether it has buffered a map or an array.
+    pub(super) may_have_buffered_fields: bool,
+    pub(super) has_unknown_variant: bool,
+    /// Whether it has buffered another value, or read keys that may be equal. In a stream, this also replaces the offsets.
     is_unseen: bool,
 }
 
 impl Doubts {
     pub(super) fn is_none(&self) -> bool {
-        self.ignored.is_empty() && !self.is_unseen
+        self.ignored.is_empty() && self.sets.is_empty() && !self.has_unknown_variant && !self.is_unseen
     }
 }
 
-pub(super) fn read<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Read<(T, Doubts)> {
-    read_from(Decoder::new(bytes), max_depth)
+pub(super) fn read<T: DeserializeOwned>(
+    bytes: &[u8],
+    max_depth: usize,
+    renames: Option<&Renames<'_>>,
+) -> Read<(T, Doubts)> {
+    read_from(Decoder::new(bytes), max_depth, renames)
 }
 
 pub(super) fn read_from<'de, T: DeserializeOwned>(
     input: impl Input<'de>,
     max_depth: usize,
+    renames: Option<&'de Renames<'de>>,
 ) -> Read<(T, Doubts)> {
-    let mut reader = Reader { input, depth: 0, max_depth, doubts: Doubts::default(), fields: &[] };
+    let (doubts, fields) = Default::default();
+    let mut reader = Reader { input, depth: 0, max_depth, doubts, fields, renames };
     let value = T::deserialize(&mut reader)?;
     match reader.input.remaining() {
         0 => Ok((value, reader.doubts)),
@@ -48,27 +71,29 @@ pub(super) fn read_from<'de, T: DeserializeOwned>(
     }
 }
 
-struct Reader<I> {
+struct Reader<'de, I> {
     input: I,
     depth: usize,
     max_depth: usize,
     doubts: Doubts,
     /// What the next identifier probably is.
-    fields: Names,
+    fields: Expected,
+    renames: Option<&'de Renames<'de>>,
 }
 
-impl<'de, I: Input<'de>> Reader<I> {
+impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         match self.datatype()? {
             Type::Array | Type::ArrayIndef => {
-                let mut items = Items { left: self.input.array()?, fields: &[], reader: self };
+                let mut items =
+                    Items { left: self.input.array()?, fields: take(&mut self.fields), reader: self };
                 let value = visitor.visit_seq(&mut items)?;
                 items.finish().map(|()| value)
             }
             Type::Map | Type::MapIndef => {
                 let left = self.input.map()?;
-                let mut items = Items { left, fields: core::mem::take(&mut self.fields), reader: self };
+                let mut items = Items { left, fields: take(&mut self.fields), reader: self };
                 let value = visitor.visit_map(&mut items)?;
                 items.finish().map(|()| value)
             }
@@ -141,6 +166,53 @@ impl<'de, I: Input<'de>> Reader<I> {
         }
     }
 
+    fn check_fits(&mut self, float: Float) -> Read<()> {
+        self.input.peek(|input| Ok(Number::read(input)))?.map_or(Ok(()), |number| number.check_fits(float))
+    }
+
+    /// Notes that the next item is read as a value of this type.
+    fn note_sequence(&mut self, type_name: &str) {
+        // The initial bytes of arrays with less than two elements.
+        if !matches!(self.input.initial_byte(), Some(0x80 | 0x81)) && is_unordered(type_name) {
+            match self.input.offset() {
+                Some(offset) => self.doubts.sets.push(offset),
+                None => self.doubts.is_unseen = true,
+            }
+        }
+    }
+
+    /// Consumes the name of a field if the type writes another name than it reads.
+    #[cold]
+    fn renamed_field(&mut self) -> Read<Option<&'static str>> {
+        let (Some(renames), fields) = (self.renames, self.fields) else { return Ok(None) };
+        let index = self.input.peek(|input| {
+            let name = input.str().ok().filter(|name| fields.map.is_some() && !fields.names.contains(name));
+            Ok(name.and_then(|name| renames.resolve(fields, name)))
+        })?;
+        let Some(field) = index.and_then(|index| fields.names.get(index)) else { return Ok(None) };
+        self.input.variant_name()?;
+        Ok(Some(field))
+    }
+
+    /// Consumes the head of a variant.
+    fn variant(&mut self, expected: Expected) -> Read<Variant<'_, 'de, I>> {
+        let has_data = self.datatype()? != Type::String;
+        if has_data && self.input.map()? != Some(1) {
+            return Err(CodecError::new("expected a variant, found a map"));
+        }
+        let (name, is_known) = match self.input.known_name(expected.names) {
+            Some(name) => (name.into(), true),
+            None => {
+                let name = self.input.variant_name()?;
+                let is_known = expected.names.contains(&&*name);
+                (name, is_known)
+            }
+        };
+        self.doubts.has_unknown_variant |= !is_known;
+        let renamed = self.renames.filter(|_| !is_known).and_then(|renames| renames.resolve(expected, &name));
+        Ok(Variant { reader: self, owner: expected.owner, name, renamed, has_data })
+    }
+
     /// The tag of the next item, which must have one.
     fn tag(&mut self) -> Read<u64> {
         Ok(self.input.peek(|input| input.tag())?.as_u64())
@@ -155,31 +227,72 @@ macro_rules! items {
     )*};
 }
 
-impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
+/// `Saturating` clamps a number that is out of range, but the plain integer refuses it.
+macro_rules! integers {
+    ($($method:ident($type:ty) as $visit:ident),*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+            if is_same::<V::Value, Saturating<$type>>() {
+                return visitor.$visit(<$type>::deserialize(self)?);
+            }
+            self.item(visitor)
+        }
+    )*};
+}
+
+/// The compiler evaluates this.
+fn is_same<T, U>() -> bool {
+    type_name::<T>() == type_name::<U>()
+}
+
+impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     type Error = CodecError;
 
     items! {
-        deserialize_bool(), deserialize_f32(), deserialize_f64(), deserialize_char(),
-        deserialize_i8(), deserialize_i16(), deserialize_i32(), deserialize_i64(), deserialize_i128(),
-        deserialize_u8(), deserialize_u16(), deserialize_u32(), deserialize_u64(), deserialize_u128(),
-        deserialize_str(), deserialize_string(),
+        deserialize_bool(), deserialize_char(), deserialize_str(), deserialize_string(),
         deserialize_unit(), deserialize_unit_struct(&'static str),
         deserialize_tuple(usize), deserialize_tuple_struct(&'static str, usize),
         deserialize_map()
     }
 
+    integers! {
+        deserialize_i8(i8) as visit_i8, deserialize_i16(i16) as visit_i16, deserialize_i32(i32) as visit_i32,
+        deserialize_i64(i64) as visit_i64, deserialize_i128(i128) as visit_i128,
+        deserialize_u8(u8) as visit_u8, deserialize_u16(u16) as visit_u16, deserialize_u32(u32) as visit_u32,
+        deserialize_u64(u64) as visit_u64, deserialize_u128(u128) as visit_u128
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        if is_same::<V::Value, f32>() && self.input.initial_byte() != Some(INITIAL_F32) {
+            self.check_fits(Float::F32)?;
+        }
+        self.item(visitor)
+    }
+
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        if is_same::<V::Value, f64>() && self.input.initial_byte() != Some(INITIAL_F64) {
+            self.check_fits(Float::F64)?;
+        }
+        self.item(visitor)
+    }
+
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
-        fields: Names,
+        owner: &'static str,
+        names: Names,
         visitor: V,
     ) -> Read<V::Value> {
-        self.fields = fields;
+        self.fields = Expected { owner, names, map: self.input.offset() };
         self.item(visitor)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.input.known_name(self.fields) {
+        // A struct with a flattened field doesn't say which fields it has, and buffers the unknown ones.
+        self.doubts.may_have_buffered_fields |= self.fields.names.is_empty();
+        match self
+            .input
+            .known_name(self.fields.names)
+            .map_or_else(|| self.renamed_field(), |name| Ok(Some(name)))?
+        {
             Some(name) => visitor.visit_borrowed_str(name),
             None => self.item(visitor),
         }
@@ -187,6 +300,8 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         self.doubts.is_unseen = true;
+        // The initial bytes of arrays and maps.
+        self.doubts.may_have_buffered_fields |= matches!(self.input.initial_byte(), Some(0x80..=0xbf));
         self.item(visitor)
     }
 
@@ -204,6 +319,9 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
 
     /// Some types write bytes and ask for a `Vec<u8>`, which postcard doesn't tell apart.
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        if !type_name::<V::Value>().starts_with("alloc::vec::Vec<") {
+            self.note_sequence(type_name::<V::Value>());
+        }
         match self.datatype()? {
             Type::Bytes => self.byte_sequence(visitor),
             _ => self.item(visitor),
@@ -243,23 +361,11 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<I> {
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _: &'static str,
-        variants: &'static [&'static str],
+        owner: &'static str,
+        names: Names,
         visitor: V,
     ) -> Read<V::Value> {
-        let has_data = self.datatype()? != Type::String;
-        if has_data && self.input.map()? != Some(1) {
-            return Err(CodecError::new("expected a variant, found a map"));
-        }
-        let name = match self.input.known_name(variants) {
-            Some(name) => name.into(),
-            None => {
-                let name = self.input.variant_name()?;
-                self.doubts.is_unseen |= !variants.contains(&&*name);
-                name
-            }
-        };
-        visitor.visit_enum(Variant { reader: self, name, has_data })
+        visitor.visit_enum(self.variant(Expected { owner, names, map: None })?)
     }
 
     /// Like the serializer.
@@ -283,13 +389,13 @@ pub(super) fn has_next<'de>(input: &mut impl Input<'de>, left: &mut Option<u64>)
 }
 
 /// An array or a map that is being read.
-struct Items<'a, I> {
-    reader: &'a mut Reader<I>,
+struct Items<'a, 'de, I> {
+    reader: &'a mut Reader<'de, I>,
     left: Option<u64>,
-    fields: Names,
+    fields: Expected,
 }
 
-impl<'de, I: Input<'de>> Items<'_, I> {
+impl<'de, I: Input<'de>> Items<'_, 'de, I> {
     fn next<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         if !has_next(&mut self.reader.input, &mut self.left)? {
             return Ok(None);
@@ -312,7 +418,7 @@ impl<'de, I: Input<'de>> Items<'_, I> {
     }
 }
 
-impl<'de, I: Input<'de>> de::SeqAccess<'de> for Items<'_, I> {
+impl<'de, I: Input<'de>> de::SeqAccess<'de> for Items<'_, 'de, I> {
     type Error = CodecError;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
@@ -324,12 +430,21 @@ impl<'de, I: Input<'de>> de::SeqAccess<'de> for Items<'_, I> {
     }
 }
 
-impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, I> {
+impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
     type Error = CodecError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
+        // Different bytes are different keys if they are strings or primitives, whose names have no path.
+        if self.fields.names.is_empty()
+            && !is_same::<S::Value, String>()
+            && self.left.is_none_or(|left| left > 1)
+        {
+            self.reader.doubts.is_unseen |= type_name::<S::Value>().contains(':');
+        }
         self.reader.fields = self.fields;
-        self.next(seed)
+        let key = self.next(seed);
+        self.reader.fields = Expected::default();
+        key
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
@@ -342,13 +457,16 @@ impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, I> {
 }
 
 struct Variant<'a, 'de, I> {
-    reader: &'a mut Reader<I>,
+    reader: &'a mut Reader<'de, I>,
+    owner: &'static str,
     name: Cow<'de, str>,
+    /// The number of the variant, if the type writes another name than it reads.
+    renamed: Option<usize>,
     has_data: bool,
 }
 
-impl<'a, I> Variant<'a, '_, I> {
-    fn data(self) -> Read<&'a mut Reader<I>> {
+impl<'a, 'de, I> Variant<'a, 'de, I> {
+    fn data(self) -> Read<&'a mut Reader<'de, I>> {
         if !self.has_data {
             return Err(CodecError::new(format_args!("the variant `{}` is stored without data", self.name)));
         }
@@ -361,9 +479,10 @@ impl<'de, I: Input<'de>> de::EnumAccess<'de> for Variant<'_, 'de, I> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<(S::Value, Self)> {
-        let variant = match &self.name {
-            Cow::Borrowed(name) => seed.deserialize(BorrowedStrDeserializer::new(name)),
-            Cow::Owned(name) => seed.deserialize(StrDeserializer::new(name)),
+        let variant = match (self.renamed, &self.name) {
+            (Some(index), _) => seed.deserialize(U64Deserializer::new(index as u64)),
+            (None, Cow::Borrowed(name)) => seed.deserialize(BorrowedStrDeserializer::new(name)),
+            (None, Cow::Owned(name)) => seed.deserialize(StrDeserializer::new(name)),
         };
         variant.map(|variant| (variant, self))
     }
@@ -391,7 +510,11 @@ impl<'de, I: Input<'de>> de::VariantAccess<'de> for Variant<'_, 'de, I> {
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Read<V::Value> {
-        self.data()?.deserialize_struct("", fields, visitor)
+        if !self.has_data {
+            // A unit variant has got its first fields.
+            return visitor.visit_map(MapDeserializer::new(core::iter::empty::<((), ())>()));
+        }
+        self.reader.deserialize_struct(self.owner, fields, visitor)
     }
 }
 
@@ -415,11 +538,15 @@ mod tests {
             name_with_24_characters_: 2,
             name: 3,
         };
-        let bytes = super::super::write::write(&tree(tree(Tree::A)), Vec::new(), 9).unwrap();
-        let (value, doubts) = read::<Tree>(&bytes, 9).unwrap();
+        let bytes = super::super::encode(&tree(tree(Tree::A)), crate::codec::Limits::MESSAGE).unwrap();
+        let (value, doubts) = read::<Tree>(&bytes, 9, None).unwrap();
         assert_eq!((value, doubts.is_none()), (tree(tree(Tree::A)), true));
-        assert!((0..bytes.len()).all(|len| read::<Tree>(&bytes[..len], 9).is_err()));
-        assert_eq!(read::<Tree>(b"\x78\x01A", 9).unwrap().0, Tree::A, "a length that isn't the shortest");
-        assert!(read::<Tree>(b"\x61\xff", 9).is_err() && read::<Tree>(b"\x41A", 9).is_err());
+        assert!((0..bytes.len()).all(|len| read::<Tree>(&bytes[..len], 9, None).is_err()));
+        assert_eq!(
+            read::<Tree>(b"\x78\x01A", 9, None).unwrap().0,
+            Tree::A,
+            "a length that isn't the shortest"
+        );
+        assert!(read::<Tree>(b"\x61\xff", 9, None).is_err() && read::<Tree>(b"\x41A", 9, None).is_err());
     }
 }

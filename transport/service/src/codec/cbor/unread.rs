@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lost::lost;
-use super::names::{Name, for_each_name};
+use super::lost::unknown;
+use super::names::{Key, for_each_key};
 use crate::codec::error::CodecError;
 
 /// Bytes that are no text, and a map whose key is a list.
@@ -22,10 +22,7 @@ const MAX_FIELDS: usize = 64;
 pub(super) fn check(stored: &[u8], accepts: &dyn Fn(&[u8]) -> bool) -> Result<(), CodecError> {
     let (mut tags, mut keys) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeMap::<_, BTreeSet<_>>::new());
     let mut fields = Vec::new();
-    for_each_name(stored, &mut |name| {
-        if !name.is_key {
-            return;
-        }
+    for_each_key(stored, &mut |name| {
         let keys = keys.entry(name.siblings).or_default();
         if keys.len() < MAX_FIELDS || keys.contains(name.text) {
             keys.insert(name.text);
@@ -37,7 +34,7 @@ pub(super) fn check(stored: &[u8], accepts: &dyn Fn(&[u8]) -> bool) -> Result<()
     })?;
     // Every field is tried once before any is tried in another variant.
     fields.sort_by_key(|(round, name)| (*round, name.value.start));
-    let is_unread = |name: &Name<'_>| {
+    let is_unread = |name: &Key<'_>| {
         POISONS.iter().all(|poison| {
             let mut changed = stored.to_vec();
             changed.splice(name.value.clone(), poison.iter().copied());
@@ -51,5 +48,5 @@ pub(super) fn check(stored: &[u8], accepts: &dyn Fn(&[u8]) -> bool) -> Result<()
         .iter()
         .take(MAX_PROBES)
         .find(|(_, name)| is_unread(name))
-        .map_or(Ok(()), |(_, name)| Err(lost(name)))
+        .map_or(Ok(()), |(_, name)| Err(unknown("field", name.text)))
 }

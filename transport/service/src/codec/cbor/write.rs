@@ -1,30 +1,28 @@
 //! The serializer.
 
 use core::any::type_name;
-use core::fmt::Display;
 
 use minicbor::Encoder;
 use minicbor::data::Tag;
-use minicbor::encode::Write;
 use serde::ser::{self, Serialize};
 
+use super::output::{Mark, Output, Role};
 use super::tags;
 use crate::codec::error::CodecError;
 
 type Done = Result<(), CodecError>;
 
-pub(super) fn write<W: Write<Error: Display>>(
-    value: &impl Serialize,
-    out: W,
-    max_depth: usize,
-) -> Result<W, CodecError> {
-    let mut writer = Writer { out: Encoder::new(out), depth: 0, max_depth, somes: 0, is_packed: false };
+pub(super) fn write<T: Serialize, W: Output>(value: &T, out: W, max_depth: usize) -> Result<W, CodecError> {
+    let (out, current) = (Encoder::new(out), type_name::<T>());
+    let mut writer = Writer { out, current, depth: 0, max_depth, somes: 0, is_packed: false };
     value.serialize(&mut writer)?;
     Ok(writer.out.into_writer())
 }
 
 struct Writer<W> {
     out: Encoder<W>,
+    /// The type of the value that was begun last.
+    current: &'static str,
     depth: usize,
     max_depth: usize,
     /// How many `Some` directly surround the next item.
@@ -33,7 +31,7 @@ struct Writer<W> {
     is_packed: bool,
 }
 
-impl<W: Write<Error: Display>> Writer<W> {
+impl<W: Output> Writer<W> {
     /// Begins an item other than null.
     fn item(&mut self) -> &mut Encoder<W> {
         self.somes = 0;
@@ -44,15 +42,24 @@ impl<W: Write<Error: Display>> Writer<W> {
         if self.depth == self.max_depth {
             return Err(CodecError::too_deep(self.max_depth));
         }
-        self.depth += 1;
+        // No field has the type `str`. A tag comes first, so its mark has the type of the enum.
+        if type_name::<T>() == type_name::<str>() {
+            self.mark(Role::Literal);
+        }
+        (self.depth, self.current) = (self.depth + 1, type_name::<T>());
         value.serialize(&mut *self)?;
         self.depth -= 1;
         Ok(())
     }
 
+    fn mark(&mut self, role: Role) -> &mut Self {
+        self.out.writer_mut().mark(Mark { role, type_name: self.current });
+        self
+    }
+
     /// Begins the map from the name of a variant to its data.
-    fn variant(&mut self, name: &str) -> Result<&mut Self, CodecError> {
-        self.item().map(1)?.str(name)?;
+    fn variant(&mut self, owner: &'static str, index: u32, name: &str) -> Result<&mut Self, CodecError> {
+        self.mark(Role::Variant { owner, index }).item().map(1)?.str(name)?;
         Ok(self)
     }
 
@@ -82,7 +89,7 @@ macro_rules! scalars {
     )*};
 }
 
-impl<'a, W: Write<Error: Display>> ser::Serializer for &'a mut Writer<W> {
+impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
     type Ok = ();
     type Error = CodecError;
     type SerializeSeq = Items<'a, W>;
@@ -133,8 +140,8 @@ impl<'a, W: Write<Error: Display>> ser::Serializer for &'a mut Writer<W> {
         self.serialize_unit()
     }
 
-    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Done {
-        self.serialize_str(variant)
+    fn serialize_unit_variant(self, owner: &'static str, index: u32, variant: &'static str) -> Done {
+        self.mark(Role::Variant { owner, index }).serialize_str(variant)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Done {
@@ -143,20 +150,22 @@ impl<'a, W: Write<Error: Display>> ser::Serializer for &'a mut Writer<W> {
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        _: &'static str,
-        _: u32,
+        owner: &'static str,
+        index: u32,
         variant: &'static str,
         value: &T,
     ) -> Done {
-        self.variant(variant)?.nested(value)
+        self.variant(owner, index, variant)?.nested(value)
     }
 
     fn serialize_seq(self, len: Option<usize>) -> Result<Items<'a, W>, CodecError> {
-        self.array(len)
+        self.mark(Role::Sequence).array(len)
     }
 
     /// As an array, a `Vec<u8>` would take up to twice its size. The name of the type only selects the shorter of two valid encodings.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Done {
+        self.current = type_name::<I>();
+        self.mark(Role::Sequence);
         let items = items.into_iter();
         let len = Some(items.size_hint().0).filter(|len| items.size_hint().1 == Some(*len));
         let packed = len.filter(|_| type_name::<I::Item>() == type_name::<&u8>());
@@ -186,30 +195,30 @@ impl<'a, W: Write<Error: Display>> ser::Serializer for &'a mut Writer<W> {
 
     fn serialize_tuple_variant(
         self,
-        _: &'static str,
-        _: u32,
+        owner: &'static str,
+        index: u32,
         variant: &'static str,
         len: usize,
     ) -> Result<Items<'a, W>, CodecError> {
-        self.variant(variant)?.array(Some(len))
+        self.variant(owner, index, variant)?.array(Some(len))
     }
 
     fn serialize_map(self, len: Option<usize>) -> Result<Items<'a, W>, CodecError> {
-        self.map(len)
+        self.mark(Role::Map).map(len)
     }
 
-    fn serialize_struct(self, _: &'static str, len: usize) -> Result<Items<'a, W>, CodecError> {
-        self.map(Some(len))
+    fn serialize_struct(self, owner: &'static str, len: usize) -> Result<Items<'a, W>, CodecError> {
+        self.mark(Role::Struct { owner }).map(Some(len))
     }
 
     fn serialize_struct_variant(
         self,
-        _: &'static str,
-        _: u32,
+        owner: &'static str,
+        index: u32,
         variant: &'static str,
         len: usize,
     ) -> Result<Items<'a, W>, CodecError> {
-        self.variant(variant)?.map(Some(len))
+        self.variant(owner, index, variant)?.mark(Role::Struct { owner }).map(Some(len))
     }
 
     /// Serde buffers tagged, untagged and flattened values, and its buffer always claims to be human-readable. If we didn't, an `IpAddr`
@@ -226,7 +235,7 @@ struct Items<'a, W> {
     written: usize,
 }
 
-impl<W: Write<Error: Display>> Items<'_, W> {
+impl<W: Output> Items<'_, W> {
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
         self.written += 1;
         self.writer.nested(value)
@@ -250,13 +259,19 @@ impl<W: Write<Error: Display>> Items<'_, W> {
 
 macro_rules! lists {
     ($($trait:ident::$method:ident($($name:ident)?) as $write:ident),*) => {$(
-        impl<W: Write<Error: Display>> ser::$trait for Items<'_, W> {
+        impl<W: Output> ser::$trait for Items<'_, W> {
             type Ok = ();
             type Error = CodecError;
 
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Done {
                 self.$write($($name,)? value)
             }
+
+            $(fn skip_field(&mut self, $name: &'static str) -> Done {
+                let _ = $name;
+                self.writer.out.writer_mut().skip();
+                Ok(())
+            })?
 
             fn end(self) -> Done {
                 self.finish()
@@ -274,7 +289,7 @@ lists! {
     SerializeStructVariant::serialize_field(name) as field
 }
 
-impl<W: Write<Error: Display>> ser::SerializeMap for Items<'_, W> {
+impl<W: Output> ser::SerializeMap for Items<'_, W> {
     type Ok = ();
     type Error = CodecError;
 

@@ -1,0 +1,100 @@
+//! Serde converts any number to a float, and rounds it without an error.
+
+use core::fmt;
+
+use minicbor::Decoder;
+use minicbor::data::Type;
+
+use super::tags;
+use crate::codec::error::CodecError;
+
+#[derive(Clone, Copy)]
+pub(super) enum Number {
+    Unsigned(u128),
+    Negative(i128),
+    F32(f32),
+    F64(f64),
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Float {
+    F32,
+    F64,
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "these are serde's conversions")]
+impl Number {
+    /// `None` if the next item is no number.
+    pub(super) fn read(input: &mut Decoder<'_>) -> Option<Self> {
+        match input.datatype().ok()? {
+            Type::U8 | Type::U16 | Type::U32 | Type::U64 => input.u128().map(Self::Unsigned),
+            Type::I8 | Type::I16 | Type::I32 | Type::I64 | Type::Int => input.i128().map(Self::Negative),
+            Type::F32 => input.f32().map(Self::F32),
+            Type::F64 => input.f64().map(Self::F64),
+            Type::Tag => match input.probe().tag().ok()?.as_u64() {
+                tags::BIG => input.u128().map(Self::Unsigned),
+                tags::BIG_NEGATIVE => input.i128().map(Self::Negative),
+                _ => return None,
+            },
+            _ => return None,
+        }
+        .ok()
+    }
+
+    /// Fails if the type has no float that equals this number.
+    pub(super) fn check_fits(self, float: Float) -> Result<(), CodecError> {
+        let (name, digits) = match float {
+            Float::F32 => ("f32", f32::MANTISSA_DIGITS),
+            Float::F64 => ("f64", f64::MANTISSA_DIGITS),
+        };
+        let has_digits = |integer: u128| integer.leading_zeros() + integer.trailing_zeros() + digits >= 128;
+        let fits = match (self, float) {
+            (Self::Unsigned(integer), _) => has_digits(integer),
+            (Self::Negative(integer), _) => has_digits(integer.unsigned_abs()),
+            (Self::F64(wide), Float::F32) => wide.is_nan() || f64::from(wide as f32) == wide,
+            (Self::F32(_) | Self::F64(_), _) => true,
+        };
+        if fits {
+            Ok(())
+        } else {
+            Err(CodecError::new(format_args!("{self} would be rounded in an `{name}`")))
+        }
+    }
+
+    /// Fails if `kept` is the result of rounding this number.
+    pub(super) fn check_kept(self, kept: Self) -> Result<(), CodecError> {
+        match kept {
+            Self::F32(kept) if kept == self.to_f32() => self.check_fits(Float::F32),
+            Self::F64(kept) if kept == self.to_f64() => self.check_fits(Float::F64),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn to_f32(self) -> f32 {
+        match self {
+            Self::Unsigned(integer) => integer as f32,
+            Self::Negative(integer) => integer as f32,
+            Self::F32(_) | Self::F64(_) => self.to_f64() as f32,
+        }
+    }
+
+    fn to_f64(self) -> f64 {
+        match self {
+            Self::Unsigned(integer) => integer as f64,
+            Self::Negative(integer) => integer as f64,
+            Self::F32(float) => float.into(),
+            Self::F64(float) => float,
+        }
+    }
+}
+
+impl fmt::Display for Number {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unsigned(integer) => write!(f, "{integer}"),
+            Self::Negative(integer) => write!(f, "{integer}"),
+            Self::F32(float) => write!(f, "{float:?}"),
+            Self::F64(float) => write!(f, "{float:?}"),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Where the serializer puts its items. CBOR doesn't tell a struct from a map, a set from a list, or a variant from a string, so the
+//! serializer also reports which is which.
+
+use core::convert::Infallible;
+
+use minicbor::encode::Write;
+
+use super::item::Item;
+use crate::codec::order::{Histogram, is_unordered};
+
+/// What an item is in serde's data model. `owner` is serde's name of the struct or the enum.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    Struct {
+        owner: &'static str,
+    },
+    Variant {
+        owner: &'static str,
+        index: u32,
+    },
+    /// A string from the program's source: the tag of an enum, or a field next to a flattened one.
+    Literal,
+    Sequence,
+    Map,
+}
+
+/// The role and the Rust type of an item.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Mark {
+    pub(super) role: Role,
+    pub(super) type_name: &'static str,
+}
+
+impl Mark {
+    pub(super) fn is_set(self) -> bool {
+        self.role == Role::Sequence && is_unordered(self.type_name)
+    }
+}
+
+pub(super) trait Output: Write<Error = Infallible> {
+    /// Describes the next item.
+    fn mark(&mut self, mark: Mark);
+
+    /// Reports a field that `skip_serializing_if` leaves out.
+    fn skip(&mut self) {}
+}
+
+/// An encoding, with marks if they were asked for.
+pub(in crate::codec) struct Encoded {
+    pub(super) bytes: Vec<u8>,
+    /// In the order of their offsets.
+    marks: Option<Vec<(usize, Mark)>>,
+}
+
+impl Encoded {
+    pub(super) fn plain(bytes: Vec<u8>) -> Self {
+        Self { bytes, marks: None }
+    }
+
+    pub(super) fn marked() -> Self {
+        Self { bytes: Vec::new(), marks: Some(Vec::new()) }
+    }
+
+    pub(super) fn marks(&self) -> &[(usize, Mark)] {
+        self.marks.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn mark_of(&self, item: Item<'_>) -> Option<Mark> {
+        let index = self.marks().binary_search_by_key(&item.at, |(at, _)| *at).ok()?;
+        self.marks().get(index).map(|(_, mark)| *mark)
+    }
+
+    /// The name of the variant or the literal at an offset.
+    pub(super) fn name_at(&self, at: usize) -> Option<&str> {
+        // A variant with data begins with the head of a map, which is one byte.
+        let text = |at| Item::whole(self.bytes.get(at..)?).text();
+        text(at).or_else(|| text(at + 1))
+    }
+
+    pub(in crate::codec) fn has_set(&self) -> bool {
+        self.marks().iter().any(|(_, mark)| mark.is_set())
+    }
+
+    /// The numbers of all variants without data.
+    pub(in crate::codec) fn unit_variants(&self) -> impl Iterator<Item = u32> {
+        self.marks().iter().filter_map(|(at, mark)| match mark.role {
+            Role::Variant { index, .. } => Item::whole(self.bytes.get(*at..)?).text().map(|_| index),
+            _ => None,
+        })
+    }
+}
+
+impl Write for Encoded {
+    type Error = Infallible;
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+impl Output for Encoded {
+    #[inline]
+    fn mark(&mut self, mark: Mark) {
+        if let Some(marks) = &mut self.marks {
+            marks.push((self.bytes.len(), mark));
+        }
+    }
+}
+
+/// Stands for a value, whatever the order of its maps.
+#[derive(Default, PartialEq, Eq)]
+pub(in crate::codec) struct Summary {
+    pub(super) histogram: Histogram,
+    /// The sum of the numbers of its variants.
+    pub(in crate::codec) variants: u32,
+    pub(in crate::codec) has_skipped_field: bool,
+}
+
+impl Write for Summary {
+    type Error = Infallible;
+
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        self.histogram.add(bytes);
+        Ok(())
+    }
+}
+
+impl Output for Summary {
+    #[inline]
+    fn mark(&mut self, mark: Mark) {
+        if let Role::Variant { index, .. } = mark.role {
+            self.variants = self.variants.wrapping_add(index);
+        }
+    }
+
+    fn skip(&mut self) {
+        self.has_skipped_field = true;
+    }
+}

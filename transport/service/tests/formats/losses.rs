@@ -1,0 +1,135 @@
+//! Serde rounds numbers and merges duplicates without an error. A node refuses both.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::num::Saturating;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use synod_service::{Format, from_snapshot};
+
+use super::normalising::Lowercase;
+use super::support::{Data, Keep, Single, assert_says, convert, convert_anywhere, restore};
+
+#[test]
+fn a_number_is_read_exactly_or_not_at_all() {
+    for inexact in [1e300, 0.1, 1e-300, -16_777_217.0] {
+        assert_says(convert_anywhere::<f32>(inexact), "f32");
+    }
+    assert_says(convert_anywhere::<f64>((1u64 << 53) + 1), "9007199254740993");
+    assert_says(convert_anywhere::<f64>(u64::MAX), "f64");
+    assert_says(convert_anywhere::<f64>(i64::MIN + 1), "f64");
+    assert_says(convert_anywhere::<Vec<f32>>(vec![1, (1 << 24) + 1]), "f32");
+    assert_says(convert::<Saturating<u8>>(256), "256");
+    assert_says(convert::<Saturating<u64>>(-1), "-1");
+
+    assert_eq!(
+        convert_anywhere((0.5, f64::INFINITY, 1 << 24, i64::MIN)),
+        Ok((0.5f32, f32::INFINITY, 16_777_216f32, -2f64.powi(63)))
+    );
+    assert_eq!(convert_anywhere(0.1f32), Ok(f64::from(0.1f32)));
+    assert_eq!(convert(255), Ok(Saturating(255u8)));
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ById {
+    id: u8,
+    name: String,
+}
+
+impl PartialEq for ById {
+    fn eq(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+}
+
+impl Eq for ById {}
+
+impl std::hash::Hash for ById {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.id.hash(state);
+    }
+}
+
+#[test]
+fn items_that_a_set_or_a_map_would_merge_are_an_error() {
+    assert_says(convert_anywhere::<BTreeSet<u32>>(vec![5, 5]), "duplicate");
+    assert_says(convert_anywhere::<HashSet<u8>>(vec![5u8, 6, 5]), "duplicate");
+    assert_says(convert_anywhere::<HashSet<u32>>(vec![5u8, 5]), "duplicate");
+    assert_says(
+        convert_anywhere::<HashSet<ById>>(json!([{"id": 1, "name": "a"}, {"id": 1, "name": "b"}])),
+        "duplicate",
+    );
+    assert_says(convert_anywhere::<BTreeMap<Lowercase, u8>>(json!({"A": 1, "a": 2})), "duplicate");
+    assert_says(convert_anywhere::<BTreeMap<Lowercase, u8>>(json!({"Ab": 1, "aB": 2})), "duplicate");
+    assert_eq!(convert_anywhere(Vec::from_iter(0..50)), Ok(HashSet::<u32>::from_iter(0..50)));
+    assert_eq!(convert_anywhere(vec![7u8, 5]), Ok(BTreeSet::from([5u8, 7])));
+
+    let postcard = Single::new(Format::Postcard, Keep::<_>(vec![vec![5u32, 5]])).snapshot().unwrap();
+    assert_says(restore::<BTreeSet<u32>, 0>(&postcard), "duplicate");
+}
+
+#[test]
+fn keys_that_change_do_not_confuse_their_values() {
+    let sets = || (0..40u32).map(|key| (format!("Key {key}"), BTreeSet::from_iter(0..key)));
+    let expected: HashMap<_, _> = sets().map(|(key, set)| (Lowercase::from(key), set)).collect();
+    assert_eq!(convert_anywhere(BTreeMap::from_iter(sets())), Ok(expected));
+}
+
+#[test]
+fn a_value_that_only_a_fallback_accepts_is_an_error() {
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Lenient {
+        Known { id: u8 },
+        Other(#[serde(deserialize_with = "ignore")] ()),
+    }
+    fn ignore<'de, D: serde::Deserializer<'de>>(from: D) -> Result<(), D::Error> {
+        serde::de::IgnoredAny::deserialize(from).map(drop)
+    }
+    assert_says(convert::<Lenient>(json!({"key": 1})), "ignores the stored");
+    assert_eq!(convert(json!([{"id": 1}, null])), Ok(vec![Lenient::Known { id: 1 }, Lenient::Other(())]));
+}
+
+#[test]
+fn postcard_takes_no_variant_for_another() {
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    enum Status {
+        Done,
+        #[serde(other)]
+        Unknown,
+    }
+    let snapshot = Single::new(Format::Postcard, Keep::<_>(vec![0u32, 7])).snapshot().unwrap();
+    assert_says(restore::<Status, 0>(&snapshot), "another value");
+}
+
+#[test]
+fn an_upgrade_loses_neither() {
+    fn upgrade<T: Data>(state: impl Data) -> Option<Vec<T>> {
+        let snapshot = Single::new(Format::Cbor, Keep::<_>(vec![state])).snapshot().unwrap();
+        from_snapshot(&snapshot[8 + usize::from(snapshot[0])..])
+    }
+    assert_eq!((upgrade::<f32>(1e300), upgrade(0.5)), (None, Some(vec![0.5f32])));
+    assert_eq!(upgrade::<BTreeSet<u32>>(vec![5, 5]), None);
+    assert_eq!(upgrade::<BTreeSet<u8>>(vec![5u8, 5]), None);
+    assert_eq!(upgrade(vec![6, 5]), Some(vec![BTreeSet::from([5, 6])]));
+}
+
+#[test]
+fn a_unit_variant_can_get_optional_fields_but_a_unit_struct_or_a_newtype_cannot() {
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    enum Command {
+        Clear { reason: Option<String> },
+        Add { amount: u8 },
+    }
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    struct Ping {
+        from: Option<u8>,
+    }
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    struct Id(u64, #[serde(default)] Option<u8>);
+
+    assert_eq!(convert(json!("Clear")), Ok(Command::Clear { reason: None }));
+    assert_says(convert::<Command>(json!("Add")), "amount");
+    assert_says(convert_anywhere::<Ping>(()), "expected struct Ping");
+    assert_says(convert_anywhere::<Id>(7), "expected tuple struct Id");
+}
