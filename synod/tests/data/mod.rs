@@ -125,11 +125,19 @@ async fn start_fails_if_the_snapshot_cannot_be_restored_and_nothing_is_lost() {
     assert_eq!(state(&rolled_back).await.0, HashMap::from([(0, Job { id: 11, tries: 1 })]));
 }
 
-/// Can be written, but never read.
+/// Can be written in both formats, but read only from postcard.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct OneWay {
-    #[serde(rename(serialize = "written"))]
+    #[serde(deserialize_with = "only_compact")]
     sum: u64,
+}
+
+fn only_compact<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    if from.is_human_readable() {
+        Err(serde::de::Error::missing_field("sum"))
+    } else {
+        u64::deserialize(from)
+    }
 }
 
 impl App for OneWay {

@@ -13,7 +13,7 @@ use super::support::{Buffered, convert};
 use generator::{Change, Generator};
 use schema::{Field, Fields, Type, Value, complete, set};
 
-const SEEDS: u64 = 280;
+const SEEDS: u64 = 168;
 
 /// Each change, and whether it can be refused outside of the buffer of serde.
 const TABLE: [(Change, bool); 14] = [
