@@ -219,3 +219,16 @@ tests:
           - exp_labels: { severity: warning, node: "1" }
             exp_annotations:
               summary: Groups lack replicas. synodctl status names them. Don't stop another node without synodctl can-stop.
+  - interval: 1m
+    input_series:
+      - series: synod_snapshots_failing{node="1"}
+        values: 1x40
+      - series: synod_snapshots_failing{node="2"}
+        values: 1 1 0x38
+    alert_rule_test:
+      - alertname: SynodSnapshotsFail
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: Snapshots fail, so logs grow until the disk is full. synodctl status names the cause.

@@ -74,6 +74,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A replica can't apply its next command. The node's /readyz names the cause.
+      - alert: SynodSnapshotsFail
+        expr: synod_snapshots_failing > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Snapshots fail, so logs grow until the disk is full. synodctl status names the cause.
       - alert: SynodDamagedFiles
         expr: synod_quarantined_incidents > 0
         labels: { severity: warning }

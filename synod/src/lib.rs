@@ -72,6 +72,7 @@ pub use {
     api::{backup, groups},
     base::error::{OperationError, StartError},
     base::limits::Limits,
+    base::message::program::{MemberVersion, NodeDetails},
     base::message::{MemberStatus, NodeStatus, Overview},
     base::options::{DiskOptions, NodeOptions},
     base::protocol::{Protocol, UnknownProtocol},

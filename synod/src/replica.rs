@@ -19,3 +19,4 @@ pub(crate) mod requests;
 pub(crate) mod space;
 mod trace_file;
 pub(crate) mod upkeep;
+pub(crate) mod versions;

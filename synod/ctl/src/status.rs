@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use futures_util::future::join_all;
 use serde::Serialize;
-use synod::{MemberStatus, NodeStatus, Overview};
+use synod::{AdminError, MemberStatus, MemberVersion, NodeDetails, NodeStatus, Overview};
 
 use crate::connect::{Cluster, Options};
 use crate::groups::Summary;
@@ -21,6 +21,8 @@ struct Status {
     members: Vec<Member>,
     /// The answers of all members. Without a leader, those of the seeds.
     nodes: Vec<Node>,
+    /// What the members run. For one that doesn't answer, that is what it has last told the others.
+    versions: Vec<MemberVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
     groups: Option<Summary>,
     error: Option<String>,
@@ -41,6 +43,8 @@ pub(crate) struct Member {
 struct Node {
     node: String,
     status: Option<NodeStatus>,
+    /// Missing for a node of release d5204a4 or earlier.
+    details: Option<NodeDetails>,
     error: Option<String>,
 }
 
@@ -90,6 +94,7 @@ pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
             Status {
                 leader: Some(overview.leader),
                 committed: Some(overview.committed),
+                versions: members.iter().filter_map(|it| version(it.id, &nodes)).collect(),
                 members,
                 nodes,
                 groups,
@@ -107,12 +112,44 @@ pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
         Ok(overview) => print_members(overview, &status)?,
         Err(_) => print_seeds(&status.nodes)?,
     }
+    if !format.json {
+        status.nodes.iter().filter_map(|it| it.details.as_ref()).try_for_each(print_snapshot_failure)?;
+    }
     overview.map(drop).context("cannot get the members from a leader")
 }
 
 async fn ask(cluster: &Cluster, node: &String, timeout: Duration) -> Node {
-    let answer = cluster.connect_to(std::slice::from_ref(node)).admin().with_timeout(timeout).status().await;
-    Node { node: node.clone(), error: answer.as_ref().err().map(ToString::to_string), status: answer.ok() }
+    let admin = cluster.connect_to(std::slice::from_ref(node)).admin().with_timeout(timeout);
+    let (status, details) = tokio::join!(admin.status(), admin.details());
+    // An earlier release refuses to give details.
+    let failure = details.as_ref().err().filter(|it| !matches!(it, AdminError::Refused(_)));
+    let error = status.as_ref().err().or(failure).map(ToString::to_string);
+    Node { node: node.clone(), error, status: status.ok(), details: details.ok() }
+}
+
+/// Prefers what the member says about itself.
+fn version(id: u64, nodes: &[Node]) -> Option<MemberVersion> {
+    let details = || nodes.iter().filter_map(|it| it.details.as_ref());
+    let mut told = details().filter(|it| it.id == id).chain(details()).flat_map(|it| &it.versions);
+    told.find(|it| it.id == id).cloned()
+}
+
+fn describe_version(version: &MemberVersion) -> String {
+    let Some((synod, format)) = version.synod.as_ref().zip(version.log_format) else {
+        return "d5204a4 or earlier".to_owned();
+    };
+    let app = version.app.map(|app| format!(", app {app}"));
+    let kinds = version.kinds.iter().map(|(kind, version)| format!(", {kind:?} {version}"));
+    format!("{synod}, log format {format}{}", String::from_iter(app.into_iter().chain(kinds)))
+}
+
+fn print_snapshot_failure(node: &NodeDetails) -> Result<()> {
+    let Some(why) = &node.snapshot_failure else { return Ok(()) };
+    let more = match node.failing_snapshots.saturating_sub(1) {
+        0 => String::new(),
+        more => format!(" (and of {more} more)"),
+    };
+    output::line(&format!("node {} fails to take snapshots of {why}{more}", node.id))
 }
 
 /// A host name may be known only inside the cluster's network.
@@ -139,17 +176,21 @@ fn print_members(overview: &Overview, status: &Status) -> Result<()> {
             Some(_) => "up".to_owned(),
             None => "unreachable".to_owned(),
         };
-        (member.row(), state)
+        let version = status.versions.iter().find(|it| it.id == member.id);
+        (member.row(), [state, version.map_or_else(|| "unknown".to_owned(), describe_version)])
     });
-    let rows = [(Member::HEADER.map(String::from), "STATE".to_owned())].into_iter().chain(rows);
-    output::table(rows.map(|([id, node, role, leader, lag], state)| [id, node, role, leader, lag, state]))?;
+    let rows =
+        [(Member::HEADER.map(String::from), ["STATE", "VERSION"].map(String::from))].into_iter().chain(rows);
+    output::table(rows.map(|([id, node, role, leader, lag], [state, version])| {
+        [id, node, role, leader, lag, state, version]
+    }))?;
     status.groups.iter().try_for_each(Summary::print)
 }
 
 fn print_seeds(nodes: &[Node]) -> Result<()> {
     let header =
         ["NODE", "ID", "CLUSTER", "TERM", "LEADER", "COMMITTED", "APPLIED", "STATE"].map(String::from);
-    let row = |Node { node, status, error }: &Node| {
+    let row = |Node { node, status, error, .. }: &Node| {
         let field = |read: fn(&NodeStatus) -> String| status.as_ref().map_or_else(|| "-".to_owned(), read);
         [
             node.clone(),

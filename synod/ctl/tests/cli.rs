@@ -131,6 +131,20 @@ fn cells(table: &str, row: usize) -> Vec<&str> {
 }
 
 #[tokio::test]
+async fn status_names_a_node_whose_snapshots_fail() {
+    let mut shell = Shell::new();
+    let builder = shell.node("1").options(|it| it.max_snapshot_bytes = 256);
+    let nodes = [builder.start(Start::Found).await.unwrap()];
+    shell.point_at(&nodes);
+    assert!(!shell.ok("status").await.contains("snapshots"));
+    nodes[0].registers().set("key", vec![0; 1024]).await.unwrap();
+    nodes[0].handle().snapshot().await.unwrap_err();
+    nodes[0].handle().watch().wait_for(|it| it.snapshot_failure.is_some()).await.unwrap();
+    let table = shell.ok("status").await;
+    assert!(table.contains("\nnode 1 fails to take snapshots of the default group: "), "{table}");
+}
+
+#[tokio::test]
 async fn status_shows_the_members_and_without_a_leader_each_seed() {
     let mut shell = Shell::new();
     let nodes = shell.cluster(3).await;
@@ -138,6 +152,7 @@ async fn status_shows_the_members_and_without_a_leader_each_seed() {
     let status = shell.json("status").await;
     assert_eq!((&status["leader"], &status["members"][1]["leader"]), (&json!(2), &json!(true)));
     assert_eq!(status["nodes"][2]["status"]["id"], 3);
+    assert_eq!((&status["versions"][2]["id"], &status["versions"][2]["app"]), (&json!(3), &json!(0)));
 
     nodes[2].stop().await;
     nodes[1].call(&1).await.unwrap();
@@ -146,8 +161,10 @@ async fn status_shows_the_members_and_without_a_leader_each_seed() {
         tokio::task::yield_now().await;
     }
     let table = shell.ok("status").await;
-    assert_eq!(cells(&table, 3), ["2", &nodes[1].address().to_string(), "voter", "yes", "0", "up"]);
-    assert!(matches!(cells(&table, 4)[..], ["3", _, "voter", "no", lag, "unreachable"] if lag != "0"));
+    assert_eq!(cells(&table, 3)[..6], ["2", &nodes[1].address().to_string(), "voter", "yes", "0", "up"]);
+    assert!(matches!(cells(&table, 4)[..6], ["3", _, "voter", "no", lag, "unreachable"] if lag != "0"));
+    let version = concat!(env!("CARGO_PKG_VERSION"), ", log format 4, app 0");
+    assert_eq!([3, 4].map(|row| cells(&table, row)[6..].join(" ")), [version; 2]);
 
     nodes[1].stop().await;
     nodes[0].handle().watch().wait_for(|status| status.leader.is_none()).await.unwrap();

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::base::message::backup::BackupRequest;
 use crate::base::message::catalog::{CatalogRequest, RestoreRequest};
+use crate::base::message::program::Program;
 use crate::base::message::{
     Charter, Description, Greeting, MemberStatus, Overview, Refusal, Request, Response, Stage,
 };
@@ -82,6 +83,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
             is_full: true,
             is_stalled: true,
             contender: None,
+            program: Some(Program::new(None, [].into_iter())),
             id: Some(1),
             connected: vec![2],
             store: 2,

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod catalog;
 pub(crate) mod catalog_change;
+pub(crate) mod program;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::message::backup::BackupRequest;
 use super::message::catalog::CatalogRequest;
 use super::message::catalog_change::Key;
+use super::message::program::Program;
 
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -99,6 +101,8 @@ pub(crate) enum Request {
     Examine { key: Key, recover_at: Option<(u64, u64)> },
     /// The caller's cluster can't reach a member at the receiver's address.
     Beacon(Box<Beacon>),
+    /// Say what the members run, as far as this node knows, and whether its snapshots fail.
+    Details,
     /// For another group than the default one. The id travels in the frame, so this stays the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -110,7 +114,10 @@ impl Request {
 
     /// Whether it concerns the node that receives it, so that it isn't routed to the leader.
     pub(crate) fn is_for_one_node(&self) -> bool {
-        matches!(self, Self::Stale(_) | Self::Status | Self::CanMigrate | Self::Describe { .. })
+        matches!(
+            self,
+            Self::Stale(_) | Self::Status | Self::Details | Self::CanMigrate | Self::Describe { .. }
+        )
     }
 }
 
@@ -173,6 +180,9 @@ pub(crate) struct Description {
     /// Set while it is about to start as the only member of its cluster.
     #[serde(default)]
     pub(crate) contender: Option<Contender>,
+    /// What it runs, once it is a member. Earlier releases don't say.
+    #[serde(default)]
+    pub(crate) program: Option<Program>,
 }
 
 /// A node that is about to start as the only member of its cluster. If several meet, the least one goes on.

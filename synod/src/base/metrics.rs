@@ -15,6 +15,7 @@ pub(crate) const FSYNC_DURATION: &str = "synod_fsync_duration_seconds";
 pub(crate) const SNAPSHOTS: &str = "synod_snapshots_total";
 pub(crate) const SNAPSHOT_BYTES: &str = "synod_snapshot_bytes_total";
 pub(crate) const SNAPSHOT_DURATION: &str = "synod_snapshot_duration_seconds";
+pub(crate) const SNAPSHOTS_FAILING: &str = "synod_snapshots_failing";
 pub(crate) const DISK_AVAILABLE: &str = "synod_disk_available_bytes";
 pub(crate) const DISK_SIZE: &str = "synod_disk_size_bytes";
 pub(crate) const DISK_FULL: &str = "synod_disk_full";
@@ -44,6 +45,7 @@ const GAUGES: &[(&str, &str)] = &[
     (APPLIED_INDEX, "The last log index that this node has applied."),
     (STALLED, "1 if a replica on this node can't apply its next command."),
     (FOLLOWER_LAG, "On the leader: log entries that a peer lacks."),
+    (SNAPSHOTS_FAILING, "Replicas on this node whose latest attempt to take a snapshot has failed."),
     (DISK_AVAILABLE, "Available space in the file system of the data directory."),
     (DISK_SIZE, "Size of the file system of the data directory."),
     (DISK_FULL, "1 if less than the reserve is available on this node's disk."),

@@ -17,6 +17,7 @@ use super::{serve, without_kinds};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::message::catalog::check_name;
+use crate::base::message::program::Program;
 use crate::base::options::NodeOptions;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Rpc, until_final};
@@ -28,7 +29,9 @@ use crate::replica::requests::Serve as _;
 use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;
-use crate::services::dispatch::{Services, compare_states, count_sessions, guard_watches};
+use crate::services::dispatch::{
+    Services, compare_states, count_failing_snapshots, count_sessions, guard_watches,
+};
 use crate::services::groups::hosting::kind::Kinds;
 use crate::services::groups::hosting::{GroupServer, Hosting};
 use crate::services::groups::mirror::Mirror;
@@ -154,7 +157,7 @@ pub(crate) fn bare(
         let node = launch.run(directory, service).await?;
         let started = async {
             restored(&node).await?;
-            Ok(expose(&node, node.group.clone(), Vec::new()))
+            Ok(expose(&node, node.group.clone(), Vec::new(), Program::new(None, [].into_iter())).await)
         };
         or_stop(&node, started).await
     })
@@ -169,15 +172,15 @@ async fn complete(
 ) -> Result<RunningNode, StartError> {
     let Launched { group, lifecycle, options, environment, .. } = node;
     restored(node).await?;
-    let members = group.members();
     // The first snapshot can list several members, and only one of them will lead.
-    if node.is_unused && options.format == Format::Cbor && members.iter().count() == 1 {
+    if node.is_unused && options.format == Format::Cbor && group.members().iter().count() == 1 {
         let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
         until(node, migrate).await.map_err(StartError::Failed)?;
     }
     let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
     group.is_joined.send_replace(plan.joining.is_none());
     let (kinds, catalog) = (extras.kinds, extras.catalog);
+    let program = program(app_type, &kinds);
     let surveyor = Surveyor::install(node, Arc::clone(&catalog), &plan.former);
     let groups = match kinds.is_empty() {
         true => without_kinds::check_recovered(node, &catalog).map(|()| None)?,
@@ -196,7 +199,7 @@ async fn complete(
     let (backups, released) =
         BackupServer::new(group.place.cluster, environment.clone(), lifecycle.shutdown.clone());
     lifecycle.spawn_graceful(released);
-    let services = Services {
+    let services = Arc::new(Services {
         group: Arc::clone(group),
         log: Arc::clone(&log),
         locks,
@@ -205,11 +208,12 @@ async fn complete(
         surveyor,
         feed: feed.clone(),
         environment: environment.clone(),
-    };
+    });
+    lifecycle.spawn(count_failing_snapshots(Arc::clone(&services)));
     let started = RunningNode {
         #[cfg(feature = "http")]
         hosts_groups,
-        ..expose(node, Arc::new(services), plan.seeds.clone())
+        ..expose(node, services, plan.seeds.clone(), program).await
     };
     lifecycle.spawn(grantor);
     lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
@@ -228,6 +232,10 @@ async fn complete(
         });
     }
     Ok(started)
+}
+
+fn program(app: AppType, kinds: &Kinds) -> Program {
+    Program::new(Some((app.version)()), kinds.iter().map(|(name, kind)| (name.clone(), (kind.app.version)())))
 }
 
 async fn host_groups(
@@ -309,12 +317,15 @@ async fn settle(
 }
 
 /// Begins to answer requests.
-fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>) -> RunningNode {
+async fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>, program: Program) -> RunningNode {
     let Launched { group, lifecycle, ports, .. } = node;
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));
     }
-    lifecycle.spawn(probe::keep(Arc::clone(group), node.router(seeds)));
+    let (router, kept, record) = (Arc::new(node.router(seeds)), Arc::clone(group), node.record.clone());
+    group.versions.start(program, (Arc::clone(&router), group.election_timeout / 2), &record).await;
+    lifecycle.spawn(async move { kept.versions.keep(&kept.changes, record).await });
+    lifecycle.spawn(probe::keep(Arc::clone(group), router));
     RunningNode {
         link: serve::open(node, handler),
         group: Arc::clone(group),

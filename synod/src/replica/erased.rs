@@ -7,11 +7,13 @@ use std::any::{Any, TypeId};
 use std::io::Read;
 
 use bytes::Bytes;
+use synod_service::internal::Variants;
 use synod_service::{App, Diverged, Format, Frozen, Replica, StoreError};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
 use synod_transport::service::{Service, Timing};
 
+use crate::base::message::program::AppVersion;
 use crate::storage::databases::Slot;
 
 /// A [`Service`] of any type.
@@ -158,6 +160,9 @@ pub(crate) struct AppType {
     pub(crate) validate: fn(&Bytes) -> Result<(), String>,
     /// Whether a request may use the reserve of a full disk.
     pub(crate) frees_space: fn(&Bytes) -> bool,
+    /// What the node announces about it.
+    pub(crate) version: fn() -> AppVersion,
+    pub(crate) uses_time: bool,
 }
 
 impl AppType {
@@ -173,6 +178,8 @@ impl AppType {
             },
             validate: Replica::<A>::validate,
             frees_space: Replica::<A>::frees_space,
+            version: || AppVersion { version: A::VERSION, variants: Variants::of::<A::Command>() },
+            uses_time: A::USES_TIME,
         }
     }
 

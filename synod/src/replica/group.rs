@@ -16,8 +16,10 @@ use super::changes::{Changes, Removal};
 use super::erased::AnyService;
 use super::requests::Serve;
 use super::space::Space;
+use super::versions::Versions;
 use crate::base::environment::wall_time;
 use crate::base::error::OperationError;
+use crate::base::message::program::NodeDetails;
 use crate::net::rpc::{
     Beacon, Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
 };
@@ -45,6 +47,7 @@ pub(crate) struct Group {
     /// If the cluster was created from a list of peers.
     pub(crate) charter: Option<Charter>,
     pub(crate) space: Space,
+    pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk, so that an image from before is known to be old.
     pub(crate) other_writes: Arc<AtomicBool>,
     /// The latest one that has arrived.
@@ -137,6 +140,17 @@ impl Group {
         }
     }
 
+    /// Leaves out the snapshots of other groups.
+    pub(crate) fn details(&self) -> NodeDetails {
+        let failure = self.status.borrow().snapshot_failure.clone();
+        NodeDetails {
+            id: self.place.id.get(),
+            versions: self.versions.list(&self.changes),
+            failing_snapshots: failure.iter().count(),
+            snapshot_failure: failure.map(|why| format!("the default group: {why}")),
+        }
+    }
+
     fn overview(&self) -> Response {
         let (members, progress) = (self.members(), self.changes.progress());
         let member = |(id, member): (NodeId, &Member)| {
@@ -151,6 +165,7 @@ impl Group {
     fn describe(&self, caller: u64, name: Option<String>) -> Response {
         let names = &self.changes.names;
         names.learn(caller, [(caller, name)].into(), &self.members());
+        self.versions.met(&self.members(), caller);
         let has_led = self.status.borrow().commit_index.get() > 0;
         let (names, stage) =
             (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
@@ -167,6 +182,7 @@ impl Group {
             is_full: self.space.is_full(self.store.0),
             is_stalled: self.stall().is_some(),
             contender: None,
+            program: self.versions.own(),
         }))
     }
 
@@ -234,6 +250,7 @@ impl Rpc for Group {
             Request::Query(query) => self.query(Consistency::Linearizable, query).await,
             Request::Stale(query) => self.query(Consistency::Stale, query).await,
             Request::Status => Response::Status(self.node_status()),
+            Request::Details => Response::cbor(self.details()),
             Request::Describe { store, name, .. } => self.describe(store, name),
             Request::Beacon(beacon) => {
                 self.beacon.send_replace(Some(beacon));

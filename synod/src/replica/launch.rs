@@ -29,6 +29,7 @@ use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
 use super::upkeep::compaction::Stored;
+use super::versions::Versions;
 use super::{beacon, introduction, notes, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::base::environment::Environment;
@@ -245,6 +246,7 @@ impl Launch {
             other_stall: watch::Sender::new(None),
             charter,
             space: Space::default(),
+            versions: Versions::default(),
             other_writes: Arc::default(),
             reason: Arc::clone(&stored.reason),
             beacon: watch::Sender::new(None),

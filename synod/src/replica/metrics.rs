@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::group::Group;
 use crate::base::metrics::{
     APPLIED_INDEX, COMMIT_INDEX, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, SNAPSHOT_BYTES,
-    SNAPSHOTS, STALLED, TERM, describe,
+    SNAPSHOTS, SNAPSHOTS_FAILING, STALLED, TERM, describe,
 };
 use crate::storage::record::Place;
 
@@ -25,7 +25,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The labels of one node.
-pub(super) fn labels(place: Place) -> Vec<Label> {
+pub(crate) fn labels(place: Place) -> Vec<Label> {
     let label = |key, value: String| Label::new(key, Arc::<str>::from(value));
     vec![label("cluster_id", format!("{:x}", place.cluster.0)), label("node", place.id.get().to_string())]
 }
@@ -103,7 +103,7 @@ impl Drop for Gauges {
         for name in [HAS_LEADER, IS_LEADER] {
             gauge!(name, self.labels.clone()).set(0);
         }
-        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX, STALLED] {
+        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX, STALLED, SNAPSHOTS_FAILING] {
             gauge!(name, self.labels.clone()).set(f64::NAN);
         }
     }

@@ -1,4 +1,4 @@
-//! What a running node finds out about its peers outside the log: their names, their clocks, and whether it can reach them.
+//! What a running node finds out about its peers outside the log: their names, their versions, their clocks, and whether it can reach them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +39,9 @@ pub(crate) async fn round(group: &Group, router: &Router) {
     };
     join_all(targets.iter().map(async |target| {
         let sent = Instant::now();
-        let Response::Description(peer) = router.request_to(target, request.clone()).await else { return };
+        let response = router.request_to(target, request.clone()).await;
+        group.versions.learn(&group.changes, target, &response);
+        let Response::Description(peer) = response else { return };
         let members = group.members();
         if let Some((id, _)) =
             members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)
@@ -62,7 +64,7 @@ pub(crate) async fn round(group: &Group, router: &Router) {
 }
 
 /// Repeats that from time to time, and whenever the members change.
-pub(crate) async fn keep(group: Arc<Group>, router: Router) {
+pub(crate) async fn keep(group: Arc<Group>, router: Arc<Router>) {
     loop {
         let version = group.changes.version();
         round(&group, &router).await;

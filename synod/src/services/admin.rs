@@ -4,10 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use synod_tcp::Network;
 use tokio::time::timeout;
 
 use super::redundancy::survey::Redundancy;
+use crate::base::message::program::NodeDetails;
 use crate::net::rpc::{
     MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, Target, until_final,
 };
@@ -74,11 +76,7 @@ impl Admin {
     /// # Errors
     /// [`AdminError`].
     pub async fn redundancy(&self) -> Result<Redundancy, AdminError> {
-        match self.until_done(&Request::Redundancy).await? {
-            Response::Done(reply) => minicbor_serde::from_slice(&reply)
-                .map_err(|error| AdminError::Refused(format!("the node's reply can't be read: {error}"))),
-            response => Err(AdminError::Unavailable(format!("unexpected response: {response}"))),
-        }
+        read_cbor(self.until_done(&Request::Redundancy).await?)
     }
 
     /// The members, and how much of the log each of them has.
@@ -101,6 +99,14 @@ impl Admin {
             Response::Status(status) => Ok(status),
             response => Err(AdminError::Unavailable(format!("unexpected response: {response}"))),
         }
+    }
+
+    /// What the members run, as far as one node knows, and whether the snapshots of that node fail. Like [`status`](Self::status), it needs no leader.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] if the node runs release d5204a4 or an earlier one, and others.
+    pub async fn details(&self) -> Result<NodeDetails, AdminError> {
+        read_cbor(self.until_done(&Request::Details).await?)
     }
 
     /// Promotes a learner.
@@ -182,6 +188,14 @@ impl Admin {
 impl fmt::Debug for Admin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Admin").field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+fn read_cbor<T: DeserializeOwned>(response: Response) -> Result<T, AdminError> {
+    match response {
+        Response::Done(reply) => minicbor_serde::from_slice(&reply)
+            .map_err(|error| AdminError::Refused(format!("the node's reply can't be read: {error}"))),
+        response => Err(AdminError::Unavailable(format!("unexpected response: {response}"))),
     }
 }
 

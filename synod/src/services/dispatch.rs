@@ -17,13 +17,17 @@ use super::locks::server::LockServer;
 use super::redundancy::Surveyor;
 use super::shared_log::SharedLog;
 use crate::base::environment::Environment;
+use crate::base::message::program::NodeDetails;
+use crate::base::metrics::SNAPSHOTS_FAILING;
 use crate::net::rpc::{Request, Response, Rpc};
 use crate::replica::erased::migration;
 use crate::replica::group::Group;
+use crate::replica::metrics::labels;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve as _};
+use crate::replica::versions::Needs;
 
-/// How often the sessions are counted.
-const SESSIONS_INTERVAL: Duration = Duration::from_secs(5);
+/// How often sessions and failing snapshots are counted.
+const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
 
@@ -71,6 +75,7 @@ impl Rpc for Services {
             Request::Remove { id } | Request::Replace { old: id, .. } => {
                 Box::pin(self.remove(id, request)).await
             }
+            Request::Details => Ok(Response::cbor(self.details())),
             Request::Inventory { node, known } => Ok(self.surveyor.inventory(node, known)),
             Request::Redundancy => {
                 Box::pin(self.surveyor.survey()).await.map(|it| Response::cbor(it.report()))
@@ -97,10 +102,27 @@ impl Services {
         self.group.require_leader()?;
         // A replica that can't read an entry stops.
         (self.log.app.validate)(&request).map_err(Response::Refused)?;
+        if self.group.versions.differ() {
+            let needs = Needs {
+                request: &request,
+                group: None,
+                format_4: self.log.app.uses_time.then_some(Needs::TIME),
+            };
+            self.group.versions.admit(&self.group.changes, needs).await?;
+        }
         self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
+    }
+
+    fn details(&self) -> NodeDetails {
+        let mut details = self.group.details();
+        for failure in self.groups.iter().flat_map(GroupServer::snapshot_failures) {
+            details.failing_snapshots += 1;
+            details.snapshot_failure.get_or_insert(failure);
+        }
+        details
     }
 
     async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
@@ -138,7 +160,16 @@ pub(crate) async fn count_sessions(log: Arc<SharedLog>) {
             metrics::gauge!("synod_sessions", "node" => log.group.place.id.get().to_string())
                 .set(count as f64);
         }
-        sleep(SESSIONS_INTERVAL).await;
+        sleep(COUNT_INTERVAL).await;
+    }
+}
+
+/// Reports how many replicas fail to take snapshots.
+pub(crate) async fn count_failing_snapshots(services: Arc<Services>) {
+    loop {
+        metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.place))
+            .set(services.details().failing_snapshots as f64);
+        sleep(COUNT_INTERVAL).await;
     }
 }
 

@@ -33,6 +33,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Stale(_)
         | Request::Watch { .. }
         | Request::Status
+        | Request::Details
         | Request::Overview
         | Request::Redundancy
         | Request::CanStop { .. } => Role::ReadOnly,

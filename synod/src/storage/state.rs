@@ -13,7 +13,7 @@ use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
 
 /// Records that a node learns again from its peers. If one is damaged, it counts as missing.
-const HINTS: [&str; 4] = ["address", "names", "peers", "rivals"];
+const HINTS: [&str; 5] = ["address", "names", "peers", "rivals", "versions"];
 
 /// Holds the lock of the data directory.
 pub(super) struct StateFiles(Arc<Mutex<Files>>);

@@ -10,6 +10,7 @@ mod slow_disks;
 mod slow_links;
 mod stalls;
 mod timers;
+mod versions;
 
 use std::time::Duration;
 

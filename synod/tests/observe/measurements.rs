@@ -5,8 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use metrics::set_default_local_recorder;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
+use serde::{Deserialize, Serialize, Serializer};
 use synod::testing::Cluster;
-use synod::{Node, Protocol};
+use synod::{App, Node, Protocol};
 
 use super::{Sum, pass, value};
 
@@ -121,5 +122,51 @@ async fn snapshots_are_counted_and_all_metrics_are_described() {
     let text = scraper.0.handle().render();
     for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
         assert!(text.contains(&format!("# HELP {name} ")), "{name} has no description");
+    }
+}
+
+/// A state that can't be written while it is true.
+#[derive(Clone, Default, Deserialize)]
+struct Brittle(bool);
+
+impl Serialize for Brittle {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        if self.0 { Err(serde::ser::Error::custom("it is broken")) } else { out.serialize_bool(false) }
+    }
+}
+
+impl App for Brittle {
+    type Command = bool;
+    type Reply = ();
+
+    fn apply(&mut self, is_broken: bool, _index: u64) {
+        self.0 = is_broken;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_snapshots_of_any_group_are_reported_until_one_succeeds() {
+    let build = |storage| {
+        let builder = Node::builder(storage, Brittle(false)).group_kind("brittle", Brittle::default);
+        builder.options(|it| it.driver.snapshot_after_commands = 1)
+    };
+    let (cluster, scraper) = (Cluster::start_with(1, build).await.unwrap(), Scraper::new());
+    let (node, _recorder) = (cluster.node(0), set_default_local_recorder(&scraper.0));
+    node.groups().create("a", "brittle").await.unwrap();
+    let (default, group) = (node.client(), node.groups().open::<Brittle>("a").await.unwrap());
+    for (client, is_broken, count, blamed) in [
+        (&group, false, 0, None),
+        (&group, true, 1, Some("the group \"a\"")),
+        (&default, true, 2, Some("the default group")),
+        (&group, false, 1, Some("the default group")),
+        (&default, false, 0, None),
+    ] {
+        pass(SETTLE).await;
+        client.call(&is_broken).await.unwrap();
+        pass(SETTLE).await;
+        assert_eq!(scraper.of(0, "synod_snapshots_failing"), f64::from(count));
+        let failure = node.admin().details().await.unwrap().snapshot_failure;
+        assert_eq!(failure.as_ref().and_then(|it| it.split(':').next()), blamed);
+        assert!(failure.as_ref().is_none_or(|it| it.contains("it is broken")), "{failure:?}");
     }
 }

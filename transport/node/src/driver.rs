@@ -546,6 +546,7 @@ where
             status.reads_in_flight = self.reads.in_flight();
             status.counters = self.counters;
             status.stalled = self.stall.as_ref().map(|stall| stall.unapplied.cause.clone());
+            status.snapshot_failure.clone_from(&self.snapshots.failure);
             if let Some(error) = failed {
                 status.failed = Some(error.to_string());
             }

@@ -29,6 +29,8 @@ pub struct Status {
     pub failed: Option<String>,
     /// Why the service can't apply the next command. The node keeps storing its log and voting meanwhile, and retries.
     pub stalled: Option<String>,
+    /// Why the latest attempt to take a snapshot has failed, if it has. The log grows until one succeeds.
+    pub snapshot_failure: Option<String>,
     /// Counters since the start.
     pub counters: Counters,
 }
@@ -48,6 +50,7 @@ impl Status {
             stopped: false,
             failed: None,
             stalled: None,
+            snapshot_failure: None,
             counters: Counters::default(),
         }
     }

@@ -52,6 +52,8 @@ pub(crate) struct Transfers<T> {
     /// Whether a snapshot is being taken, and who has asked for it.
     saving: bool,
     caller: Option<SnapshotReply>,
+    /// Why the latest snapshot wasn't taken.
+    pub(crate) failure: Option<String>,
     /// How many commands and bytes the service has applied since the last snapshot, and how long that one is.
     grown: (u64, u64),
     newest_len: u64,
@@ -72,6 +74,7 @@ impl<T: Message> Transfers<T> {
             freeze: false,
             saving: false,
             caller: None,
+            failure: None,
             grown: (0, 0),
             newest_len: 0,
             sent_until: Instant::ZERO,
@@ -271,6 +274,7 @@ impl<T: Message> Transfers<T> {
     /// Ends a snapshot, and answers who has asked for it.
     fn answer(&mut self, result: Result<SnapshotMeta, StoreError>) {
         self.saving = false;
+        self.failure = result.as_ref().err().map(ToString::to_string);
         match &result {
             Ok(saved) => self.newest_len = saved.len,
             Err(error) => tracing::warn!(%error, "no snapshot was taken"),

@@ -23,6 +23,7 @@ mod slots;
 mod snapshot_head;
 mod state;
 mod timers;
+mod variants;
 mod watch;
 
 pub use app::App;
@@ -55,4 +56,5 @@ pub mod internal {
     pub use crate::replica::extension_section;
     pub use crate::reply::extension_reply;
     pub use crate::request::{extension_request, owned_request};
+    pub use crate::variants::Variants;
 }

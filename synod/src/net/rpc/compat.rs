@@ -54,6 +54,7 @@ pub(super) async fn exchange(
             | Request::ForceRemove { .. }
             | Request::Examine { .. }
             | Request::Beacon(_)
+            | Request::Details
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));

@@ -32,7 +32,7 @@ pub(crate) struct Kind {
     new: Arc<New>,
     /// The entries whose commands aren't executed: a group's id, and an index.
     pub(crate) skipped: Vec<(u64, u64)>,
-    pub(super) app: AppType,
+    pub(crate) app: AppType,
 }
 
 impl Kind {

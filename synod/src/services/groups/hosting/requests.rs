@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::controller::Creation;
 use super::host::{Host, reply};
 use super::keeper::Examination;
+use super::replica::Replica;
 use super::restoring::Step;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::CatalogRequest;
@@ -32,6 +33,18 @@ pub(crate) struct GroupServer {
 impl GroupServer {
     pub(crate) fn request(&self, group: u64, request: Request) -> BoxFuture<'_, Response> {
         Box::pin(self.host.request(group, request))
+    }
+
+    /// For each replica on this node whose latest snapshot has failed: its group and the cause.
+    pub(crate) fn snapshot_failures(&self) -> Vec<String> {
+        let failure = |it: &Arc<Replica>| Some((it.key.group(), it.handle.status().snapshot_failure?));
+        let failures: Vec<_> = self.host.replicas().values().filter_map(failure).collect();
+        let describe = |(group, why): (u64, String)| {
+            self.host
+                .catalog
+                .read(|it| Some(format!("the group {:?}: {why}", it.groups.get(&group)?.definition.name)))
+        };
+        failures.into_iter().filter_map(describe).collect()
     }
 
     pub(crate) async fn catalog(&self, request: CatalogRequest) -> Result<Response, Response> {

@@ -18,6 +18,7 @@ use crate::base::metrics::GROUPS_DIVERGED;
 use crate::net::rpc::{Request, Response};
 use crate::replica::erased::AnyService;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve};
+use crate::replica::versions::Needs;
 use crate::services::groups::catalog::{Assignment, Key};
 
 /// What a request in progress costs besides its bytes.
@@ -81,7 +82,23 @@ impl Host {
             return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
         }
         let _admitted = self.admit(replica, request.len())?;
+        if self.default.versions.differ() {
+            let format_4 = replica.kind.app.uses_time.then_some(Needs::TIME);
+            let needs =
+                Needs { request: &request, group: Some(self.kind_and_nodes(replica.key.group())), format_4 };
+            self.default.versions.admit(&self.default.changes, needs).await?;
+        }
         Ok(Hosted(self, replica).call(owner, request).await)
+    }
+
+    /// The nodes include those whose replicas join or leave. A deleted group has none.
+    fn kind_and_nodes(&self, group: u64) -> (String, Vec<u64>) {
+        let found = self.catalog.read(|catalog| {
+            let record = catalog.groups.get(&group)?;
+            let nodes = record.replicas.iter().filter_map(|it| catalog.node_of(it));
+            Some((record.definition.kind.clone(), nodes.collect()))
+        });
+        found.unwrap_or_default()
     }
 
     async fn query(

@@ -1,0 +1,110 @@
+//! What a node runs, as it tells its peers and operators. Everything here travels in CBOR, so later versions can add fields.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use synod_service::internal::Variants;
+
+/// The newest log format that this version reads. Release d5204a4 reads up to 3, and announces nothing. Format 4 adds the time, and fences in groups.
+pub(crate) const LOG_FORMAT: u8 = 4;
+
+/// An announcement leaves out further kinds, and the variants that don't fit.
+const MAX_KINDS: usize = 128;
+const MAX_VARIANT_BYTES: usize = 32 << 10;
+
+/// A node's announcement.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Program {
+    pub(crate) synod: String,
+    pub(crate) log_format: u8,
+    /// That of the default group. `None` for a bare service.
+    pub(crate) app: Option<AppVersion>,
+    pub(crate) kinds: BTreeMap<String, AppVersion>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct AppVersion {
+    pub(crate) version: u32,
+    pub(crate) variants: Option<Variants>,
+}
+
+impl Program {
+    /// This version of Synod, with these applications.
+    pub(crate) fn new(
+        mut app: Option<AppVersion>,
+        kinds: impl Iterator<Item = (String, AppVersion)>,
+    ) -> Self {
+        let (mut kinds, mut room): (BTreeMap<_, _>, _) = (kinds.take(MAX_KINDS).collect(), MAX_VARIANT_BYTES);
+        for app in app.iter_mut().chain(kinds.values_mut()) {
+            app.variants.take_if(|it| it.bytes() > room);
+            room -= app.variants.as_ref().map_or(0, Variants::bytes);
+        }
+        Self { synod: env!("CARGO_PKG_VERSION").to_owned(), log_format: LOG_FORMAT, app, kinds }
+    }
+
+    /// Of the commands of a kind of group, or of the default group.
+    pub(crate) fn variants(&self, kind: Option<&str>) -> Option<&Variants> {
+        kind.map_or(self.app.as_ref(), |kind| self.kinds.get(kind))?.variants.as_ref()
+    }
+}
+
+/// What one node knows about the versions of the members, and about its own snapshots.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeDetails {
+    /// The node's id.
+    pub id: u64,
+    /// The last announcement of each member that has made one, by id. It includes this node, and members that are down.
+    pub versions: Vec<MemberVersion>,
+    /// How many replicas on this node have failed at their latest attempt to take a snapshot.
+    pub failing_snapshots: usize,
+    /// The group of one of these replicas, and the cause.
+    pub snapshot_failure: Option<String>,
+}
+
+/// What a member runs. One of release d5204a4 or earlier doesn't say, so it has only its id here.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberVersion {
+    /// The member's id.
+    pub id: u64,
+    /// The version of the crate `synod`.
+    pub synod: Option<String>,
+    /// The newest log format that the member reads.
+    pub log_format: Option<u8>,
+    /// [`App::VERSION`](crate::App::VERSION) of the default group. A bare service has none.
+    pub app: Option<u32>,
+    /// The same for each kind of group.
+    pub kinds: BTreeMap<String, u32>,
+}
+
+impl MemberVersion {
+    pub(crate) fn new(id: u64, program: Option<&Program>) -> Self {
+        let kinds = program.iter().flat_map(|it| &it.kinds).map(|(kind, app)| (kind.clone(), app.version));
+        Self {
+            id,
+            synod: program.map(|it| it.synod.clone()),
+            log_format: program.map(|it| it.log_format),
+            app: program.and_then(|it| Some(it.app.as_ref()?.version)),
+            kinds: kinds.collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announcement_is_bounded() {
+        let variants = serde_json::json!({ "names": vec!["v".repeat(100); 100], "count": 100 });
+        let app = AppVersion { version: 7, variants: serde_json::from_value(variants).unwrap() };
+        let program =
+            Program::new(Some(app.clone()), (0..1000).map(|at| (format!("{at:0255}"), app.clone())));
+        assert!(minicbor_serde::to_vec(&program).unwrap().len() < 70 << 10);
+        assert_eq!(program.app, Some(app));
+        assert_eq!(program.kinds.values().last(), Some(&AppVersion { version: 7, variants: None }));
+    }
+}
