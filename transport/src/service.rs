@@ -66,6 +66,9 @@ pub struct Timing {
     /// Turns a stamp into a command.
     #[doc(hidden)]
     pub encode: fn(Stamp) -> Bytes,
+    /// Whether a command may read the time. Others never cause the first stamp, which an earlier release can't read.
+    #[doc(hidden)]
+    pub reads_time: fn(&[u8]) -> bool,
     /// The entry with the last stamp that was applied.
     #[doc(hidden)]
     pub last: LogIndex,

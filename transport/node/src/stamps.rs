@@ -87,6 +87,10 @@ impl Stamps {
     /// Puts a stamp before the commands of a step. Without commands, each due timer gets one. `now` must be read after the commands were taken.
     pub(crate) fn prepend(&mut self, tag: Tag, now: Instant, payloads: &mut Vec<Bytes>) {
         let Some(state) = &mut self.state else { return };
+        let Timing { last, next, reads_time, .. } = state.timing;
+        if last == LogIndex::ZERO && next.is_none() && !payloads.iter().any(|it| reads_time(it)) {
+            return;
+        }
         let system = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let wall = self.wall_clock.as_ref().map_or_else(system, |read| read());
         let (after, known_at) = state.written.unwrap_or(state.applied);

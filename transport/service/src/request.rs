@@ -79,6 +79,11 @@ impl<'a> Request<'a> {
         Ok((from.bytes((*len).into())?, Self::decode(from.0)?))
     }
 
+    /// Whether an entry has a command of the application.
+    pub(crate) fn is_command(payload: &[u8]) -> bool {
+        matches!(Request::decode_owned(payload), Ok((_, Request::Call(_) | Request::Plain(..))))
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.capacity());
         match self {

@@ -111,6 +111,7 @@ impl Timers {
         let Clock { stamp, elapsed, .. } = self.stored.clock;
         (uses_time || !self.queue.is_empty()).then(|| Timing {
             encode: |stamp| Request::Stamp(stamp).encode(),
+            reads_time: Request::is_command,
             last: LogIndex::new(stamp),
             next: self.queue.first().map(|(due, _)| Duration::from_nanos(due.saturating_sub(elapsed))),
             due: self.due().take(MAX_DUE).count(),

@@ -69,6 +69,9 @@ async fn an_older_synod_holds_up_only_applications_that_use_time() {
         let outcome = client.call(&()).await;
         assert!(blames_the_old_node(&outcome, "uses time"), "{outcome:?}");
     }
+    let before = cluster.node(0).status().committed;
+    cluster.node(0).registers().set("key", "value").await.unwrap();
+    assert_eq!(cluster.node(0).status().committed, before + 1, "there is no stamp before other entries");
     cluster.restart(2).await.unwrap();
     for client in &clients {
         assert_eq!(client.call(&()).await, Ok(1));
