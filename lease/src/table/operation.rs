@@ -109,6 +109,13 @@ pub struct Id {
     pub(crate) claimed: u64,
 }
 
+impl Id {
+    /// The index of the entry that has created the claim, or has given it to its current owner.
+    pub fn index(self) -> u64 {
+        self.claimed
+    }
+}
+
 /// The answer to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

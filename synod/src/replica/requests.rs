@@ -38,9 +38,9 @@ pub(crate) trait Serve: Sync {
 
     /// Proposes a request of the session that belongs to the name in a client's certificate, if there is one.
     async fn call(&self, owner: Option<String>, request: Bytes) -> Response {
-        match owner.map_or_else(|| Some(request.clone()), |owner| owned_request(&owner, &request)) {
-            Some(request) => self.propose(request).await,
-            None => Response::Refused("the name in the certificate is too long".to_owned()),
+        match owned(owner.as_deref(), request) {
+            Ok(request) => self.propose(request).await,
+            Err(refused) => refused,
         }
     }
 
@@ -93,4 +93,11 @@ pub(crate) trait Serve: Sync {
         }
         diverged
     }
+}
+
+/// Marks a request with the name in its client's certificate, if there is one.
+pub(crate) fn owned(owner: Option<&str>, request: Bytes) -> Result<Bytes, Response> {
+    let Some(owner) = owner else { return Ok(request) };
+    owned_request(owner, &request)
+        .ok_or_else(|| Response::Refused("the name in the certificate is too long".to_owned()))
 }

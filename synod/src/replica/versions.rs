@@ -70,6 +70,7 @@ pub(crate) struct Needs<'a> {
 
 impl Needs<'_> {
     pub(crate) const TIME: &'static str = "an application that uses time";
+    pub(crate) const FENCE: &'static str = "a fenced command in a group";
 }
 
 impl Versions {

@@ -13,6 +13,7 @@ use synod_service::{App as _, CowMap, Frozen, StoreError};
 
 use super::groups::catalog::{Catalog, Change};
 use super::groups::mirror::Mirror;
+use super::locks::permit::Permit;
 use super::locks::table::{LockCommand, LockTable};
 use super::registers::operation::Operation;
 use crate::replica::erased::AnyReplica;
@@ -74,6 +75,8 @@ pub(crate) enum Command {
     Lock(LockCommand),
     Register(Operation),
     Catalog(Vec<Change>),
+    /// Only as the condition of a command in another group than the default one.
+    Fence(Permit),
 }
 
 impl Command {
@@ -89,6 +92,9 @@ impl Extension for Builtins {
         {
             Command::Lock(command) => postcard::to_stdvec(&self.locks.apply(command, index)),
             Command::Register(operation) => postcard::to_stdvec(&operation.apply(&mut self.registers)),
+            Command::Fence(permit) => {
+                permit.admit(&mut self.registers).and_then(|it| postcard::to_stdvec(&it))
+            }
             Command::Catalog(changes) => {
                 self.change_catalog(changes);
                 Ok(Vec::new())

@@ -9,6 +9,7 @@ mod lock;
 #[cfg(feature = "idgen")]
 mod machine_ids;
 mod measure;
+pub(super) mod permit;
 pub(crate) mod request;
 pub(crate) mod server;
 #[cfg(feature = "idgen")]

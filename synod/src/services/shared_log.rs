@@ -9,6 +9,7 @@ use synod_service::internal::{extension_reply, extension_request};
 use synod_service::{Format, Replica};
 
 use super::builtin::{Builtins, Command};
+use super::locks::permit::Permit;
 use super::locks::table::{LockCommand, LockReply, LockTable};
 use super::registers::operation::{Change, MAX_BYTES, Operation, Outcome};
 use crate::net::rpc::Response;
@@ -43,11 +44,14 @@ impl SharedLog {
         consistency: Consistency,
         read: impl FnOnce(&LockTable) -> R + Send + 'static,
     ) -> Result<R, Response> {
-        self.read(consistency, |replica| {
-            let own = replica.app().downcast_ref();
-            own.or_else(|| Some(&Builtins::of(replica)?.locks)).map(read)
-        })
-        .await
+        self.read(consistency, |replica| locks(replica).map(read)).await
+    }
+
+    /// Checks a fence for another group, on any node. `None` if its lock is lost.
+    pub(crate) async fn permit(&self, fence: Bytes) -> Result<Option<Permit>, Response> {
+        let cluster = self.group.place.cluster;
+        let issue = move |it: &dyn AnyReplica| Some(Permit::issue(locks(it)?, it.last(), cluster, &fence));
+        self.read(Consistency::Linearizable, issue).await
     }
 
     pub(crate) async fn propose_lock(&self, command: LockCommand) -> Result<LockReply, Response> {
@@ -131,6 +135,10 @@ impl SharedLog {
         let found = found.await.map_err(|error| self.group.unread(error))?;
         found.ok_or_else(|| Response::Refused("this node has no built-in services".to_owned()))
     }
+}
+
+fn locks(replica: &dyn AnyReplica) -> Option<&LockTable> {
+    replica.app().downcast_ref().or_else(|| Some(&Builtins::of(replica)?.locks))
 }
 
 fn done(response: Response) -> Result<Bytes, Response> {

@@ -2,6 +2,7 @@
 
 mod disks;
 mod faults;
+mod fences;
 mod life;
 mod moves;
 mod restore;

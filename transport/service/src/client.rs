@@ -88,6 +88,9 @@ impl<A: App> Client<A> {
     /// Executes a command only if a lock of the same cluster is still held. Every node checks that at the command's own log entry, so a
     /// holder that was paused can't write after its successor has got the lock. Pass `&held`, of the crate `synod`.
     ///
+    /// In a group other than the default one, the leader checks the lock just before it proposes the command. So the command may be executed
+    /// just after the lock is lost, but never after a fenced command of a later holder in that group.
+    ///
     /// # Errors
     /// [`CallError::Fenced`] if the lock is lost. Otherwise like [`call`](Self::call).
     pub async fn call_fenced(

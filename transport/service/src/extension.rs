@@ -111,7 +111,8 @@ impl Hosted {
     ) -> Result<Vec<u8>, StoreError> {
         let reply = self.extension.as_mut().ok_or_else(missing)?.apply(command, index)?;
         self.is_used = true;
-        if is_stored {
+        // The condition of an entry is applied again if its command has failed.
+        if is_stored && self.journal.last() != Some(&(JOURNAL_NOTES + index)) {
             self.journal.push(JOURNAL_NOTES + index);
             self.journal_bytes += command.len() + NOTE_BYTES;
             self.changes.push((JOURNAL_NOTES + index, Some(command.to_vec())));

@@ -13,6 +13,7 @@ mod executor;
 mod extension;
 mod feed;
 mod freezing;
+mod guard;
 mod panics;
 mod query;
 mod replica;
@@ -53,6 +54,7 @@ pub mod internal {
     pub use crate::error::DISK_FULL;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
+    pub use crate::guard::{guarded_request, is_unmet, take_fence};
     pub use crate::replica::extension_section;
     pub use crate::reply::extension_reply;
     pub use crate::request::{extension_request, owned_request};

@@ -17,6 +17,7 @@ use crate::digest::{Digest, Digests, Diverged, Fingerprint};
 use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted, SECTION_NOTE};
 use crate::feed::Feed;
+use crate::guard;
 use crate::panics::catch;
 use crate::query::Queries;
 use crate::reply::{Reply, failure, fenced, outcome, read_outcome};
@@ -269,8 +270,13 @@ impl<A: App> Replica<A> {
         outcome: &'a mut Vec<u8>,
     ) -> Result<Reply<&'a [u8]>, StoreError> {
         let index = entry.position.index.get();
-        let (owner, request) =
-            Request::decode_owned(&entry.payload).map_err(|error| unreadable(index, &error))?;
+        let (condition, request) = guard::split(&entry.payload);
+        let (owner, request) = Request::decode_owned(request).map_err(|error| unreadable(index, &error))?;
+        if let Some(condition) = condition {
+            if self.extension.apply(condition, index, self.stored.is_some())? != guard::MET {
+                return Ok(Reply::Checked);
+            }
+        }
         match request {
             Request::Open => {
                 self.sessions.open_for(index, owner);

@@ -13,6 +13,7 @@
 //!  9 │ command                            execute a command of the extension each time
 //! 10 │ len u8 │ owner │ request           one of the above, from an authenticated client. Only the owner of a session can use it
 //! 11 │ after u64 │ since u64 │ wall u64   a leader's stamp, in nanoseconds; fires at most one timer
+//! 12 │ len u8 │ condition │ request       one of the above, if the extension agrees: see `guard.rs`
 //! ```
 //!
 //! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them. Kind 11 is proposed

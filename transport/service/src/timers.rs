@@ -20,6 +20,7 @@ use synod_transport::store::StoreError;
 
 use crate::codec::{CodecError, Format, decode_own, encode_own};
 use crate::context::{Moment, TimerChange};
+use crate::guard;
 use crate::request::{Request, nanos};
 use crate::state::Note;
 
@@ -111,7 +112,7 @@ impl Timers {
         let Clock { stamp, elapsed, .. } = self.stored.clock;
         (uses_time || !self.queue.is_empty()).then(|| Timing {
             encode: |stamp| Request::Stamp(stamp).encode(),
-            reads_time: Request::is_command,
+            reads_time: |payload| Request::is_command(guard::split(payload).1),
             last: LogIndex::new(stamp),
             next: self.queue.first().map(|(due, _)| Duration::from_nanos(due.saturating_sub(elapsed))),
             due: self.due().take(MAX_DUE).count(),

@@ -77,3 +77,15 @@ async fn an_older_synod_holds_up_only_applications_that_use_time() {
         assert_eq!(client.call(&()).await, Ok(1));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_takes_fenced_commands_once_no_member_runs_an_older_synod() {
+    let mut cluster = mixed_cluster::<Count<false>>().await;
+    let group = cluster.node(0).groups().open::<Count<false>>("a").await.unwrap();
+    let lock = cluster.node(0).locks().lock("job").await.unwrap();
+    let outcome = group.call_fenced(&lock, &()).await;
+    assert!(blames_the_old_node(&outcome, "fenced"), "{outcome:?}");
+    assert_eq!(cluster.node(0).call_fenced(&lock, &()).await, Ok(1));
+    cluster.restart(2).await.unwrap();
+    assert_eq!(group.call_fenced(&lock, &()).await, Ok(1));
+}

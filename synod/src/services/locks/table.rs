@@ -70,8 +70,13 @@ pub(super) fn fence(id: Id, token: u64, owner: &str) -> Fence {
 impl LockTable {
     /// Whether the claim in a [`fence`] still has its lock.
     pub(crate) fn admits(&self, fence: &[u8]) -> bool {
-        let Ok((id, token, owner)) = postcard::from_bytes::<(Id, u64, &str)>(fence) else { return false };
-        self.table.get(id).is_some_and(|entry| entry.token() == Some(token) && entry.owner() == owner)
+        self.held_token(fence).is_some()
+    }
+
+    /// The token in a [`fence`], if its claim still has the lock.
+    pub(super) fn held_token(&self, fence: &[u8]) -> Option<u64> {
+        let (id, token, owner) = postcard::from_bytes::<(Id, u64, &str)>(fence).ok()?;
+        self.table.get(id).filter(|entry| entry.owner() == owner)?.token().filter(|held| *held == token)
     }
 }
 
@@ -125,6 +130,11 @@ struct Saved {
 impl SavedValues {
     pub(super) fn get(&self, name: &str) -> Option<Vec<u8>> {
         self.0.get(name).map(|saved| saved.value.clone()).filter(|value| !value.is_empty())
+    }
+
+    /// The claim that has saved the current value.
+    pub(super) fn author(&self, name: &str) -> Option<Id> {
+        self.0.get(name).map(|saved| saved.by)
     }
 
     /// Saves a value, or deletes it if it's empty. Only somebody who has the lock can do this.

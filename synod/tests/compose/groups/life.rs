@@ -68,15 +68,6 @@ async fn a_node_without_kinds_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fenced_command_is_refused_and_stops_nothing() {
-    let cluster = cluster(1).await;
-    let clients = create(&cluster.node(0).groups(), 1).await;
-    let held = cluster.node(0).locks().lock("lock").await.unwrap();
-    assert_eq!(clients[0].call_fenced(&held, &1).await, Err(CallError::Fenced));
-    all_grow_to(&clients, 2).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_deleted_group_stays_away_and_its_name_begins_afresh() {
     let mut cluster = cluster(3).await;
     let groups = cluster.remote().groups();

@@ -38,7 +38,7 @@ pub(crate) struct Kind {
 impl Kind {
     pub(crate) fn of<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Self {
         let new = move |directory: &Path, skipped: Vec<u64>| {
-            // A group has no locks, and these refuse every fenced command.
+            // A group has no locks. These admit a fenced command only with a permit from the default group.
             let replica = Replica::open_in(new(), directory)?.with_any_extension(Builtins::empty(None))?;
             let feed = replica.feed();
             feed.trim(WATCH_BYTES);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::{counter, gauge};
 use synod_node::{Consistency, Handle};
-use synod_service::internal::DISK_FULL;
+use synod_service::internal::{DISK_FULL, guarded_request, is_unmet, take_fence};
 use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
@@ -17,8 +17,9 @@ use super::replica::Replica;
 use crate::base::metrics::GROUPS_DIVERGED;
 use crate::net::rpc::{Request, Response};
 use crate::replica::erased::AnyService;
-use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve};
+use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve, owned};
 use crate::replica::versions::Needs;
+use crate::services::builtin::Command;
 use crate::services::groups::catalog::{Assignment, Key};
 
 /// What a request in progress costs besides its bytes.
@@ -27,6 +28,8 @@ const REQUEST_BYTES: usize = 1024;
 const SHARES: usize = 8;
 /// After a change, one check computes checksums, and the next one compares them.
 const CHECKS: u8 = 2;
+/// How often a fence is checked for one request. The client retries after that.
+const FENCE_ATTEMPTS: usize = 4;
 
 /// A replica on its node.
 pub(super) struct Hosted<'a>(pub(super) &'a Host, pub(super) &'a Replica);
@@ -82,13 +85,47 @@ impl Host {
             return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
         }
         let _admitted = self.admit(replica, request.len())?;
+        let fenced = take_fence(&request);
         if self.default.versions.differ() {
-            let format_4 = replica.kind.app.uses_time.then_some(Needs::TIME);
+            let time = replica.kind.app.uses_time.then_some(Needs::TIME);
+            let format_4 = time.or(fenced.as_ref().map(|_| Needs::FENCE));
             let needs =
                 Needs { request: &request, group: Some(self.kind_and_nodes(replica.key.group())), format_4 };
             self.default.versions.admit(&self.default.changes, needs).await?;
         }
+        if let Some((fence, unfenced)) = fenced {
+            let (fence, unfenced) = (request.slice_ref(fence), owned(owner.as_deref(), unfenced)?);
+            if let Some(response) = Box::pin(self.call_while_held(replica, fence, unfenced)).await? {
+                return Ok(response);
+            }
+            // A group has no locks, so every replica refuses a fence in its log, unless the session shows that this is a retry.
+        }
         Ok(Hosted(self, replica).call(owner, request).await)
+    }
+
+    /// Proposes a request behind a [permit](crate::services::locks::permit). `None` if the lock is lost.
+    async fn call_while_held(
+        &self,
+        replica: &Replica,
+        fence: Bytes,
+        request: Bytes,
+    ) -> Result<Option<Response>, Response> {
+        // The client must not follow a redirect to the default group's leader.
+        let unchecked = |why| Response::NotDone(format!("the default group can't confirm the lock: {why}"));
+        for _ in 0..FENCE_ATTEMPTS {
+            let Some(permit) = self.default.0.permit(fence.clone()).await.map_err(unchecked)? else {
+                return Ok(None);
+            };
+            let condition = Command::Fence(permit).encode().ok();
+            let guarded = condition.and_then(|condition| guarded_request(&condition, &request));
+            let guarded =
+                guarded.ok_or_else(|| Response::Refused("the fence can't be encoded".to_owned()))?;
+            match Hosted(self, replica).propose(guarded).await {
+                Response::Done(reply) if is_unmet(&reply) => {}
+                response => return Ok(Some(response)),
+            }
+        }
+        Err(Response::NotDone("commands under newer locks keep overtaking this one".to_owned()))
     }
 
     /// The nodes include those whose replicas join or leave. A deleted group has none.
