@@ -36,7 +36,7 @@ impl Readiness {
     pub(crate) fn is_serving(&self) -> Result<(), String> {
         let group = self.running()?;
         self.gate.enter().map_err(|_| "the node is stopping")?;
-        if let Some(cause) = group.stall() {
+        if let Some(cause) = group.own_stall() {
             return Err(cause);
         }
         if !*group.is_joined.borrow() {

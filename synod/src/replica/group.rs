@@ -120,11 +120,18 @@ impl Group {
         self.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|error| self.unread(error))
     }
 
-    /// Why a replica on this node applies no commands: that of this group, or else one of another.
+    /// Why this replica applies no commands.
+    pub(crate) fn own_stall(&self) -> Option<String> {
+        self.status
+            .borrow()
+            .stalled
+            .as_ref()
+            .map(|cause| format!("the default group's replica is stalled: {cause}"))
+    }
+
+    /// The same for any replica on this node.
     pub(crate) fn stall(&self) -> Option<String> {
-        let own =
-            self.status.borrow().stalled.as_ref().map(|cause| format!("the replica is stalled: {cause}"));
-        own.or_else(|| self.other_stall.borrow().clone())
+        self.own_stall().or_else(|| self.other_stall.borrow().clone())
     }
 
     pub(crate) fn node_status(&self) -> NodeStatus {

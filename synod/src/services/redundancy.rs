@@ -134,6 +134,7 @@ impl Surveyor {
         if node != self.group.place.id.get() {
             return Response::NotDone(format!("this is node {}", self.group.place.id));
         }
+        self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
         Response::cbor(Some(self.local.get()).filter(|it| Some(it.version) != known))
     }
 
@@ -153,6 +154,12 @@ impl Surveyor {
                 name_nodes(&nodes)
             )));
         }
+        if survey.census.default_group_stalls_without(&nodes) {
+            return Err(Response::Refused(format!(
+                "the default group needs {}, because its other voters are stalled",
+                name_nodes(&nodes)
+            )));
+        }
         require_unneeded(&survey.census, &nodes, Doubt::Distrust).map_err(Response::Refused)?;
         Ok(Response::Done(Bytes::new()))
     }
@@ -160,6 +167,7 @@ impl Surveyor {
     /// `None` if the node doesn't answer.
     async fn ask(&self, id: NodeId, known: &BTreeMap<u64, Option<Inventory>>) -> Option<Option<Inventory>> {
         if id == self.group.place.id {
+            self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
             return Some(Some(self.local.get()));
         }
         self.group.changes.peers.reached(id)?;

@@ -99,7 +99,7 @@ async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
             assert_eq!(client.call(&FATAL).await, Ok(13));
         }
         pass(Duration::from_secs(10)).await;
-        assert_stalled(cluster.node(0), "the replica of group").await;
+        assert_stalled(cluster.node(0), "the replica of the group").await;
         // A transfer would add an entry.
         let indexes = async || {
             let mut indexes = Vec::new();
@@ -131,4 +131,36 @@ async fn without_a_healthy_node_clients_learn_the_cause_but_get_no_reply() {
         assert!(!error.may_have_happened() && error.to_string().contains("on fire"), "{error}");
         assert!(cluster.node(0).handle().status().term.get() - term < 50);
     }
+}
+
+/// The default group and another one.
+async fn clients(cluster: &Cluster<Sum>) -> [Client<Sum>; 2] {
+    let remote = cluster.remote();
+    remote.groups().create("a", GroupSpec::new("sum")).await.unwrap();
+    [remote.client(), remote.groups().open("a").await.unwrap()]
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_replica_that_applies_commands_may_not_stop() {
+    for (group, name) in ["the default group", "the group \"a\""].into_iter().enumerate() {
+        let cluster = start(3, Protocol::Raft, &[0, 1]).await;
+        assert_eq!(clients(&cluster).await[group].call(&FATAL).await, Ok(13));
+        pass(Duration::from_secs(3)).await;
+        let admin = cluster.remote().admin();
+        let [stalled, healthy] = [0, 2].map(|at| cluster.node(at).place().id.get());
+        admin.can_stop(&[stalled]).await.unwrap();
+        let error = admin.can_stop(&[healthy]).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("{name} needs node {healthy}")), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_stalled_everywhere_leaves_its_nodes_ready_for_the_others() {
+    let cluster = start(3, Protocol::Raft, &[0, 1, 2]).await;
+    let [default, other] = clients(&cluster).await;
+    assert!(matches!(other.call(&FATAL).await, Err(CallError::Unknown(_))));
+    for at in 0..3 {
+        cluster.node(at).check_ready().await.unwrap();
+    }
+    assert_eq!(default.call(&1).await, Ok(1));
 }

@@ -234,7 +234,7 @@ async fn keep(
             biased;
             reason = registration::keep(host, &mut label) => reason,
             reason = keeper.run(&mut examinations) => reason,
-            Err(reason) = readiness::await_share(host, record) => reason,
+            Err(reason) = readiness::keep(host, record) => reason,
             reason = panic_of(&mut tasks) => reason,
         }
     };

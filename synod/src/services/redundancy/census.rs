@@ -111,20 +111,53 @@ impl Census {
         let needs_them = |(id, record): &(&u64, &Record)| {
             // A move that has begun may finish at any moment.
             let next = self.fates(**id, record, Assignment::stays);
-            self.voters(**id, record).iter().chain([&next]).any(|voters| self.needs(voters, nodes, doubt))
+            self.voters(**id, record).iter().chain([&next]).any(|voters| {
+                self.needs(voters, nodes, doubt)
+                    || self.stalls_without(voters, nodes, |it| it.stalled.contains(id))
+            })
         };
         self.catalog.groups.iter().filter(needs_them).map(|(_, it)| it.definition.name.as_str()).collect()
     }
 
     pub(super) fn default_group_needs(&self, nodes: &[NodeId]) -> bool {
+        self.default_voters().iter().any(|voters| self.needs(voters, nodes, Doubt::Distrust))
+    }
+
+    pub(super) fn default_group_stalls_without(&self, nodes: &[NodeId]) -> bool {
+        self.default_voters().iter().any(|it| self.stalls_without(it, nodes, |it| it.is_default_stalled))
+    }
+
+    /// Whether a group has a voter that applies its commands.
+    pub(crate) fn can_apply(&self, group: u64) -> bool {
+        let sets = self.catalog.groups.get(&group).map(|record| self.voters(group, record));
+        let applies = |voter: &(NodeId, Fate)| self.applies(*voter, |it| it.stalled.contains(&group));
+        sets.iter().flatten().flatten().any(applies)
+    }
+
+    fn default_voters(&self) -> [Voters; 2] {
         let fate = |id: NodeId| {
             (id, if self.answers.contains_key(&id.get()) { Fate::Serving } else { Fate::Silent })
         };
-        let voters =
-            |set: NodeSet| set.slots().filter_map(|slot| self.members.ids().id(slot)).map(fate).collect();
-        [self.members.incoming(), self.members.outgoing()]
-            .into_iter()
-            .any(|set| self.needs(&voters(set), nodes, Doubt::Distrust))
+        [self.members.incoming(), self.members.outgoing()].map(|set: NodeSet| {
+            set.slots().filter_map(|slot| self.members.ids().id(slot)).map(fate).collect()
+        })
+    }
+
+    /// Whether these nodes have the last voters that apply commands, next to stalled ones. Those could keep a quorum, but not serve.
+    fn stalls_without(
+        &self,
+        voters: &Voters,
+        nodes: &[NodeId],
+        is_stalled: impl Fn(&Inventory) -> bool,
+    ) -> bool {
+        let serving = voters.iter().filter(|(_, fate)| *fate == Fate::Serving);
+        let (applying, stalled): (Voters, Voters) = serving.partition(|it| self.applies(**it, &is_stalled));
+        !applying.is_empty() && !stalled.is_empty() && applying.iter().all(|(node, _)| nodes.contains(node))
+    }
+
+    fn applies(&self, (node, fate): (NodeId, Fate), is_stalled: impl Fn(&Inventory) -> bool) -> bool {
+        fate == Fate::Serving
+            && !self.answers.get(&node.get()).and_then(Option::as_ref).is_some_and(is_stalled)
     }
 
     fn needs(&self, voters: &Voters, nodes: &[NodeId], doubt: Doubt) -> bool {

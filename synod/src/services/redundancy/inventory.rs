@@ -1,5 +1,6 @@
 //! What a node really runs, as opposed to what the catalog assigns to it.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,10 @@ pub(crate) struct Inventory {
     pub(crate) host: Option<u64>,
     /// A replica that is missing here hasn't started yet.
     pub(crate) replicas: CowMap<Key, Item>,
+    /// The groups whose replica runs and votes, but can't apply its next command.
+    pub(crate) stalled: BTreeSet<u64>,
+    /// The same for the default group.
+    pub(crate) is_default_stalled: bool,
 }
 
 /// One replica.
@@ -49,7 +54,7 @@ impl LocalInventory {
         Self(Mutex::new(Inventory { version: incarnation << 40, former, ..Inventory::default() }))
     }
 
-    pub(super) fn get(&self) -> Inventory {
+    pub(crate) fn get(&self) -> Inventory {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -62,6 +67,18 @@ impl LocalInventory {
             Some(item) => drop(it.replicas.insert(key, item)),
             None => drop(it.replicas.remove(&key)),
         });
+    }
+
+    pub(crate) fn set_stalled(&self, groups: BTreeSet<u64>) {
+        if self.get().stalled != groups {
+            self.change(|it| it.stalled = groups);
+        }
+    }
+
+    pub(super) fn set_default_stalled(&self, is_stalled: bool) {
+        if self.get().is_default_stalled != is_stalled {
+            self.change(|it| it.is_default_stalled = is_stalled);
+        }
     }
 
     /// Ignores a replica that has been told to stop.

@@ -59,6 +59,14 @@ impl Host {
         self.replicas.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Why this node's replica of a group applies no commands.
+    pub(super) fn stall_of(&self, group: u64) -> Option<String> {
+        let cause =
+            self.replicas().range(Key::all_of(group)).find_map(|(_, it)| it.handle.status().stalled)?;
+        let name = self.catalog.read(|it| Some(it.groups.get(&group)?.definition.name.clone()))?;
+        Some(format!("the replica of the group {name:?} (id {group}) is stalled: {cause}"))
+    }
+
     /// For how long a node has been silent. `None` if it is no member.
     pub(super) fn silence(&self, node: u64) -> Option<Duration> {
         let node = NodeId::new(node);

@@ -1,6 +1,7 @@
-//! Decides when a node that has started holds its share of the groups. From then on it stays ready, whatever happens to other nodes.
+//! Decides when a node that has started holds its share of the groups. From then on, only a stall of its own makes it unready.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 
 use synod_membership::placement::{Placement, State};
 use synod_membership::redundancy::{Condition, Replica};
@@ -25,8 +26,24 @@ pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), String
     record.with(|record| record.set(REBUILDING, Some(&true))).await.map_err(|error| error.to_string())
 }
 
-/// The node must be registered.
-pub(super) async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
+/// The node must be registered. This returns only an error.
+pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallible, String> {
+    await_share(host, record).await?;
+    loop {
+        host.default.unready.send_replace(own_stall(host).await);
+        sleep(host.election_timeout).await;
+    }
+}
+
+/// A group that is stalled on all of its nodes doesn't count. No other node could serve it, and a load balancer would drop the healthy groups too.
+async fn own_stall(host: &Host) -> Option<String> {
+    let stalled = Some(host.surveyor.local.get().stalled).filter(|it| !it.is_empty())?;
+    let survey = host.surveyor.survey().await.ok();
+    let can_apply = |group: &u64| survey.as_ref().is_none_or(|it| it.census.can_apply(*group));
+    stalled.into_iter().filter(can_apply).find_map(|group| host.stall_of(group))
+}
+
+async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
     let stored = record.with(|record| record.identity.get::<bool>(REBUILDING)).await;
     let is_rebuilding = stored.map_err(|error| error.to_string())?.is_some();
     // Until then, it may not know its former self, and takes only the replicas of a learner.
@@ -38,7 +55,7 @@ pub(super) async fn await_share(host: &Host, record: &SharedRecord) -> Result<()
         }
         sleep(host.election_timeout / 4).await;
     }
-    host.default.unready.send_replace(None);
+    host.default.unready.send_replace(own_stall(host).await);
     if let Err(error) = record.with(|record| record.set(REBUILDING, None::<&bool>)).await {
         tracing::warn!(%error, "cannot record that the groups are repaired; the next start will check it again");
     }

@@ -65,7 +65,8 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
 /// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
 async fn steer(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
     let group = replica.key.group();
-    loop {
+    // It leads only for a moment, and might remove the last replica that applies commands.
+    while replica.handle.status().stalled.is_none() {
         let preferred = host.catalog.read(|catalog| {
             let record = catalog.groups.get(&group)?;
             record.replica(record.leader).and_then(|it| catalog.node_of(it)).filter(|node| host.is_up(*node))
@@ -98,8 +99,9 @@ async fn steer(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
         if !changes.is_empty() {
             host.report(changes).await;
         }
-        return true;
+        break;
     }
+    true
 }
 
 /// Which nodes have a stalled replica, and when they said so. Such a replica would hand its leadership back at once.

@@ -1,5 +1,6 @@
 //! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, and limits the length of the shared log.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 
@@ -70,10 +71,10 @@ impl Upkeep {
 
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
-        let mut stalled = None;
+        let mut stalled = BTreeSet::new();
         for replica in self.host.replicas().values() {
             let shown = &replica.shown;
-            stalled = stalled.or_else(|| Some((replica.key.group(), replica.handle.status().stalled?)));
+            stalled.extend(replica.handle.status().stalled.map(|_| replica.key.group()));
             match shown.leader.load(Relaxed) {
                 0 => leaderless += 1,
                 _ if replica.leads() => leading += 1,
@@ -87,8 +88,8 @@ impl Upkeep {
                 replica.feed.trim(if shown.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
         }
-        let stall = stalled.map(|(group, cause)| format!("the replica of group {group} is stalled: {cause}"));
-        self.host.default.other_stall.send_replace(stall);
+        self.host.default.other_stall.send_replace(stalled.first().and_then(|it| self.host.stall_of(*it)));
+        self.host.surveyor.local.set_stalled(stalled);
         *self.host.misplaced.lock().unwrap_or_else(PoisonError::into_inner) = misplaced;
         for (state, count) in [("leading", leading), ("following", following), ("leaderless", leaderless)] {
             gauge!(GROUP_REPLICAS, "node" => node.to_owned(), "state" => state).set(f64::from(count));
