@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synod::sim::Simulation;
 use synod::testing::Cluster;
 use synod::{CallError, Consistency, Node};
 use synod_sqlite::Sqlite;
@@ -75,4 +76,18 @@ async fn each_group_has_its_own_database_and_keeps_it_across_restarts() {
     groups.delete("a").await.unwrap();
     groups.create("a", "log").await.unwrap();
     assert_eq!(groups.open::<Db>("a").await.unwrap().call(&insert).await.unwrap(), "1");
+}
+
+/// The simulation also compares all replicas after each command, and restores each snapshot.
+#[test]
+fn each_command_counts_once_in_a_simulation() {
+    Simulation::of(app::<Log>).seeds(0..2).run(
+        2,
+        |client, _| async move {
+            for _ in 0..8 {
+                client.call(&script(&["INSERT INTO t DEFAULT VALUES"])).await.unwrap();
+            }
+        },
+        |_, db| assert_eq!(rows(db.read().unwrap(), "SELECT count(*) FROM t").unwrap(), "16"),
+    );
 }

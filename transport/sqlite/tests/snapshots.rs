@@ -36,12 +36,13 @@ fn filled() -> Rig<Odd> {
 }
 
 #[test]
-fn a_restored_replica_cannot_be_told_from_the_original() {
+fn a_restored_or_restarted_replica_cannot_be_told_from_the_original() {
     let (mut original, mut copy) = (filled(), Rig::<Odd>::new());
     copy.set_time(Duration::from_secs(900_000_000));
     copy.run("INSERT INTO parent VALUES (100, '1999')");
     copy.replica.restore(&mut original.snapshot().as_slice()).unwrap();
     assert_eq!(copy.replica.applied(), original.replica.applied());
+    let mut restarted = filled().restart::<Odd>().unwrap();
     for sql in [
         "INSERT INTO parent (until) VALUES ('2999') RETURNING id, date()",
         "INSERT INTO child VALUES (1)",
@@ -52,7 +53,8 @@ fn a_restored_replica_cannot_be_told_from_the_original() {
         "SELECT * FROM pairs",
         "SELECT * FROM parents",
     ] {
-        assert_eq!(copy.run(sql), original.run(sql), "{sql}");
+        let expected = original.run(sql);
+        assert_eq!((&copy.run(sql), &restarted.run(sql)), (&expected, &expected), "{sql}");
     }
     assert_eq!(copy.replica.checksum(), original.replica.checksum());
     copy.assert_refuses("INSERT INTO child VALUES (9)", "FOREIGN KEY");
