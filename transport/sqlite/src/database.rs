@@ -328,7 +328,7 @@ impl Database {
         for (key, value) in notes {
             match value {
                 Some(value) => {
-                    self.tx.own("/*synod*/ REPLACE INTO _synod_notes VALUES (?, ?)", (*key as i64, value))?
+                    self.tx.own("/*synod*/ REPLACE INTO _synod_notes VALUES (?, ?)", (*key as i64, value))?;
                 }
                 None => self.tx.own("/*synod*/ DELETE FROM _synod_notes WHERE key = ?", [*key as i64])?,
             }
