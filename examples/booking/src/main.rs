@@ -140,8 +140,10 @@ async fn main() -> Result<(), Box<dyn StdError>> {
         .route("/{venue}/holds/{hold}/confirm", post(confirm))
         .route("/{venue}/reports", get(reports))
         .with_state((node.groups(), Clients::default()));
+    let listener = TcpListener::bind(http).await?;
+    println!("serving HTTP on {}", listener.local_addr()?);
     tokio::select! {
-        served = axum::serve(TcpListener::bind(http).await?, routes) => Ok(served?),
+        served = axum::serve(listener, routes) => Ok(served?),
         reason = node.stopped() => Err(reason.unwrap_or_default().into()),
     }
 }

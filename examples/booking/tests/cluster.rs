@@ -102,11 +102,12 @@ impl Cluster {
     }
 }
 
-/// Waits until the condition has no objection.
+/// Waits until the condition has no objection. It has to poll, because no event announces a change of readiness or of a database file.
 pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> Result<(), String>) {
     let deadline = Instant::now() + Duration::from_secs(60);
+    let mut pace = tokio::time::interval(Duration::from_millis(50));
     while let Err(why) = condition().await {
         assert!(Instant::now() < deadline, "{what}: {why}");
-        tokio::time::sleep(Duration::from_millis(25)).await;
+        pace.tick().await;
     }
 }

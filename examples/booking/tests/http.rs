@@ -1,6 +1,6 @@
 //! The program, as the README runs it.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -18,19 +18,22 @@ impl Drop for Server {
 fn request(address: SocketAddr, line: &str, body: &str) -> (u16, String) {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
-        let mut response = String::new();
-        if let Ok(mut stream) = TcpStream::connect(address) {
-            let len = body.len();
-            write!(stream, "{line} HTTP/1.0\r\nContent-Length: {len}\r\n\r\n{body}").unwrap();
-            stream.read_to_string(&mut response).unwrap();
-            let status = response[9..12].parse().unwrap();
-            if status != 503 {
-                return (status, response.split_once("\r\n\r\n").unwrap().1.to_owned());
-            }
+        let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+        write!(stream, "{line} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        let status = response[9..12].parse().unwrap();
+        if status != 503 {
+            return (status, response.split_once("\r\n\r\n").unwrap().1.to_owned());
         }
         assert!(Instant::now() < deadline, "{line}: {response}");
-        std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+fn await_listening(mut server: Server) -> Server {
+    let mut line = String::new();
+    BufReader::new(server.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    assert!(line.starts_with("serving HTTP"), "the server didn't start");
+    server
 }
 
 #[test]
@@ -45,10 +48,10 @@ fn a_sold_seat_stays_sold_when_all_processes_are_killed() {
             &nodes[at],
             &nodes.join(","),
         ]);
-        Server(command.stderr(Stdio::null()).spawn().unwrap())
+        Server(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
     };
 
-    let servers = [0, 1, 2].map(serve);
+    let servers = [0, 1, 2].map(serve).map(await_listening);
     assert_eq!(request(http[0], "POST /opera/open/100", "").0, 200);
     let (status, hold) = request(http[1], "POST /opera/seats/7/hold", "Ada");
     assert_eq!(status, 200);
@@ -56,7 +59,7 @@ fn a_sold_seat_stays_sold_when_all_processes_are_killed() {
     assert_eq!(request(http[2], &confirm, "").0, 200);
 
     drop(servers);
-    let _servers = [0, 1, 2].map(serve);
+    let _servers = [0, 1, 2].map(serve).map(await_listening);
     assert_eq!(request(http[0], &confirm, "").0, 200);
     for (line, status) in [
         ("POST /opera/seats/7/hold", 409),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use synod::{CallError, Client};
 use synod_sqlite::Sqlite;
 use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::program::{Command, Venue};
 
@@ -39,9 +40,11 @@ impl Load {
             let (venue, promises, is_running) =
                 (venue.clone(), self.promises.clone(), self.is_running.clone());
             self.customers.spawn(async move {
+                let mut pace = interval(Duration::from_millis(30));
+                pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
                 for attempt in (number..).take_while(|_| is_running.load(Ordering::SeqCst)) {
                     book(&venue, &promises, format!("customer {number}"), attempt).await;
-                    tokio::time::sleep(Duration::from_millis(15)).await;
+                    pace.tick().await;
                 }
             });
         }
@@ -73,7 +76,7 @@ async fn book(venue: &Client<Sqlite<Venue>>, promises: &Mutex<Promises>, custome
         Err(error) => return assert_is_outage(&error),
     };
     assert!(promises.lock().unwrap().holds.insert(hold), "two holds have the id {hold}");
-    if attempt % 3 == 0 {
+    if attempt.is_multiple_of(3) {
         return;
     }
     promises.lock().unwrap().may_be_sold.insert(hold);
