@@ -73,6 +73,7 @@ impl Extras {
 }
 
 /// What a data directory has turned out to be.
+#[expect(clippy::large_enum_variant, reason = "a node has one, while it starts")]
 pub(super) enum Found {
     Intact(Directory),
     Damaged(Repair),

@@ -7,7 +7,7 @@ use synod_service::internal::Feed;
 use synod_transport::ids::LogIndex;
 use synod_transport::service::Service as _;
 
-use super::erased::{AnyService, AppType};
+use super::erased::{AnyReplica, AnyService, AppType};
 use crate::base::error::StartError;
 use crate::storage::databases::Slot;
 use crate::storage::directory::Directory;
@@ -34,7 +34,7 @@ impl Unchecked {
                 return Err(explain(error, &slot));
             }
         };
-        if (app.replica)(&service).is_some_and(|replica| replica.has_database()) {
+        if (app.replica)(&service).is_some_and(AnyReplica::has_database) {
             slot.mark_used().map_err(StoreError::from)?;
             service.slot = Some(slot);
         } else {

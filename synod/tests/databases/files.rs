@@ -27,8 +27,8 @@ impl Site {
         Self { probe: Probe::default(), is_outside: false, data, network, protocol }
     }
 
-    pub(super) fn path(&self, name: impl ToString) -> PathBuf {
-        self.data.path().join(name.to_string())
+    pub(super) fn path(&self, name: impl std::fmt::Display) -> PathBuf {
+        self.data.path().join(format!("{name}"))
     }
 
     pub(super) fn default_database(&self, at: usize) -> PathBuf {

@@ -132,6 +132,13 @@ impl App for Ledger {
         Ok(self.content.entries.len())
     }
 
+    /// Any other version has a byte for each entry.
+    fn upgrade(_version: u32, snapshot: &[u8]) -> Option<Self> {
+        let mut ledger = Probe::default().ledger();
+        ledger.content.entries = snapshot.iter().copied().map(u64::from).collect();
+        Some(ledger)
+    }
+
     fn queries(queries: &mut Queries<Self>) {
         queries.add::<Entries>();
     }
@@ -160,7 +167,10 @@ impl State for Ledger {
         seen.directories.insert(directory.clone());
         let directory = self.directory.insert(directory);
         fs::create_dir_all(&directory)?;
-        self.content = Content::read(directory)?;
+        let upgraded = std::mem::replace(&mut self.content, Content::read(directory)?).entries;
+        if !upgraded.is_empty() {
+            self.content.entries = upgraded;
+        }
         seen.reopened += usize::from(!self.content.entries.is_empty());
         Ok(())
     }

@@ -3,7 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use synod::{Consistency, Protocol, StartError};
+use synod::{Consistency, Protocol, Replica, StartError};
+use synod_transport::service::Service as _;
 
 use super::files::{Site, assert_other_fails, copy};
 use super::ledger::{Content, Entries, OWNER};
@@ -206,4 +207,18 @@ async fn a_group_cannot_keep_its_database_outside_its_directory() {
     assert_other_fails(&node).await;
     node.stop().await;
     assert_eq!(Content::of(&site.path("shared.db")), Content::default());
+}
+
+#[test]
+fn an_upgraded_state_opens_the_same_database_and_takes_no_owner_from_a_snapshot() {
+    let site = Site::new(Protocol::Raft);
+    let mut replica = Replica::open_in(site.probe.ledger(), &site.path("db")).unwrap();
+    replica.claim(b"own", false).unwrap();
+    // The version, the last index and the notes, as an earlier release writes them after a rollback.
+    let head = postcard::to_stdvec(&(7u32, 5u64, vec![(OWNER, Some(b"\x01\0\0other".to_vec()))])).unwrap();
+    let snapshot = [&(head.len() as u64).to_le_bytes()[..], &head, &[1, 2]].concat();
+    replica.restore(&mut snapshot.as_slice()).unwrap();
+    let notes = [(OWNER, b"\x01\0\0own".to_vec())].into();
+    assert_eq!(Content::of(&site.path("db")), Content { entries: vec![1, 2], applied: 5, notes });
+    assert_eq!(replica.session_count(), 0);
 }
