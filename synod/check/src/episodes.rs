@@ -53,6 +53,33 @@ impl Episode {
         Self::Copy,
     ];
 
+    /// The episode with which a run should begin in order to reveal a fault.
+    pub(crate) fn revealing(fault: Fault) -> Self {
+        match fault {
+            Fault::ProposalNotDone | Fault::BrokenNotDone | Fault::UpdateAgain => Self::LostResponses,
+            Fault::TrustSilence | Fault::NeverAvoid | Fault::SilentWatch => Self::Isolation,
+            Fault::LongLease | Fault::NoExpiry => Self::CrashedHolder,
+            Fault::ImpatientRead | Fault::SnapshotWithoutBuiltins => Self::PowerFailure,
+            Fault::NoDrain => Self::CleanStop,
+            Fault::ForgetJoin
+            | Fault::ForgetVote
+            | Fault::KeepGhosts
+            | Fault::PredecessorByAddress
+            | Fault::AnySeat => Self::LostDisk,
+            Fault::NoWithdrawal => Self::FailedJoin,
+            Fault::NeverMove => Self::Move,
+            Fault::KeepIdentity | Fault::JoinUnrecorded => Self::DamageAtStart,
+            Fault::RepairAlone => Self::DamageEverywhere,
+            Fault::DamageIsFatal
+            | Fault::KeepDamagedSnapshot
+            | Fault::KeepDamagedEntries
+            | Fault::NoScrub => Self::DamageWhileRunning,
+            Fault::WriteWhenFull | Fault::LeadWhenFull | Fault::StayFull => Self::FullDisks,
+            Fault::NoIntroduction => Self::Copy,
+            _ => Self::Chaos,
+        }
+    }
+
     /// The episode with which a run begins.
     pub(crate) fn first_of(seed: u64) -> Self {
         (0..)

@@ -108,28 +108,7 @@ pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> 
         });
         return seeds.find_map(|seed| Some((seed, run_groups(seed, Some(fault)).err()?)));
     }
-    let episode = match fault {
-        Fault::ProposalNotDone | Fault::BrokenNotDone | Fault::UpdateAgain => Episode::LostResponses,
-        Fault::TrustSilence | Fault::NeverAvoid | Fault::SilentWatch => Episode::Isolation,
-        Fault::LongLease | Fault::NoExpiry => Episode::CrashedHolder,
-        Fault::ImpatientRead | Fault::SnapshotWithoutBuiltins => Episode::PowerFailure,
-        Fault::NoDrain => Episode::CleanStop,
-        Fault::ForgetJoin
-        | Fault::ForgetVote
-        | Fault::KeepGhosts
-        | Fault::PredecessorByAddress
-        | Fault::AnySeat => Episode::LostDisk,
-        Fault::NoWithdrawal => Episode::FailedJoin,
-        Fault::NeverMove => Episode::Move,
-        Fault::KeepIdentity | Fault::JoinUnrecorded => Episode::DamageAtStart,
-        Fault::RepairAlone => Episode::DamageEverywhere,
-        Fault::DamageIsFatal | Fault::KeepDamagedSnapshot | Fault::KeepDamagedEntries | Fault::NoScrub => {
-            Episode::DamageWhileRunning
-        }
-        Fault::WriteWhenFull | Fault::LeadWhenFull | Fault::StayFull => Episode::FullDisks,
-        Fault::NoIntroduction => Episode::Copy,
-        _ => Episode::Chaos,
-    };
+    let episode = Episode::revealing(fault);
     let mut seeds = seeds.filter(|seed| Episode::first_of(*seed) == episode);
     seeds.find_map(|seed| Some((seed, run(seed, Some(fault)).err()?)))
 }

@@ -113,7 +113,7 @@ pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
         Err(_) => print_seeds(&status.nodes)?,
     }
     if !format.json {
-        status.nodes.iter().filter_map(|it| it.details.as_ref()).try_for_each(print_snapshot_failure)?;
+        status.nodes.iter().filter_map(|it| it.details.as_ref()).try_for_each(print_troubles)?;
     }
     overview.map(drop).context("cannot get the members from a leader")
 }
@@ -143,7 +143,10 @@ fn describe_version(version: &MemberVersion) -> String {
     format!("{synod}, log format {format}{}", String::from_iter(app.into_iter().chain(kinds)))
 }
 
-fn print_snapshot_failure(node: &NodeDetails) -> Result<()> {
+fn print_troubles(node: &NodeDetails) -> Result<()> {
+    if let Some(stall) = &node.stall {
+        output::line(&format!("on node {}, {stall}", node.id))?;
+    }
     let Some(why) = &node.snapshot_failure else { return Ok(()) };
     let more = match node.failing_snapshots.saturating_sub(1) {
         0 => String::new(),

@@ -145,6 +145,20 @@ async fn status_names_a_node_whose_snapshots_fail() {
 }
 
 #[tokio::test]
+async fn status_names_a_stalled_replica() {
+    let mut shell = Shell::new();
+    let nodes = [shell.node("1").start(Start::Found).await.unwrap()];
+    shell.point_at(&nodes);
+    let mut status = nodes[0].handle().watch();
+    tokio::select! {
+        reply = nodes[0].handle().propose(vec![200].into()) => panic!("{reply:?}"),
+        stalled = status.wait_for(|it| it.stalled.is_some()) => drop(stalled.unwrap()),
+    }
+    let table = shell.ok("status").await;
+    assert!(table.contains("\non node 1, the default group's replica is stalled: can't read"), "{table}");
+}
+
+#[tokio::test]
 async fn status_shows_the_members_and_without_a_leader_each_seed() {
     let mut shell = Shell::new();
     let nodes = shell.cluster(3).await;

@@ -153,6 +153,7 @@ impl Group {
         NodeDetails {
             id: self.place.id.get(),
             versions: self.versions.list(&self.changes),
+            stall: self.stall(),
             failing_snapshots: failure.iter().count(),
             snapshot_failure: failure.map(|why| format!("the default group: {why}")),
         }

@@ -57,6 +57,13 @@ pub trait App: State {
     /// Implement either this or [`execute`](Self::execute); a program with neither doesn't build.
     ///
     /// A panic stops the node with an error that names the entry: see [`Replica::skip`](crate::Replica::skip).
+    ///
+    /// ```compile_fail,E0080
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize)] struct Idle;
+    /// impl synod_service::App for Idle { type Command = (); type Reply = (); }
+    /// synod_service::App::apply(&mut Idle, (), 1);
+    /// ```
+    #[expect(clippy::panic, reason = "the compiler evaluates it, so it never runs")]
     fn apply(&mut self, _command: Self::Command, _index: u64) -> Self::Reply {
         const { panic!("implement `App::apply` or `App::execute`") }
     }

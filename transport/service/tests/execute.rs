@@ -158,7 +158,7 @@ fn apply(replica: &mut Replica<Table>, entries: &[Entry]) -> Vec<Bytes> {
         match applied {
             Ok(()) => return replies,
             Err(error) => {
-                assert!(matches!(&error, StoreError::Stalled(why) if why.contains("busy")), "{error}")
+                assert!(matches!(&error, StoreError::Stalled(why) if why.contains("busy")), "{error}");
             }
         }
     }

@@ -71,8 +71,13 @@ const LIBRARIES: &[(&str, &str)] = &[
     ("eprintln!", "use tracing, or record a trace event"),
 ];
 
-/// `Uuid::new_v4` and the other one-liners return an id, not a `Result`. They panic if the system has no random bits, which no input can cause.
-const DOCUMENTED_PANIC: (&str, &str) = ("idgen/src/shared.rs", ".expect(");
+/// Each may occur once.
+const DOCUMENTED_PANICS: &[(&str, &str)] = &[
+    // `Uuid::new_v4` and the other one-liners return an id, not a `Result`. They panic if the system has no random bits, which no input can cause.
+    ("idgen/src/shared.rs", ".expect("),
+    // It is in a `const` block, so it is a compile error for an `App` that implements neither `apply` nor `execute`.
+    ("transport/service/src/app.rs", "panic!"),
+];
 
 /// Folders with test suites for users. They may panic, because that is how a test fails.
 const TEST_SUITES: &[&str] = &["transport/src/testing", "synod/src/api/sim", "synod/src/testing/cluster"];
@@ -114,7 +119,7 @@ pub(super) fn check_sources(tree: &Tree, findings: &mut Findings) {
         tree.library_sources().filter(|file| !TEST_SUITES.iter().any(|suite| file.path.starts_with(suite)))
     {
         for (pattern, instead) in LIBRARIES {
-            let allowed = usize::from((file.path.as_str(), *pattern) == DOCUMENTED_PANIC);
+            let allowed = usize::from(DOCUMENTED_PANICS.contains(&(file.path.as_str(), *pattern)));
             for line in file.find(pattern).into_iter().filter(|line| !file.is_test(*line)).skip(allowed) {
                 findings.add(RULE, (&file.path, line), format!("`{pattern}` in a library"), *instead);
             }

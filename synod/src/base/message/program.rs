@@ -50,7 +50,7 @@ impl Program {
     }
 }
 
-/// What one node knows about the versions of the members, and about its own snapshots.
+/// What one node knows about the versions of the members, and about the troubles of its own replicas.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeDetails {
@@ -62,6 +62,8 @@ pub struct NodeDetails {
     pub failing_snapshots: usize,
     /// The group of one of these replicas, and the cause.
     pub snapshot_failure: Option<String>,
+    /// Why a replica on this node can't apply its next command. It names the group.
+    pub stall: Option<String>,
 }
 
 /// What a member runs. One of release d5204a4 or earlier doesn't say, so it has only its id here.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use minicbor::Decoder;
-use minicbor::data::Tag;
+use minicbor::data::{Tag, Type};
 use minicbor::decode::Error;
 use serde::de::Visitor;
 
@@ -163,4 +163,18 @@ fn string(window: &mut Window) -> Result<Decoder<'_>, Error> {
     let mut head = Decoder::new(&head);
     let len = usize::try_from(head.u64()?).unwrap_or(usize::MAX).saturating_add(head.position());
     window.take(len).map(Decoder::new).ok_or_else(Error::end_of_input)
+}
+
+/// Counts off an item of an array or a map. `left` is `None` if a break will end it.
+pub(super) fn has_next<'de>(input: &mut impl Input<'de>, left: &mut Option<u64>) -> Read<bool> {
+    if left.is_none() && input.peek(|input| input.datatype())? == Type::Break {
+        input.next(|input| {
+            input.set_position(input.position() + 1);
+            Ok(())
+        })?;
+        *left = Some(0);
+    }
+    let has_next = *left != Some(0);
+    *left = left.map(|left| left.saturating_sub(1));
+    Ok(has_next)
 }

@@ -9,8 +9,8 @@ use std::hash::DefaultHasher;
 use minicbor::Decoder;
 use minicbor::data::Type;
 
+use super::input::has_next;
 use super::number::Number;
-use super::read::has_next;
 use super::tags;
 use crate::codec::error::CodecError;
 

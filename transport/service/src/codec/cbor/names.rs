@@ -5,8 +5,8 @@ use core::ops::Range;
 use minicbor::Decoder;
 use minicbor::data::Type;
 
+use super::input::has_next;
 use super::item::hash;
-use super::read::has_next;
 use crate::codec::error::CodecError;
 
 /// A key that is a string: the name of a field or a variant, or the application's data.

@@ -16,7 +16,7 @@ use serde::de::value::{
 };
 use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
-use super::input::{Input, Names};
+use super::input::{Input, Names, has_next};
 use super::number::{Float, Number};
 use super::renames::{Expected, Renames};
 use super::tags;
@@ -372,20 +372,6 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     fn is_human_readable(&self) -> bool {
         true
     }
-}
-
-/// Counts off an item of an array or a map. `left` is `None` if a break will end it.
-pub(super) fn has_next<'de>(input: &mut impl Input<'de>, left: &mut Option<u64>) -> Read<bool> {
-    if left.is_none() && input.peek(|input| input.datatype())? == Type::Break {
-        input.next(|input| {
-            input.set_position(input.position() + 1);
-            Ok(())
-        })?;
-        *left = Some(0);
-    }
-    let has_next = *left != Some(0);
-    *left = left.map(|left| left.saturating_sub(1));
-    Ok(has_next)
 }
 
 /// An array or a map that is being read.
