@@ -127,7 +127,7 @@ mod tests {
                 }
             }
             for lock in 0..3 {
-                assert!(replica.app().0.iter().filter(|token| grants[**token as usize - 1] == lock).is_sorted());
+                assert!(replica.app().0.iter().filter(|token| grants[usize::try_from(**token).unwrap() - 1] == lock).is_sorted());
             }
         }
     }
