@@ -61,6 +61,8 @@ pub(crate) struct Database {
     /// Whether commands were undone that the replica still counts as applied. It calls `rollback` before it repeats them.
     has_lost_commands: bool,
     is_restoring: bool,
+    /// Whether the application may have a table with `AUTOINCREMENT`.
+    has_sequences: bool,
 }
 
 impl Database {
@@ -183,8 +185,17 @@ impl Database {
         let guard = Guard::install(&connection)?;
         functions::install(&connection, &guard)?;
         let tx = Transaction { connection, guard, version: 0, is_writable: false };
-        let mut this =
-            Self { tx, path, options, mismatch: None, has_lost_commands: false, is_restoring: false };
+        let mut scripts = options.migrations.iter().chain([&options.schema]);
+        let has_sequences = scripts.any(|sql| sql.to_ascii_uppercase().contains("AUTOINCREMENT"));
+        let mut this = Self {
+            tx,
+            path,
+            options,
+            mismatch: None,
+            has_lost_commands: false,
+            is_restoring: false,
+            has_sequences,
+        };
         this.configure(false).map(|()| this)
     }
 
@@ -275,7 +286,8 @@ impl Database {
             .map_err(Error::into_local)?;
         let version_before = self.tx.version;
         self.tx.is_writable = true;
-        let executed = self.migrate(version).and_then(|()| command(&self.tx));
+        let executed =
+            self.migrate(version).and_then(|()| command(&self.tx)).and_then(|()| self.check_sequences());
         self.tx.is_writable = false;
         if let Some(error) = executed.as_ref().err().filter(|error| error.is_local()) {
             self.tx.guard.fail(error);
@@ -291,6 +303,17 @@ impl Database {
         }
         self.tx.own("/*synod*/ RELEASE command", []).map_err(Error::into_local)?;
         executed
+    }
+
+    /// An insert that is ignored still raises the sequence. Once that is exhausted, every replica would get `SQLITE_FULL`, and stall.
+    fn check_sequences(&self) -> Result<(), Error> {
+        let sql = "/*synod*/ SELECT 1 FROM sqlite_sequence WHERE seq = 9223372036854775807";
+        match self.has_sequences && self.tx.connection.prepare_cached(sql)?.exists([])? {
+            true => {
+                Err(Error::refused(format!("the rowid {} would exhaust an AUTOINCREMENT column", i64::MAX)))
+            }
+            false => Ok(()),
+        }
     }
 
     fn migrate(&mut self, version: usize) -> Result<(), Error> {

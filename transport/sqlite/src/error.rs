@@ -94,7 +94,12 @@ impl From<rusqlite::Error> for Error {
                 | E::ToSqlConversionFailure(_)
                 | E::MultipleStatement
         );
-        Self { is_local: !is_deterministic, code, message: error.to_string() }
+        // A cached statement reports the same mistake without its SQL, and a command may store the text.
+        let message = match error {
+            E::SqlInputError { msg, .. } => msg,
+            error => error.to_string(),
+        };
+        Self { is_local: !is_deterministic, code, message }
     }
 }
 

@@ -119,6 +119,23 @@ fn the_highest_rowid_is_refused_although_the_command_ignores_it() {
 }
 
 #[test]
+fn an_ignored_insert_cannot_exhaust_a_sequence() {
+    schema!(
+        Counted,
+        "CREATE TABLE t (k INTEGER PRIMARY KEY AUTOINCREMENT, v UNIQUE); INSERT INTO t (v) VALUES (1)"
+    );
+    let mut rig = Rig::<Counted>::new();
+    rig.assert_refuses("INSERT OR IGNORE INTO t VALUES (9223372036854775807, 1)", "exhaust");
+    assert_eq!(rig.run("INSERT INTO t (v) VALUES (2) RETURNING k"), "2");
+}
+
+#[test]
+fn an_error_does_not_depend_on_the_statement_cache() {
+    let error = Rig::<Plain>::new().call(script(&["SELECT gone FROM t"])).unwrap_err();
+    assert!(error.ends_with("no such column: gone"), "{error}");
+}
+
+#[test]
 fn ordinary_sql_works() {
     let mut rig = Rig::<Plain>::new();
     assert_eq!(rig.run("INSERT INTO t (v) SELECT value FROM json_each('[5, 6]') RETURNING k"), "1;2");
