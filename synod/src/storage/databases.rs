@@ -5,6 +5,7 @@
 //! | `default` | the replica of the default group |
 //! | `group-7-2` | member 2 of the group with the id 7 |
 //! | `group-7-2.scratch` | a recovery of that replica, which also applies entries that aren't committed |
+//! | `group-7-2.orphan-1` | the operator, because the replica's log is gone |
 //!
 //! Only a state creates its directory. The node removes nothing else from `replica-state`.
 
@@ -104,8 +105,17 @@ impl Databases {
         Ok(())
     }
 
+    /// Sets aside the databases that have no log. If the log's volume is lost or not mounted, they may be the only copies.
+    pub(super) fn keep_only(&self, has_log: impl Fn(u64) -> bool) -> io::Result<()> {
+        for key in self.keys().into_iter().filter(|key| !has_log(*key)) {
+            orphan(&self.root.join(name(Key(key))))?;
+            self.groups().remove(&key);
+        }
+        Ok(())
+    }
+
     /// The keys of the replicas that may have a directory.
-    pub(crate) fn keys(&self) -> Vec<u64> {
+    fn keys(&self) -> Vec<u64> {
         self.groups().iter().copied().collect()
     }
 
@@ -143,8 +153,8 @@ impl Databases {
         }
         quarantine::create(&kept)?;
         match fs::rename(&path, kept.join(name)) {
-            // A copy might not fit, and the incident has the snapshot and the log from which the database was made.
-            Err(error) if error.kind() == ErrorKind::CrossesDevices => erase(&path)?,
+            // A copy might not fit.
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => orphan(&path)?,
             moved => moved.and_then(|()| os::sync(&kept))?,
         }
         os::sync(&self.root)
@@ -197,6 +207,14 @@ fn name(key: Key) -> String {
 fn parse(text: &str) -> Option<Key> {
     let (group, member) = text.strip_prefix("group-")?.split_once('-')?;
     Some(Key::new(group.parse().ok()?, member.parse().ok()?)).filter(|key| name(*key) == text)
+}
+
+/// Renames a directory, so that no replica uses or removes it.
+fn orphan(directory: &Path) -> io::Result<()> {
+    let mut names = (1..=u32::MAX).map(|number| directory.with_extension(format!("orphan-{number}")));
+    let kept = names.find(|it| !it.exists()).ok_or(ErrorKind::AlreadyExists)?;
+    tracing::warn!("a database has lost its log; remove {} if you don't need it", kept.display());
+    fs::rename(directory, kept)
 }
 
 /// Follows no symbolic link.

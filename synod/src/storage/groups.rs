@@ -57,8 +57,13 @@ impl Monitor {
         let (log, recovery) = opened?;
         tracing::info!(?recovery, "opened the shared log of the groups");
         log.wait_for_space();
-        databases.find_groups().map_err(StoreError::from)?;
-        Ok(GroupStores { backend: Backend::Files(log, snapshots), databases })
+        let stores = GroupStores { backend: Backend::Files(log, snapshots), databases };
+        let (keys, databases) = (stores.keys(), &stores.databases);
+        let found = databases
+            .find_groups()
+            .and_then(|()| databases.keep_only(|key| keys.binary_search(&key).is_ok()));
+        found.map_err(StoreError::from)?;
+        Ok(stores)
     }
 
     /// Creates no file.

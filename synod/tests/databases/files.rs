@@ -121,6 +121,7 @@ async fn a_restart_rebuilds_nothing_and_removes_only_our_leftovers() {
         assert_eq!(site.probe.work(), work);
         until(async || ours.iter().all(|name| !root.join(name).exists())).await;
         assert!(foreign.iter().all(|name| root.join(name).exists()));
+        assert!(root.join("group-9-1.orphan-1").exists(), "a database without a log may be the only copy");
         node.stop().await;
     }
 }

@@ -51,9 +51,7 @@ pub(super) struct Keeper {
 impl Keeper {
     pub(super) fn new(host: Arc<Host>, factory: Arc<Factory>, moving: Moving) -> Self {
         // Later, the stores may include a replica that is being restored, which the catalog doesn't list yet.
-        // A crash may have left a database without its log.
-        let keys = [factory.stores.keys(), factory.stores.databases.keys()].concat();
-        let assigned = keys.into_iter().filter(|key| *key != label::KEY).map(Key).collect();
+        let assigned = factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let (failed, unused, examined) = Default::default();
         let upkeep = Upkeep::new(Arc::clone(&host));
         Self { host, factory, moving, upkeep, tasks: JoinSet::new(), assigned, failed, unused, examined }
