@@ -189,7 +189,7 @@ synod_plant::faults! {
 
     /// Continues with any database.
     ForeignDatabase = "foreign-database" breaks "a foreign database is never served"
-        edit("replica::database::claim", "owner.judge(&content, extent)", "Ok::<_, StartError>(Verdict::Keep)");
+        edit("replica::database::claim", "owner.judge(&content, expected)", "Ok::<_, StartError>(Verdict::Keep)");
 
     /// Lets an operator stop a node whichever groups need it.
     UncheckedStop = "unchecked-stop" breaks "an operator who asks first loses no group"

@@ -63,7 +63,6 @@ pub trait App: State {
     /// impl synod_service::App for Idle { type Command = (); type Reply = (); }
     /// synod_service::App::apply(&mut Idle, (), 1);
     /// ```
-    #[expect(clippy::panic, reason = "the compiler evaluates it, so it never runs")]
     fn apply(&mut self, _command: Self::Command, _index: u64) -> Self::Reply {
         const { panic!("implement `App::apply` or `App::execute`") }
     }
