@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use crate::Report;
 use crate::accidents::{copy, slowness};
 use crate::disks::{damage_at_start, damage_everywhere, damage_while_running, full_disks};
+use crate::fault::Fault;
 use crate::ledger::{Content, Ledger, Length, Stranger};
 use crate::planted::{ChangeError, MemoryStorage, Remote, Start, StartError};
 use crate::workload::{COUNTER, LOCK, TTL, Workload, count_in, note_holder};
