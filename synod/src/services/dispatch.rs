@@ -100,7 +100,7 @@ impl Services {
             ));
         }
         self.group.require_leader()?;
-        // A replica that can't read an entry stops.
+        // A replica that can't read an entry stalls.
         (self.log.app.validate)(&request).map_err(Response::Refused)?;
         if self.group.versions.differ() {
             let needs = Needs {

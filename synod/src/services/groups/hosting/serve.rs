@@ -78,7 +78,7 @@ impl Host {
         owner: Option<String>,
         request: Bytes,
     ) -> Result<Response, Response> {
-        // A replica that can't read an entry stops.
+        // A replica that can't read an entry stalls.
         (replica.kind.app.validate)(&request)
             .map_err(|why| self.unknown_command(replica.key.group(), why))?;
         if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
