@@ -82,7 +82,7 @@ impl Change {
     }
 
     fn may_have_merged(&self) -> bool {
-        self.kept.1.scalars < self.stored.1.scalars && self.value.has_set()
+        self.kept.1.scalars < self.stored.1.scalars && self.value.has_set_or_map()
     }
 
     /// Whether `#[serde(other)]` explains the change: nothing but integers has changed, and one has become the number of a unit variant.

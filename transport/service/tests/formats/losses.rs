@@ -66,6 +66,9 @@ fn items_that_a_set_or_a_map_would_merge_are_an_error() {
 
     let postcard = Single::new(Format::Postcard, Keep::<_>(vec![vec![5u32, 5]])).snapshot().unwrap();
     assert_says(restore::<BTreeSet<u32>, 0>(&postcard), "duplicate");
+    let keys = BTreeMap::from([("A".to_owned(), 1u8), ("a".to_owned(), 2)]);
+    let postcard = Single::new(Format::Postcard, Keep::<_>(vec![keys])).snapshot().unwrap();
+    assert_says(restore::<BTreeMap<Lowercase, u8>, 0>(&postcard), "duplicate");
 }
 
 #[test]

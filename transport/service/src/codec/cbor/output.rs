@@ -77,8 +77,8 @@ impl Encoded {
         text(at).or_else(|| text(at + 1))
     }
 
-    pub(in crate::codec) fn has_set(&self) -> bool {
-        self.marks().iter().any(|(_, mark)| mark.is_set())
+    pub(in crate::codec) fn has_set_or_map(&self) -> bool {
+        self.marks().iter().any(|(_, mark)| mark.is_set() || mark.role == Role::Map)
     }
 
     /// The numbers of all variants without data.
