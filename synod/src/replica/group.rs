@@ -44,6 +44,8 @@ pub(crate) struct Group {
     pub(crate) unready: watch::Sender<Option<String>>,
     /// Why the replica of another group on this node applies no commands.
     pub(crate) other_stall: watch::Sender<Option<String>>,
+    /// Why one has stopped until the node restarts.
+    pub(crate) other_failure: watch::Sender<Option<String>>,
     /// If the cluster was created from a list of peers.
     pub(crate) charter: Option<Charter>,
     pub(crate) space: Space,
@@ -153,7 +155,7 @@ impl Group {
         NodeDetails {
             id: self.place.id.get(),
             versions: self.versions.list(&self.changes),
-            stall: self.stall(),
+            stall: self.stall().or_else(|| self.other_failure.borrow().clone()),
             failing_snapshots: failure.iter().count(),
             snapshot_failure: failure.map(|why| format!("the default group: {why}")),
         }

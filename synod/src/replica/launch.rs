@@ -244,6 +244,7 @@ impl Launch {
             is_joined: watch::Sender::new(true),
             unready: watch::Sender::new(None),
             other_stall: watch::Sender::new(None),
+            other_failure: watch::Sender::new(None),
             charter,
             space: Space::default(),
             versions: Versions::default(),

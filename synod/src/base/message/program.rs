@@ -62,7 +62,7 @@ pub struct NodeDetails {
     pub failing_snapshots: usize,
     /// The group of one of these replicas, and the cause.
     pub snapshot_failure: Option<String>,
-    /// Why a replica on this node can't apply its next command. It names the group.
+    /// Why a replica on this node can't apply its next command, or has stopped. It names the group. Of several, it is the first.
     pub stall: Option<String>,
 }
 

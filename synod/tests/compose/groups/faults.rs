@@ -54,6 +54,14 @@ async fn a_group_skips_the_command_on_which_it_panics() {
         }
         assert_eq!(broken.call(&false).await, Ok(1));
         broken.call(&true).await.unwrap_err();
+        let mut causes = Vec::new();
+        for at in 0..3 {
+            causes.extend(cluster.node(at).admin().details().await.unwrap().stall);
+        }
+        assert!(
+            causes.iter().any(|it| it.contains("has stopped") && it.contains("`skip_in_group`")),
+            "{causes:?}"
+        );
 
         *skipped.lock().unwrap() = (id, POISON.swap(0, Relaxed));
         for at in 0..3 {

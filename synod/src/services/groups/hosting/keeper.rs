@@ -71,6 +71,7 @@ impl Keeper {
                     }
                     self.erase().await;
                     self.upkeep.tick(&self.factory, self.failed.len());
+                    self.show_failure();
                     self.report_damage().await;
                 }
                 Some(ended) = self.tasks.join_next() => match ended {
@@ -197,6 +198,15 @@ impl Keeper {
         drop(done.send(
             outcome.map_err(|error| Response::Refused(format!("node {}: {error}", self.host.place.id))),
         ));
+    }
+
+    /// Damaged replicas are replaced without an operator.
+    fn show_failure(&self) {
+        let first = self.failed.iter().find(|(_, it)| !it.is_damage);
+        let text = first.map(|(key, it)| {
+            format!("the replica of the group with the id {} has stopped: {}", key.group(), it.why)
+        });
+        self.host.default.other_failure.send_replace(text);
     }
 
     fn fail(&mut self, key: Key, failure: Failure) {

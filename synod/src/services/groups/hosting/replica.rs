@@ -103,9 +103,13 @@ impl From<NodeError> for Failure {
             | NodeError::VerdictNotStored(_) => true,
             _ => false,
         };
-        // The service's own advice is for the default group.
-        let advice =
-            if is_damage { "" } else { ". In this group, `skip_in_group` takes the place of `skip`" };
+        // The service's own advice after a panic is for the default group.
+        let advice = match error {
+            NodeError::Service(_) => {
+                ". If the application has panicked, `skip_in_group` takes the place of `skip` in this group"
+            }
+            _ => "",
+        };
         Self { why: format!("{error}{advice}"), is_damage }
     }
 }
