@@ -16,7 +16,7 @@ use xtask::cargo;
 #[derive(Parser, Debug)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Args {
-    /// The primitive. Without it, all are measured, except for `cluster`, `groups`, `large` and `locks`.
+    /// The primitive. Without it, all are measured, except for `cluster`, `groups`, `large`, `locks` and `sqlite`.
     name: Option<Name>,
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
@@ -29,9 +29,13 @@ struct Args {
     /// The program `etcd`, which `cluster` and `locks` are compared with.
     #[arg(long, value_name = "FILE")]
     etcd: Option<String>,
-    /// Only the rows of `cluster` whose name contains one of these, such as `puts/leader/64/`.
+    /// Only the rows of `cluster` whose name contains one of these, such as `puts/leader/64/`. Only these parts of `sqlite`: `inserts`,
+    /// `join` or `timers`.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
+    /// The size of the database that a node joins in `sqlite`. The disk needs five times as much [default: 500].
+    #[arg(long, value_name = "MB")]
+    database_mb: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -52,6 +56,8 @@ enum Name {
     Paxos,
     Raft,
     Runtime,
+    /// Needs Linux.
+    Sqlite,
     Transport,
     Wal,
 }
@@ -71,6 +77,7 @@ impl Name {
             Self::Node => "node",
             Self::Paxos | Self::Raft => "raft",
             Self::Runtime => "runtime",
+            Self::Sqlite => "sqlite",
             Self::Transport => "transport",
             Self::Wal => "wal",
         }
@@ -122,6 +129,10 @@ impl Name {
             Self::Runtime => {
                 "Nodes with their runtime: three in one process, with their logs and their network in memory."
             }
+            Self::Sqlite => {
+                "Applications in SQLite. Inserts: three processes of each system on the same disk, with the callers in the \
+                 leader's,\nand the CPU time of all three. Timers: CPU time per command of one replica, without a log."
+            }
             Self::Transport => {
                 "Networks on loopback: two endpoints on one thread, or on a thread each. CPU time of the process."
             }
@@ -151,13 +162,13 @@ impl Name {
             run.flags.extend(args.etcd.iter().flat_map(|etcd| ["--etcd", etcd]));
             run
         };
+        let with_only = |mut run: Run<'a>| {
+            run.flags.extend(args.only.iter().flat_map(|only| ["--only", only]));
+            run
+        };
         let mut runs = match self {
             Self::Clock => vec![run("bench-clock", &[])],
-            Self::Cluster => {
-                let mut run = with_etcd(run("bench-cluster", &[]));
-                run.flags.extend(args.only.iter().flat_map(|only| ["--only", only]));
-                vec![run]
-            }
+            Self::Cluster => vec![with_only(with_etcd(run("bench-cluster", &[])))],
             Self::Idgen => {
                 let fast = Run { features: "idgen-fast-rng", ..run("bench-idgen", &["--random"]) };
                 vec![run("bench-idgen", &[]), fast]
@@ -174,6 +185,11 @@ impl Name {
                 vec![run("bench-raft", &[]), run("bench-raft-allocations", &[]), kept]
             }
             Self::Runtime => vec![run("bench-runtime", &[])],
+            Self::Sqlite => {
+                let mut run = with_only(run("bench-sqlite", &[]));
+                run.flags.extend(args.database_mb.iter().flat_map(|size| ["--database-mb", size]));
+                vec![run]
+            }
             Self::Transport => vec![run("bench-transport", &[])],
             Self::Wal => vec![run("bench-wal", &[])],
         };
@@ -204,7 +220,9 @@ fn main() -> Result<()> {
 
 /// The chosen primitive, or all that need no more than a Rust and a C compiler.
 fn names(args: &Args) -> Vec<Name> {
-    let is_default = |name: &Name| !matches!(name, Name::Cluster | Name::Groups | Name::Large | Name::Locks);
+    let is_default = |name: &Name| {
+        !matches!(name, Name::Cluster | Name::Groups | Name::Large | Name::Locks | Name::Sqlite)
+    };
     let all = || Name::value_variants().iter().copied().filter(is_default).collect();
     args.name.map_or_else(all, |name| vec![name])
 }

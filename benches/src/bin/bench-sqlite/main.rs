@@ -1,0 +1,135 @@
+//! Applications in SQLite: inserts next to hiqlite, the memory of a node that joins, and the cost of pending timers.
+
+mod cluster;
+mod node;
+mod timers;
+mod workload;
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Parser;
+use synod_benches::figure::{Figure, Row, write_all};
+use synod_benches::measure::{Effort, median};
+
+use cluster::Cluster;
+use workload::Request;
+
+const CALLERS: [u64; 3] = [1, 64, 1024];
+/// Four large rows fill a page of 4096 bytes.
+const LARGE_ROW_BYTES: u64 = 1024;
+
+/// Prints each figure as a line of JSON.
+#[derive(Parser, Debug)]
+struct Args {
+    #[command(flatten)]
+    effort: Effort,
+    /// Only these parts.
+    #[arg(long, value_parser = ["inserts", "join", "timers"])]
+    only: Vec<String>,
+    /// The size of the database that a node joins. The disk needs five times as much.
+    #[arg(long, default_value_t = 500)]
+    database_mb: u32,
+    #[command(subcommand)]
+    role: Option<Role>,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Role {
+    #[command(hide = true)]
+    Node(node::Args),
+}
+
+fn main() -> Result<()> {
+    let args = Args::parse();
+    if let Some(Role::Node(node)) = args.role {
+        return node::run(node);
+    }
+    let part = |name: &str, measure: &dyn Fn(&Path) -> Result<Vec<Figure>>| {
+        if args.only.is_empty() || args.only.iter().any(|it| it == name) {
+            let data = tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::env::current_dir()?)?;
+            write_all(&measure(data.path())?, &mut std::io::stdout().lock())?;
+        }
+        anyhow::Ok(())
+    };
+    let quick = args.effort.quick;
+    let timers = if quick { 10_000 } else { 1_000_000 };
+    part("inserts", &|data| inserts(data, args.effort, timers))?;
+    part("join", &|data| join(data, if quick { 20 } else { args.database_mb }))?;
+    part("timers", &|data| timers::measure(data, timers, if quick { 3 } else { 101 }))
+}
+
+fn inserts(data: &Path, effort: Effort, timers: u32) -> Result<Vec<Figure>> {
+    let (rounds, time) = match (effort.quick, effort.long) {
+        (true, _) => (1, Duration::from_millis(200)),
+        (_, true) => (9, Duration::from_secs(5)),
+        _ => (5, Duration::from_secs(2)),
+    };
+    let hiqlite = build_hiqlite()?;
+    let mut clusters = [
+        ("synod-sqlite", Cluster::synod(&data.join("synod"), &[])?),
+        ("with pending timers", Cluster::synod(&data.join("timers"), &["--timers", &timers.to_string()])?),
+        ("hiqlite", Cluster::hiqlite(&hiqlite, &data.join("hiqlite"), &["immediate"])?),
+        ("hiqlite, syncs every 200 ms", Cluster::hiqlite(&hiqlite, &data.join("lazy"), &["interval_200"])?),
+    ];
+    let mut samples = Vec::new();
+    for callers in CALLERS.into_iter().cycle().take(rounds * CALLERS.len()) {
+        for (name, cluster) in &mut clusters {
+            let (rate, cpu_us) = cluster.round(Request { callers, time }).context(*name)?;
+            eprintln!("{name}, {callers} callers: {rate:.0} inserts/s, {cpu_us:.0} µs each");
+            samples.push(((callers, *name), rate, cpu_us));
+        }
+    }
+    let mut figures = Vec::new();
+    for callers in CALLERS {
+        for (name, _) in &clusters {
+            let own = samples.iter().filter(|it| it.0 == (callers, *name));
+            let (rates, cpu_us): (Vec<_>, Vec<_>) = own.map(|it| (it.1, it.2)).unzip();
+            let row = Row::new("inserts", *name).with("callers", callers);
+            figures.push(row.figure("inserts", median(&rates), "1/s"));
+            figures.push(row.figure("CPU per insert", median(&cpu_us), "µs"));
+        }
+    }
+    Ok(figures)
+}
+
+/// Builds the package `benches/hiqlite`, and returns its program.
+fn build_hiqlite() -> Result<PathBuf> {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("hiqlite");
+    let target = package.join("../../target/hiqlite");
+    let mut cargo = xtask::cargo();
+    cargo.current_dir(package).args(["build", "--locked", "--profile", "bench", "--target-dir"]).arg(&target);
+    ensure!(cargo.status().context("can't start cargo")?.success(), "can't build hiqlite");
+    Ok(target.join("release/bench-hiqlite"))
+}
+
+/// One node fills its database, and a second one joins it.
+fn join(data: &Path, megabytes: u32) -> Result<Vec<Figure>> {
+    let rows = u64::from(megabytes) * 1_000_000 / LARGE_ROW_BYTES;
+    let mut cluster = Cluster::default();
+    cluster.add_synod(data, &["--large-rows", &rows.to_string()])?;
+    let start = Instant::now();
+    let report = cluster.add_synod(data, &[])?;
+    let row = Row::new("join", "joining node").with("rows", report.rows);
+    Ok(vec![
+        row.figure("peak memory", report.peak_bytes as f64 / 1e6, "MB"),
+        row.figure("database", database_bytes(&data.join("0"))? as f64 / 1e6, "MB"),
+        row.figure("time", start.elapsed().as_secs_f64(), "s"),
+        row.figure("CPU", report.cpu.as_secs_f64(), "s"),
+    ])
+}
+
+/// The size of the databases below a directory.
+fn database_bytes(directory: &Path) -> Result<u64> {
+    let mut bytes = 0;
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            bytes += database_bytes(&entry.path())?;
+        } else if entry.file_name() == "state.sqlite" {
+            bytes += entry.metadata()?.len();
+        }
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,133 @@
+//! A Synod node with SQLite, in a process of its own.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
+use synod::{App, Client, Consistency, Node, Replica, Start, TimerId};
+use synod_sqlite::{Context, Error, SqlApp, Sqlite, Transaction};
+
+use crate::workload::{self, COUNT, Database, INSERT, Order, SCHEMA, scramble};
+
+/// How many rows or timers one command of the set-up adds.
+pub(crate) const BULK: u32 = 10_000;
+pub(crate) const LARGE_NOTE_BYTES: u32 = 950;
+/// Longer than a snapshot or a restore takes.
+const TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Shows whether a joining node has replayed the log, instead of restoring a snapshot.
+static HAS_FILLED: AtomicBool = AtomicBool::new(false);
+
+pub(crate) struct Orders;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Command {
+    Insert(Order),
+    /// Also sets a timer, and cancels the previous one.
+    InsertWithTimer(Order),
+    AddTimers,
+    AddLargeRows,
+}
+
+impl SqlApp for Orders {
+    type Command = Command;
+    type Reply = ();
+    const SCHEMA: &str = SCHEMA;
+
+    fn execute(&self, tx: &Transaction, command: Command, cx: &mut Context<Self>) -> Result<(), Error> {
+        let insert = |it: Order| tx.execute(INSERT, (it.customer, it.email, it.cents, it.note)).map(drop);
+        match command {
+            Command::Insert(order) => insert(order)?,
+            Command::InsertWithTimer(order) => {
+                insert(order)?;
+                replace_timer(cx, &Command::AddTimers);
+            }
+            Command::AddTimers => add_timers(cx, &Command::AddTimers),
+            Command::AddLargeRows => {
+                HAS_FILLED.store(true, Ordering::Relaxed);
+                let customer = scramble(cx.index());
+                for number in 0..BULK {
+                    let note = "x".repeat(LARGE_NOTE_BYTES as usize);
+                    insert(Order { customer, note, ..Order::new(number.into()) })?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn add_timers<A: App>(cx: &mut synod::Context<A>, command: &A::Command) {
+    for number in 0..BULK {
+        cx.schedule(delay(cx.index() * u64::from(BULK) + u64::from(number)), command);
+    }
+}
+
+pub(crate) fn replace_timer<A: App>(cx: &mut synod::Context<A>, command: &A::Command) {
+    let timer = cx.schedule(delay(cx.index()), command);
+    cx.cancel(TimerId::new(timer.get() - 1));
+}
+
+/// Between 1 and 51 days, so that no timer fires.
+fn delay(number: u64) -> Duration {
+    Duration::from_secs(24 * 3600) + Duration::from_millis(scramble(number).into())
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Args {
+    data: PathBuf,
+    address: String,
+    /// Join this node. Without it, bootstrap a cluster.
+    #[arg(long)]
+    join: Option<String>,
+    /// First set this many timers.
+    #[arg(long, default_value_t = 0)]
+    timers: u32,
+    /// First insert this many large rows, and replace the log by a snapshot.
+    #[arg(long, default_value_t = 0)]
+    large_rows: u32,
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(args: Args) -> Result<()> {
+    let builder = Node::builder(args.data, Sqlite::new(Orders)).listen(args.address).options(|options| {
+        if args.large_rows > 0 {
+            options.consensus.keep_entries = 0;
+        }
+    });
+    let node = builder.start(args.join.as_ref().map_or(Start::Found, |seed| Start::join([seed]))).await?;
+    ensure!(args.join.is_none() || !HAS_FILLED.load(Ordering::Relaxed), "the node has got no snapshot");
+    let client = node.client().with_timeout(TIMEOUT);
+    for (count, command) in [(args.timers, Command::AddTimers), (args.large_rows, Command::AddLargeRows)] {
+        for _ in 0..count.div_ceil(BULK) {
+            client.call(&command).await?;
+        }
+    }
+    if args.large_rows > 0 {
+        node.handle().snapshot().await?;
+    }
+    workload::serve(Synod { node, client }).await
+}
+
+#[derive(Clone)]
+struct Synod {
+    node: Node<Replica<Sqlite<Orders>>>,
+    client: Client<Sqlite<Orders>>,
+}
+
+impl Database for Synod {
+    async fn insert(&self, order: Order) -> Result<()> {
+        Ok(self.client.call(&Command::Insert(order)).await?)
+    }
+
+    async fn rows(&self) -> Result<u64> {
+        let count = |orders: &Sqlite<Orders>| orders.read()?.query_row(COUNT, [], |row| row.get::<_, i64>(0));
+        Ok(self.node.read(Consistency::Stale, count).await??.try_into()?)
+    }
+
+    async fn is_leader(&self) -> Result<bool> {
+        let status = self.node.status();
+        Ok(status.leader == Some(status.id))
+    }
+}
