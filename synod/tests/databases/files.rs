@@ -153,10 +153,9 @@ async fn a_corrupt_database_names_its_directory_and_is_rebuilt_once_that_is_gone
         let node = site.start(0).await.unwrap();
         assert_eq!(node.ask(&Entries).await, Ok(vec![1, 2]));
         assert_other_fails(&node).await;
-        node.stop().await;
 
-        fs::remove_dir_all(&other).unwrap();
-        let node = site.start(0).await.unwrap();
+        // The replica of a group tries again by itself.
+        fs::rename(&other, site.path("corrupt")).unwrap();
         assert_entries(&node, &[1, 2]).await;
         assert_eq!(node.registers().get("colour").await, Ok(Some("red".into())));
         node.stop().await;

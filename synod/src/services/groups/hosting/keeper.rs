@@ -1,6 +1,7 @@
 //! Runs the replicas that the catalog assigns to this node, and erases all others. Nothing else ever creates a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 
@@ -25,6 +26,8 @@ use crate::services::redundancy::inventory::{Item, Membership};
 
 /// How many replicas are opened at a time.
 const BATCH: usize = 128;
+/// How many replicas that couldn't open their database are tried again at each tick. An attempt may wait for a lock.
+const RETRIES: usize = 4;
 
 /// Asks the keeper where the log of a replica ends, unless it is damaged. If that is at `recover_at`, the replica becomes the only voter.
 pub(super) struct Examination {
@@ -39,9 +42,11 @@ pub(super) struct Keeper {
     moving: Moving,
     upkeep: Upkeep,
     tasks: JoinSet<(Key, Result<(), NodeError>)>,
-    /// The replicas of this node. One that has failed is tried again after a restart.
+    /// The replicas of this node. One that has failed is tried again after a restart, unless its failure [may pass](Failure::may_pass).
     assigned: BTreeSet<Key>,
     failed: BTreeMap<Key, Failure>,
+    /// The last of them that was tried again.
+    retried: Key,
     /// Stores that belong to no replica any more.
     unused: BTreeSet<Key>,
     /// Each waits until its replica has stopped.
@@ -54,7 +59,18 @@ impl Keeper {
         let assigned = factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let (failed, unused, examined) = Default::default();
         let upkeep = Upkeep::new(Arc::clone(&host));
-        Self { host, factory, moving, upkeep, tasks: JoinSet::new(), assigned, failed, unused, examined }
+        Self {
+            host,
+            factory,
+            moving,
+            upkeep,
+            tasks: JoinSet::new(),
+            assigned,
+            failed,
+            retried: Key(0),
+            unused,
+            examined,
+        }
     }
 
     /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
@@ -70,6 +86,7 @@ impl Keeper {
                         return format!("the shared log of the groups has failed: {error}");
                     }
                     self.erase().await;
+                    self.retry().await;
                     self.upkeep.tick(&self.factory, self.failed.len());
                     self.show_failure();
                     self.report_damage().await;
@@ -155,6 +172,7 @@ impl Keeper {
             let Some(record) = catalog.groups.get(&key.group()) else { continue };
             match opened {
                 Ok((replica, driver)) => {
+                    self.failed.remove(&key);
                     self.update(&replica, catalog, record);
                     self.host.replicas_mut().insert(key, Arc::new(replica));
                     self.factory.inventory.set(key, Some(Item::Running(Membership::default())));
@@ -164,6 +182,21 @@ impl Keeper {
                 }
                 Err(error) => self.fail(key, error.into()),
             }
+        }
+    }
+
+    /// Takes the failed replicas in turn.
+    async fn retry(&mut self) {
+        let catalog = self.host.catalog.read(Catalog::clone);
+        let is_listed =
+            |key: &Key| catalog.groups.get(&key.group()).is_some_and(|it| it.replica(key.member()).is_some());
+        let later = self.failed.range((Excluded(self.retried), Unbounded));
+        let all =
+            later.chain(self.failed.range(..=self.retried)).filter(|(key, it)| it.may_pass && is_listed(key));
+        let keys: Vec<_> = all.map(|(key, _)| *key).take(RETRIES).collect();
+        if let Some(last) = keys.last() {
+            self.retried = *last;
+            self.start(&catalog, keys).await;
         }
     }
 
@@ -212,7 +245,8 @@ impl Keeper {
     fn fail(&mut self, key: Key, failure: Failure) {
         self.host.replicas_mut().remove(&key);
         let name = self.host.catalog.read(|it| Some(it.groups.get(&key.group())?.definition.name.clone()));
-        if let Some(name) = name.filter(|_| self.assigned.contains(&key)) {
+        let is_new = self.failed.get(&key).is_none_or(|it| it.why != failure.why);
+        if let Some(name) = name.filter(|_| is_new && self.assigned.contains(&key)) {
             let (id, why) = (key.group(), &failure.why);
             tracing::error!(node = %self.host.place.id, "the replica of the group {name:?} with the id {id} has failed: {why}");
             self.factory

@@ -77,6 +77,8 @@ pub(super) struct Failure {
     pub(super) why: String,
     /// Whether a new replica would do better. That isn't so if the fault is in the program.
     pub(super) is_damage: bool,
+    /// Whether it couldn't open its database, which may have been busy. It is worth trying again.
+    pub(super) may_pass: bool,
 }
 
 pub(super) fn is_damage(error: &StartError) -> bool {
@@ -89,7 +91,9 @@ pub(super) fn is_damage(error: &StartError) -> bool {
 
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
-        Self { why: error.to_string(), is_damage: is_damage(&error) }
+        use StartError::{Database, Store};
+        let may_pass = matches!(error, Database(_) | Store(StoreError::Stalled(_) | StoreError::Fatal(_)));
+        Self { why: error.to_string(), is_damage: is_damage(&error), may_pass }
     }
 }
 
@@ -110,7 +114,7 @@ impl From<NodeError> for Failure {
             }
             _ => "",
         };
-        Self { why: format!("{error}{advice}"), is_damage }
+        Self { why: format!("{error}{advice}"), is_damage, may_pass: false }
     }
 }
 
