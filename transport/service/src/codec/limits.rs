@@ -38,9 +38,14 @@ pub(crate) fn large_stack() -> thread::Builder {
 pub(crate) fn with_large_stack<T: Send>(
     work: impl FnOnce() -> Result<T, CodecError> + Send,
 ) -> Result<T, CodecError> {
-    let (output, ()) = beside_large_stack(work, || ())
-        .map_err(|error| CodecError::new(format_args!("can't start a thread: {error}")))?;
-    output
+    let mut output = None;
+    run_alone(Box::new(|| output = Some(work())))?;
+    output.unwrap_or_else(|| Err(CodecError::new("the thread has ended without a result")))
+}
+
+fn run_alone(work: Box<dyn FnOnce() + Send + '_>) -> Result<(), CodecError> {
+    run_both(work, Box::new(|| ()))
+        .map_err(|error| CodecError::new(format_args!("can't start a thread: {error}")))
 }
 
 /// Runs `work` on a thread with a [`large_stack`] and `meanwhile` on this one, and waits for both.

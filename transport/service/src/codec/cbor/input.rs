@@ -25,6 +25,12 @@ pub(super) type Names = &'static [&'static str];
 /// Declares methods that consume an item with the [`Decoder`]'s method of the same name. A closure in the deserializer would do the
 /// same, but it would be another type for each visitor, and be compiled again.
 macro_rules! consuming {
+    () => {
+        consuming! {
+            u64 -> u64, u128 -> u128, i128 -> i128, f32 -> f32, f64 -> f64, bool -> bool, null -> (),
+            array -> Option<u64>, map -> Option<u64>, tag -> Tag
+        }
+    };
     ($($method:ident -> $type:ty),*) => {$(
         fn $method(&mut self) -> Read<$type> {
             self.next(|input| Decoder::$method(input))
@@ -33,10 +39,7 @@ macro_rules! consuming {
 }
 
 pub(super) trait Input<'de> {
-    consuming! {
-        u64 -> u64, u128 -> u128, i128 -> i128, f32 -> f32, f64 -> f64, bool -> bool, null -> (),
-        array -> Option<u64>, map -> Option<u64>, tag -> Tag
-    }
+    consuming!();
 
     /// Consumes a scalar other than a string, or the head of an array, a map or a tagged item.
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T>;
@@ -116,6 +119,9 @@ impl<'de> Input<'de> for Decoder<'de> {
 }
 
 impl<'de> Input<'de> for &mut Window {
+    // The trait's own versions are generic, so every program would compile them.
+    consuming!();
+
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
         let (value, len) = self.peek(|input| Ok((read(input)?, input.position())))?;
         self.take(len).ok_or_else(Error::end_of_input)?;
