@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_service::internal::{Extension, extension_request};
+use synod_service::internal::{Extension, extension_request, guarded_request, is_unmet};
 use synod_service::{
     Answer, App, Ask, CallError, Client, Cluster, Diverged, Frozen, Note, Replica, State, StoreError,
     WatchError, from_snapshot,
@@ -301,14 +301,14 @@ fn a_state_in_a_database_continues_where_it_stopped_with_its_sessions() {
     assert_eq!(*other.disk.lock().unwrap(), *state.disk.lock().unwrap(), "also without the old sessions");
 }
 
-/// Counts the bytes of its commands.
+/// Counts the bytes of its commands, and replies with the first one.
 #[derive(Debug, Default)]
 struct Tally(u64);
 
 impl Extension for Tally {
     fn apply(&mut self, command: &[u8], _index: u64) -> Result<Vec<u8>, StoreError> {
         self.0 += command.len() as u64;
-        Ok(Vec::new())
+        Ok(Vec::from_iter(command.first().copied()))
     }
 
     fn admits(&self, _fence: &[u8]) -> bool {
@@ -349,6 +349,18 @@ fn a_state_in_a_database_keeps_the_built_in_services_too() {
     behind.restore(&mut snapshot.as_slice()).unwrap();
     assert_eq!(open(&other).extension::<Tally>().unwrap().0, 250_000);
     assert!(Replica::new(other).unwrap().snapshot().is_err(), "a replica without them would lose them");
+}
+
+#[test]
+pub(crate) fn a_command_whose_condition_is_false_has_no_effect_and_can_be_proposed_again() {
+    let mut replica = Replica::new(Sum(0)).unwrap().with_extension(Tally::default()).unwrap();
+    replica.apply(&[entry(1, Bytes::from_static(&[0]))], &mut Vec::new()).unwrap();
+    let outcomes = [(2, false), (3, true), (4, true)].map(|(index, condition)| {
+        let (request, mut replies) = (guarded_request(&[condition.into()], &call(1, 5)).unwrap(), Vec::new());
+        replica.apply(&[entry(index, request)], &mut replies).unwrap();
+        (is_unmet(&replies[0]), replica.app().0)
+    });
+    assert_eq!(outcomes, [(true, 0), (false, 5), (false, 5)]);
 }
 
 #[test]

@@ -67,6 +67,10 @@ synod_plant::faults! {
     NoRedo = "no-redo" breaks "a local error loses no command"
         edit("executor::run", "uncommitted.push((moment, format, bytes.to_vec()))", "()");
 
+    /// Executes a fenced command of a group without evaluating its permit.
+    IgnorePermit = "ignore-permit" breaks "no command follows one under a later grant"
+        edit("guard::split", "(Some(condition), request)", "(None, request)");
+
     /// Considers all states equal.
     AllEqual = "all-equal" breaks "copies that differ are noticed"
         edit("digest::compare", "mine.state.checksum == leader.state.checksum", "true");

@@ -53,6 +53,9 @@ mod tests {
             Fault::ErrorAsReply | Fault::NoRedo => {
                 execute::local_errors_at_any_two_points_change_neither_the_replies_nor_the_database
             }
+            Fault::IgnorePermit => {
+                service::a_command_whose_condition_is_false_has_no_effect_and_can_be_proposed_again
+            }
             Fault::AllEqual => service::copies_that_differ_are_noticed,
         }
     }
