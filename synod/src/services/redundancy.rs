@@ -14,6 +14,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use synod_membership::configuration::Configuration;
 use synod_transport::ids::{NodeId, Position};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,6 +37,9 @@ const MAX_NAMED: usize = 5;
 /// How many election timeouts pass between two surveys while all groups are well.
 const SURVEY_TIMEOUTS: u32 = 3;
 
+/// The nodes that have answered. An earlier release has no inventory.
+type Answers = BTreeMap<u64, Option<Inventory>>;
+
 pub(crate) struct Surveyor {
     pub(crate) local: Arc<LocalInventory>,
     /// Held while replicas are placed or a node is removed, so that no replica goes to a node that has just passed the check.
@@ -53,7 +57,7 @@ pub(crate) struct Surveyor {
 struct Sources {
     /// Of the catalog and of the members.
     versions: Option<(u64, Position)>,
-    answers: BTreeMap<u64, Option<Inventory>>,
+    answers: Answers,
     superseded: BTreeSet<u64>,
 }
 
@@ -110,8 +114,7 @@ impl Surveyor {
         let (changes, versions) =
             (&self.group.changes, Some((self.catalog.version(), self.group.changes.version())));
         let (catalog, members) = (self.catalog.read(Catalog::clone), changes.members());
-        let asked = members.iter().map(async |(id, _)| Some((id.get(), self.ask(id, &known.answers).await?)));
-        let answers: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
+        let answers = self.ask_all(&members, &known.answers).await;
         let superseded =
             members.iter().flat_map(|(id, _)| changes.predecessors(&members, id)).map(NodeId::get);
         let sources = Sources { versions, answers, superseded: superseded.collect() };
@@ -154,18 +157,18 @@ impl Surveyor {
                 name_nodes(&nodes)
             )));
         }
-        if survey.census.default_group_stalls_without(&nodes) {
-            return Err(Response::Refused(format!(
-                "the default group needs {}, because its other voters are stalled",
-                name_nodes(&nodes)
-            )));
-        }
+        require_applying_voter(&survey.census, &nodes).map_err(Response::Refused)?;
         require_unneeded(&survey.census, &nodes, Doubt::Distrust).map_err(Response::Refused)?;
         Ok(Response::Done(Bytes::new()))
     }
 
+    async fn ask_all(&self, members: &Configuration, known: &Answers) -> Answers {
+        let asked = members.iter().map(async |(id, _)| Some((id.get(), self.ask(id, known).await?)));
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
     /// `None` if the node doesn't answer.
-    async fn ask(&self, id: NodeId, known: &BTreeMap<u64, Option<Inventory>>) -> Option<Option<Inventory>> {
+    async fn ask(&self, id: NodeId, known: &Answers) -> Option<Option<Inventory>> {
         if id == self.group.place.id {
             self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
             return Some(Some(self.local.get()));
@@ -189,9 +192,18 @@ impl Surveyor {
 impl Guard for Surveyor {
     async fn permit(&self, node: NodeId, removal: Removal) -> Result<OwnedMutexGuard<()>, OperationError> {
         let permit = Arc::clone(&self.placing).lock_owned().await;
+        if removal == Removal::Forced {
+            return Ok(permit);
+        }
+        // A leader that isn't stalled remains, unless it removes itself.
+        if node == self.group.place.id || self.group.own_stall().is_some() {
+            let members = self.group.members();
+            let answers = self.ask_all(&members, &Answers::new()).await;
+            let census = Census::new(Catalog::default(), members, answers, BTreeSet::new());
+            require_applying_voter(&census, &[node]).map_err(OperationError::Needed)?;
+        }
         // The survey waits for the application, which a cluster without groups needn't.
-        let has_groups = self.local.get().host.is_some() || self.catalog.read(|it| !it.groups.is_empty());
-        if removal == Removal::Forced || !has_groups {
+        if self.local.get().host.is_none() && self.catalog.read(|it| it.groups.is_empty()) {
             return Ok(permit);
         }
         let survey = self.survey().await.map_err(|_| OperationError::Busy)?;
@@ -210,6 +222,16 @@ impl Sources {
         };
         (self.versions, &self.superseded, versions(self))
             == (other.versions, &other.superseded, versions(other))
+    }
+}
+
+fn require_applying_voter(census: &Census, nodes: &[NodeId]) -> Result<(), String> {
+    match census.default_group_stalls_without(nodes) {
+        true => Err(format!(
+            "the default group needs {}, because its other voters are stalled",
+            name_nodes(nodes)
+        )),
+        false => Ok(()),
     }
 }
 

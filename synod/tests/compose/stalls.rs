@@ -155,6 +155,20 @@ async fn the_last_replica_that_applies_commands_may_not_stop() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_replica_that_applies_commands_is_not_removed() {
+    let started = AtomicU64::new(0);
+    let build =
+        move |storage| Node::builder(storage, Sum { sum: 0, is_broken: started.fetch_add(1, Relaxed) < 2 });
+    let cluster = Cluster::start_with(3, build).await.unwrap();
+    assert_eq!(cluster.node(0).call(&FATAL).await, Ok(13));
+    let (admin, [stalled, healthy]) =
+        (cluster.remote().admin(), [0, 2].map(|at| cluster.node(at).place().id.get()));
+    let error = admin.remove(healthy).await.unwrap_err().to_string();
+    assert!(error.contains("its other voters are stalled"), "{error}");
+    admin.remove(stalled).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_that_is_stalled_everywhere_leaves_its_nodes_ready_for_the_others() {
     let cluster = start(3, Protocol::Raft, &[0, 1, 2]).await;
     let [default, other] = clients(&cluster).await;
