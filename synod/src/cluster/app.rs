@@ -30,7 +30,7 @@ impl AnyApp {
         Self { app_type: AppType::of::<A>(), wrap: Box::new(wrap) }
     }
 
-    /// A new node fails here if its database has data, so before it creates or joins a cluster. This blocks.
+    /// This blocks.
     pub(super) fn open(
         self,
         directory: &Directory,
@@ -38,10 +38,6 @@ impl AnyApp {
         skipped: Vec<u64>,
     ) -> Result<Unchecked, StartError> {
         let slot = directory.stores.databases()?.of_default_group();
-        let replica = Unchecked::open(self.app_type, slot, |path| (self.wrap)(path, builtins, skipped))?;
-        if directory.record.place.is_none() {
-            replica.require_empty()?;
-        }
-        Ok(replica)
+        Unchecked::open(self.app_type, slot, |path| (self.wrap)(path, builtins, skipped))
     }
 }

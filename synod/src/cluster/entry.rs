@@ -113,8 +113,8 @@ pub(super) async fn enter(
             return begin(launch, directory, Start::Join(seeds), None).await;
         }
     };
+    launch.check_cluster(ClusterId(u128::from_be_bytes(charter.cluster)))?;
     tracing::info!("creating a cluster of {} nodes, because all of them were empty", charter.founders.len());
-    launch.engine.mark.check(ClusterId(u128::from_be_bytes(charter.cluster)))?;
     let directory =
         launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
     let plan = Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true, former: Vec::new() };
@@ -180,8 +180,9 @@ async fn begin(
         if place.is_none() && split_addresses(&seeds).iter().all(is_own) {
             return Err(StartError::Refused("the only node that was given is this one".to_owned()));
         }
-        directory = joiner.join(directory, mark, address, environment).await?;
+        directory = joiner.join(directory, launch).await?;
     } else if place.is_none() {
+        launch.origin.as_ref().map_or(Ok(()), |origin| origin.require(None))?;
         directory =
             environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
     }

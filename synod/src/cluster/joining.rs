@@ -6,7 +6,6 @@
 //! | catch up | the node's id | The same, so a node that was removed meanwhile gets a new id. Without a response, it keeps the old one |
 //! | replace its predecessors, ask for a vote | that it has caught up | It continues in the background |
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +14,11 @@ use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
 use tokio::time::{sleep, timeout};
 
-use crate::base::environment::Environment;
 use crate::base::error::StartError;
-use crate::base::protocol::Mark;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::net::rpc::{Request, Response, Router, Rpc as _, until_final};
 use crate::replica::group::Group;
+use crate::replica::launch::Launch;
 use crate::replica::probe;
 use crate::storage::directory::Directory;
 use crate::storage::record::{Joining, Place, SharedRecord};
@@ -49,11 +47,10 @@ impl Joiner {
     pub(crate) async fn join(
         &self,
         mut directory: Directory,
-        mark: Mark,
-        address: SocketAddr,
-        environment: &Environment,
+        launch: &Launch,
     ) -> Result<Directory, StartError> {
-        let request = Request::Join { store: directory.record.store().0, address };
+        let environment = &launch.environment;
+        let request = Request::Join { store: directory.record.store().0, address: launch.address };
         let response = if directory.record.place.is_some() {
             // It may have been promoted already, and then there may be no leader until it runs.
             let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request, || false)).await else {
@@ -62,7 +59,7 @@ impl Joiner {
             response?
         } else {
             // Nothing is stored before a cluster has answered, so that a wrong address has no consequences.
-            self.find(mark).await?;
+            self.find(launch).await?;
             let joining = self.joining.clone();
             let prepare = move || {
                 directory.prepare_join()?;
@@ -73,7 +70,7 @@ impl Joiner {
             // Until the node has an id, it belongs to no cluster. So it follows its seeds into a recovered or restored one.
             loop {
                 match self.insist(&request, || self.cluster.forget_outdated_cluster()).await? {
-                    response if response.is_temporary() => self.find(mark).await?,
+                    response if response.is_temporary() => self.find(launch).await?,
                     response => break response,
                 }
             }
@@ -99,11 +96,11 @@ impl Joiner {
         }
     }
 
-    /// Waits until a cluster answers, and checks its protocol.
-    async fn find(&self, mark: Mark) -> Result<(), StartError> {
+    /// Waits until a cluster answers, and checks that this node fits it.
+    async fn find(&self, launch: &Launch) -> Result<(), StartError> {
         while self.insist(&Request::Status, || self.cluster.forget_outdated_cluster()).await?.is_temporary() {
         }
-        self.cluster.cluster().map_or(Ok(()), |cluster| mark.check(cluster))
+        self.cluster.cluster().map_or(Ok(()), |cluster| launch.check_cluster(cluster))
     }
 
     /// Repeats a request until its response is final, or `gives_up` returns true.

@@ -101,6 +101,9 @@ impl Startup {
             // After a repair, which sets the database aside.
             let open = move || app.open(&directory, builtins, skipped).map(|replica| (replica, directory));
             let (replica, directory) = launch.environment.blocking(open).await?;
+            if directory.record.place.is_none() {
+                launch.origin = replica.origin()?;
+            }
             Ok((replica, enter(&mut launch, directory, name, entry).await?))
         };
         let (replica, (directory, plan, joiner)) = match entered.await {

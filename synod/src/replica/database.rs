@@ -11,7 +11,7 @@ use super::erased::{AnyReplica, AnyService, AppType};
 use crate::base::error::StartError;
 use crate::storage::databases::Slot;
 use crate::storage::directory::Directory;
-use crate::storage::owner::{Content, Expected, Owner, Verdict, remedy};
+use crate::storage::owner::{Content, Expected, Origin, Owner, Verdict, remedy};
 
 /// A replica whose database, if it has one, hasn't been compared with the log yet.
 pub(crate) struct Unchecked {
@@ -43,14 +43,15 @@ impl Unchecked {
         Ok(Self { service, feed, app })
     }
 
-    /// Fails unless a node without a log may use the database.
-    pub(crate) fn require_empty(&self) -> Result<(), StartError> {
-        self.content().map_or(Ok(()), |content| content.require_empty())
+    /// For a new node: where the data in the database comes from, if it has any.
+    pub(crate) fn origin(&self) -> Result<Option<Origin>, StartError> {
+        self.content().map_or(Ok(None), |content| content.origin())
     }
 
     /// For a state that needs no owner, because it is thrown away.
     pub(crate) fn into_empty(self) -> Result<(AnyService, Feed), StartError> {
-        self.require_empty().map(|()| (self.service, self.feed))
+        self.origin()?.map_or(Ok(()), |origin| origin.require(None))?;
+        Ok((self.service, self.feed))
     }
 
     /// Whether there is a database, but not in the directory that the state has got.
@@ -65,9 +66,10 @@ impl Unchecked {
         is_recovery: bool,
     ) -> Result<(AnyService, Feed), StartError> {
         let Some(content) = self.content() else { return Ok((self.service, self.feed)) };
-        // A database needn't sync, so it may still lose a note that it gets now, and keep its older commands.
-        let stays_marked = content.owner.is_some() || content.applied == LogIndex::ZERO;
         let (owner, expected) = directory.owner()?;
+        // A database needn't sync, so it may still lose a note that it gets now, and keep its older commands.
+        let stays_marked =
+            content.applied == LogIndex::ZERO || (content.owner.is_some() && !expected.is_joining);
         let claimed = self.claim(if is_recovery { owner.recovering() } else { owner }, expected)?;
         if stays_marked {
             directory.record.set_database_marked()?;

@@ -12,7 +12,7 @@ use synod_membership::configuration::{History, Member, StoreId};
 use synod_node::Service as _;
 use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
-use synod_transport::ids::Incarnation;
+use synod_transport::ids::{ClusterId, Incarnation};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +43,7 @@ use crate::net::security::Security;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, Parts};
 use crate::storage::meter::LogMeter;
+use crate::storage::owner::Origin;
 use crate::storage::record::{Book, Place, SharedRecord};
 use crate::storage::{Monitor, Threads};
 
@@ -81,6 +82,8 @@ pub(crate) struct Launch {
     pub(crate) last_address: Option<SocketAddr>,
     /// Its list for `bootstrap`, if it has one.
     pub(crate) list: Vec<String>,
+    /// Set if it is new, but its database isn't.
+    pub(crate) origin: Option<Origin>,
     pub(crate) engine: Engine,
     pub(crate) options: NodeOptions,
     pub(crate) environment: Environment,
@@ -103,6 +106,12 @@ impl Launch {
     /// Whether the node was told how others reach it.
     pub(crate) fn is_advertised(&self) -> bool {
         self.name.is_some() || self.options.advertise.is_some()
+    }
+
+    /// Fails unless the node's protocol and database fit this cluster, in which it has no place yet.
+    pub(crate) fn check_cluster(&self, cluster: ClusterId) -> Result<(), StartError> {
+        self.engine.mark.check(cluster)?;
+        self.origin.as_ref().map_or(Ok(()), |origin| origin.require(Some(cluster)))
     }
 
     /// Lets others reach the node at this `host:port`, wherever that resolves to later.
@@ -151,6 +160,7 @@ impl Launch {
             name: None,
             last_address: None,
             list: Vec::new(),
+            origin: None,
             endpoint,
             engine,
             options,

@@ -202,6 +202,7 @@ impl Directory {
             snapshot: self.stores.snapshots()?.end()?.index,
             last: self.last()?.index,
             may_be_unmarked,
+            is_joining: self.record.joining()?.is_some_and(|it| !it.has_data),
         };
         Ok((Owner::of_node(&self.record).ok_or(StartError::New)?, expected))
     }

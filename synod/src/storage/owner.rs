@@ -6,6 +6,7 @@
 //! | The database | The replica |
 //! |---|---|
 //! | is empty, and of no other group | takes it |
+//! | is of the default group of the cluster that this node is joining | takes it, because it has only committed commands |
 //! | is of the cluster that this one was recovered or restored from, and behind the snapshot | restores it from the snapshot |
 //! | names another cluster, group or replica, or has entries from a recovery | refuses it |
 //! | names nobody, although no earlier release has run this replica since it had an owner | refuses it |
@@ -56,6 +57,14 @@ pub(crate) struct Expected {
     pub(crate) last: LogIndex,
     /// Whether an earlier release may have written the database, without an owner.
     pub(crate) may_be_unmarked: bool,
+    /// Whether the node is new in its cluster, and hasn't caught up yet.
+    pub(crate) is_joining: bool,
+}
+
+/// A new node whose database has data can only join the cluster that the data comes from.
+pub(crate) struct Origin {
+    cluster: ClusterId,
+    refusal: String,
 }
 
 /// How a replica continues with its database.
@@ -83,7 +92,11 @@ impl Owner {
 
     /// Decides whether this replica may use a database.
     pub(crate) fn judge(&self, content: &Content<'_>, expected: Expected) -> Result<Verdict, StartError> {
-        let found = content.decode()?.filter(|found| !(expected.may_be_unmarked && self.may_inherit(found)));
+        let found = content.decode()?;
+        if expected.is_joining && found.and_then(|it| it.origin()) == Some(self.cluster) {
+            return Ok(Verdict::Keep);
+        }
+        let found = found.filter(|found| !(expected.may_be_unmarked && self.may_inherit(found)));
         let is_behind = content.applied < expected.snapshot;
         let is_empty = content.applied == LogIndex::ZERO;
         match found {
@@ -105,6 +118,11 @@ impl Owner {
             return Err(self.ahead(content, expected.last, found.is_some()));
         }
         Ok(if is_behind && found != Some(*self) { Verdict::Rebuild } else { Verdict::Keep })
+    }
+
+    /// The cluster in which any node can continue with this owner's database.
+    fn origin(&self) -> Option<ClusterId> {
+        (self.group == 0 && !self.is_recovering).then_some(self.cluster)
     }
 
     /// Whether an earlier release may have taken this note from a snapshot, or kept it in a recovery. It copies notes like sessions.
@@ -169,14 +187,16 @@ impl fmt::Display for Owner {
 }
 
 impl Content<'_> {
-    /// Fails unless a node without a log may use this database.
-    pub(crate) fn require_empty(&self) -> Result<(), StartError> {
+    /// For a new node. `None` if the database is empty, and an error if it is of no use in any cluster.
+    pub(crate) fn origin(&self) -> Result<Option<Origin>, StartError> {
         if self.applied == LogIndex::ZERO {
-            return Ok(());
+            return Ok(None);
         }
-        let owner = self.decode()?.map_or_else(|| "another node".to_owned(), |owner| owner.to_string());
-        Err(self
-            .refuse(&format!("has the data of {owner} up to entry {}, but this node is new", self.applied)))
+        let owner = self.decode()?;
+        let name = owner.map_or_else(|| "another node".to_owned(), |owner| owner.to_string());
+        let cause = format!("has the data of {name} up to entry {}, but this node is new", self.applied);
+        let cluster = owner.and_then(|it| it.origin()).ok_or_else(|| self.refuse(&cause))?;
+        Ok(Some(Origin { cluster, refusal: self.explain(&format!("{cause} and doesn't join that cluster")) }))
     }
 
     fn decode(&self) -> Result<Option<Owner>, StartError> {
@@ -193,7 +213,18 @@ impl Content<'_> {
     }
 
     fn refuse(&self, cause: &str) -> StartError {
-        StartError::Database(format!("the database {cause}; {}", remedy(self.directory)))
+        StartError::Database(self.explain(cause))
+    }
+
+    fn explain(&self, cause: &str) -> String {
+        format!("the database {cause}; {}", remedy(self.directory))
+    }
+}
+
+impl Origin {
+    /// `cluster` is the one that the node is about to join, or `None` for a new one.
+    pub(crate) fn require(&self, cluster: Option<ClusterId>) -> Result<(), StartError> {
+        if cluster == Some(self.cluster) { Ok(()) } else { Err(StartError::Database(self.refusal.clone())) }
     }
 }
 

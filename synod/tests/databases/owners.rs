@@ -38,6 +38,8 @@ async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstr
         let old = Content::of(&site.default_database(0));
         let why = site.refusal(0).await;
         assert!(why.contains("has the data of node 1") && why.contains("an empty database"), "{why}");
+        let from_list = site.builder(0).bootstrap(["127.0.0.1:7001"]).await;
+        assert!(matches!(from_list, Err(StartError::Database(same)) if same == why));
 
         Content::default().write(&site.default_database(0));
         let node = site.start(0).await.unwrap();
@@ -47,6 +49,32 @@ async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstr
         }
         assert_eq!((node.members().iter().count(), node.ask(&Entries).await), (1, Ok(vec![])));
         node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_repaired_or_replaced_node_continues_with_the_database_outside_its_data_directory() {
+    for protocol in PROTOCOLS {
+        let site = outside(protocol);
+        let nodes = [site.filled().await, site.start(1).await.unwrap()];
+        let (mut node, mut entries) = (site.start(2).await.unwrap(), vec![1, 2]);
+        for (lost, entry) in [(site.path(2).join("log"), 3), (site.path(2), 4)] {
+            let id = node.place().id.get();
+            until(async || nodes[0].admin().can_stop(&[id]).await.is_ok()).await;
+            node.stop().await;
+            let before = Content::of(&site.default_database(2));
+            fs::remove_dir_all(lost).unwrap();
+            append(&nodes[0], entry).await;
+            entries.push(entry);
+
+            node = site.start(2).await.unwrap();
+            let read = node.read(Consistency::Linearizable, |it| it.content.entries.clone()).await;
+            assert_eq!(read.as_ref(), Ok(&entries));
+            assert_ne!(Content::of(&site.default_database(2)).notes[&OWNER], before.notes[&OWNER]);
+        }
+        for node in nodes.iter().chain([&node]) {
+            node.stop().await;
+        }
     }
 }
 

@@ -160,7 +160,7 @@ impl Factory {
         let newest = snapshots.newest()?;
         let snapshot = newest.as_ref().map_or(Position::ZERO, |it| it.at);
         let last = last_entry(&log, snapshot)?.index;
-        let expected = Expected { snapshot: snapshot.index, last, may_be_unmarked: false };
+        let expected = Expected { snapshot: snapshot.index, last, may_be_unmarked: false, is_joining: false };
         let (application, feed) = kind.open(&self.stores.databases, (self.cluster, key), expected)?;
         let stored = log.resume(newest.as_ref())?;
         let history = match member <= record.founders {
