@@ -42,6 +42,10 @@ pub trait Service {
     }
 
     /// Replaces the state with that of a snapshot, which is complete and was checked.
+    ///
+    /// # Errors
+    /// After [`StoreError::Stalled`], the node keeps storing its log and voting, and calls this again after a pause, before it applies or
+    /// reads anything. Any other error stops the node.
     fn restore(&mut self, _snapshot: &mut dyn Read) -> Result<(), StoreError> {
         Err(StoreError::Misuse("this service takes no snapshots"))
     }
@@ -52,6 +56,12 @@ pub trait Service {
     /// Implement it only for that case, or to forward it to a service that you wrap.
     fn restore_streaming(&mut self, snapshot: &mut dyn Read, _len: u64) -> Result<bool, StoreError> {
         self.restore(snapshot).map(|()| true)
+    }
+
+    /// Why [`apply`](Self::apply) would stall even without a command. Drivers ask after they have looked for a snapshot to restore, so that an
+    /// idle node doesn't seem healthy. Implement it only to forward it to a service that you wrap.
+    fn cannot_apply(&self) -> Option<String> {
+        None
     }
 
     /// Whether the leader has to put its time into the log, and when. Implement it only to forward it to a service that you wrap.

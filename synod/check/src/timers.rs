@@ -110,9 +110,6 @@ async fn accidents(cluster: &mut Cluster<Alarms>, rng: &mut Rng) -> Result<(), S
                 Oracle::with(|it| it.failing = failing.to_vec());
                 pause.await;
                 Oracle::with(|it| it.failing.clear());
-                for at in failing {
-                    restart_if_restore_failed(cluster, at).await?;
-                }
                 "local errors"
             }
             2 => {
@@ -175,19 +172,6 @@ async fn restart(cluster: &mut Cluster<Alarms>, at: usize) -> Result<(), String>
         started = start().await;
     }
     started.map_err(|error| format!("node {at} doesn't start: {error}"))
-}
-
-/// A restore isn't retried, so the manual tells the operator to start the node again.
-async fn restart_if_restore_failed(cluster: &mut Cluster<Alarms>, at: usize) -> Result<(), String> {
-    sleep(ELECTION_TIMEOUT * 2).await;
-    let cause = match cluster.node(at).handle().status().failed {
-        None => cluster.node(at).admin().details().await.map_err(text)?.stall,
-        failed => failed,
-    };
-    match cause.is_some_and(|it| it.contains("a snapshot can't be stored or restored")) {
-        true => restart(cluster, at).await,
-        false => Ok(()),
-    }
 }
 
 async fn await_ready(cluster: &Cluster<Alarms>, at: usize) -> Result<(), String> {

@@ -75,6 +75,10 @@ impl Service for AnyService {
         self.service.restore_streaming(snapshot, len)
     }
 
+    fn cannot_apply(&self) -> Option<String> {
+        self.service.cannot_apply()
+    }
+
     fn timing(&self) -> Option<Timing> {
         self.service.timing()
     }

@@ -9,6 +9,8 @@ use synod_transport::time::Instant;
 /// The pause before a retry doubles between these two.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// A restore may write gigabytes before it fails.
+const LONGEST_RESTORE_PAUSE: Duration = Duration::from_secs(60);
 
 /// What a turn has left undone.
 pub(crate) struct Unapplied {
@@ -16,6 +18,8 @@ pub(crate) struct Unapplied {
     pub(crate) commands: Vec<Entry>,
     /// The last applied entry, once those are applied.
     pub(crate) through: Position,
+    /// Whether the service must first be restored from the latest snapshot.
+    pub(crate) needs_restore: bool,
 }
 
 /// It lasts until a retry has succeeded.
@@ -30,13 +34,19 @@ pub(crate) struct Stall {
 impl Stall {
     /// Begins a stall, or continues the `earlier` one.
     pub(crate) fn after(earlier: Option<&Self>, unapplied: Unapplied, now: Instant) -> Self {
-        let pause = earlier.map_or(FIRST_PAUSE, |it| LONGEST_PAUSE.min(it.pause * 2));
+        let longest = if unapplied.needs_restore { LONGEST_RESTORE_PAUSE } else { LONGEST_PAUSE };
+        let pause = earlier.map_or(FIRST_PAUSE, |it| longest.min(it.pause * 2));
         Self {
             unapplied,
             retry_at: now.plus(pause),
             resign_at: earlier.map_or(now, |it| it.resign_at),
             pause,
         }
+    }
+
+    /// Whether it is time to repeat a restore that has failed.
+    pub(crate) fn is_restore_due(&self, now: Instant) -> bool {
+        self.unapplied.needs_restore && self.retry_at <= now
     }
 
     /// If all members stall, this keeps them from passing the leadership on without a pause.

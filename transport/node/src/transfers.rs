@@ -272,7 +272,7 @@ impl<T: Message> Transfers<T> {
     }
 
     /// Ends a snapshot, and answers who has asked for it.
-    fn answer(&mut self, result: Result<SnapshotMeta, StoreError>) {
+    pub(crate) fn answer(&mut self, result: Result<SnapshotMeta, StoreError>) {
         self.saving = false;
         self.failure = result.as_ref().err().map(ToString::to_string);
         match &result {

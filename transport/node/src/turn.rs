@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_transport::ids::Position;
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::service::{Frozen, Service};
-use synod_transport::store::{SnapshotMeta, StoreError};
+use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 
 use crate::background::{Work, panic_text};
 use crate::error::NodeError;
@@ -88,12 +88,34 @@ impl<V> Turn<V> {
     /// Sets the commands without a reply aside.
     fn stall(&mut self, cause: String) {
         let commands = self.commands.split_off(self.replies.len().min(self.commands.len()));
-        self.unapplied = Some(Box::new(Unapplied { cause, commands, through: self.applied }));
+        self.unapplied =
+            Some(Box::new(Unapplied { cause, commands, through: self.applied, needs_restore: false }));
         self.applied = self.commands.last().map_or(self.before, |entry| entry.position);
     }
 }
 
 impl<V: Service> Turn<V> {
+    /// Restores the service from the latest snapshot, unless it has applied as much.
+    fn restore(&mut self, store: &dyn SnapshotStore) -> Result<(), StoreError> {
+        let (cause, needs_restore) = match restore(&mut self.service, self.applied.index, store) {
+            Ok(newest) => {
+                let restored = newest.as_ref().filter(|newest| newest.at.index > self.applied.index);
+                self.applied = restored.map_or(self.applied, |newest| newest.at);
+                self.newest = newest;
+                (self.service.cannot_apply(), false)
+            }
+            // The snapshot is intact, so the log can continue after it.
+            Err(StoreError::Stalled(cause)) => {
+                self.newest = store.newest()?;
+                (Some(cause), true)
+            }
+            Err(error) => return Err(error),
+        };
+        let (commands, through) = (Vec::new(), self.applied);
+        self.unapplied = cause.map(|cause| Box::new(Unapplied { cause, commands, through, needs_restore }));
+        Ok(())
+    }
+
     /// Applies the commands. If the service panics, the error names them.
     fn apply(&mut self) -> Result<(), NodeError> {
         if !core::mem::take(&mut self.is_retry) && self.commands.is_empty() {
@@ -129,11 +151,10 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
     }
 
     fn run(&mut self) -> Result<(), NodeError> {
-        if let Some(store) = &self.restore_from {
-            let newest = restore(&mut self.service, self.applied.index, store.as_ref());
-            self.newest = newest.map_err(NodeError::Snapshots)?;
-            let restored = self.newest.as_ref().filter(|newest| newest.at.index > self.applied.index);
-            self.applied = restored.map_or(self.applied, |newest| newest.at);
+        if let Some(store) = self.restore_from.take() {
+            let restored = self.restore(store.as_ref());
+            self.restore_from = Some(store);
+            return restored.map_err(NodeError::Snapshots);
         }
         // Reads come first and are answered at once, because they don't need the new commands.
         for read in self.reads.drain(..) {

@@ -131,12 +131,30 @@ impl<A: App> Executor<A> {
     }
 
     /// Call this before a snapshot replaces the state.
-    pub(crate) fn forget_failure(&mut self) -> Result<(), StoreError> {
-        if self.failure.take().is_some() {
+    pub(crate) fn prepare_restore(&mut self) -> Result<(), StoreError> {
+        if self.failure.is_some() {
             self.app.rollback()?;
         }
-        self.uncommitted.iter_mut().for_each(Vec::clear);
         Ok(())
+    }
+
+    /// A failed restore is a local error like any other, if the database can roll it back.
+    pub(crate) fn finish_restore(
+        &mut self,
+        restored: Result<(), StoreError>,
+        may_retry: bool,
+    ) -> Result<(), StoreError> {
+        match restored {
+            Ok(()) => {
+                self.failure = None;
+                self.uncommitted.iter_mut().for_each(Vec::clear);
+                Ok(())
+            }
+            Err(error) if !may_retry || self.uncommitted.is_none() || self.app.rollback() == Ok(false) => {
+                Err(error)
+            }
+            Err(error) => Err(self.fail(format!("can't restore the snapshot: {}", cause(&error)))),
+        }
     }
 
     fn fail_at(&mut self, index: u64, error: &ApplyError) -> StoreError {

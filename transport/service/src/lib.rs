@@ -55,8 +55,8 @@ pub mod internal {
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};
-    pub use crate::replica::extension_section;
     pub use crate::reply::extension_reply;
     pub use crate::request::{extension_request, owned_request};
+    pub use crate::snapshot_head::extension_section;
     pub use crate::variants::Variants;
 }

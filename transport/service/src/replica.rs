@@ -1,7 +1,7 @@
 //! One node's copy of an [`App`], with the sessions of its clients.
 
 use std::any::Any;
-use std::io::{self, Read};
+use std::io::Read;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
@@ -11,11 +11,11 @@ use synod_transport::service::{Frozen, Service, Timing};
 use synod_transport::store::StoreError;
 
 use crate::app::App;
-use crate::codec::{Format, Limits, VERSION, decode_own, encode_own, with_large_stack};
+use crate::codec::{Format, Limits, VERSION, with_large_stack};
 use crate::database::{Database, owner_note, take_owner};
 use crate::digest::{Digest, Digests, Diverged, Fingerprint};
 use crate::executor::{Executor, unreadable};
-use crate::extension::{Extension, Hosted, SECTION_NOTE};
+use crate::extension::{Extension, Hosted};
 use crate::feed::Feed;
 use crate::guard;
 use crate::panics::catch;
@@ -23,14 +23,9 @@ use crate::query::Queries;
 use crate::reply::{Reply, failure, fenced, outcome, read_outcome};
 use crate::request::{Call, Request};
 use crate::sessions::Sessions;
-use crate::snapshot_head;
+use crate::snapshot_head::{Notes, format_note, freeze, read_head, read_notes, stream_head};
 use crate::state::Note;
-use crate::timers::Timers;
 use crate::watch::Watch;
-
-/// The key of the note with the format version. The others are sessions, whose keys are log indexes, or belong to the timers or the extension.
-/// It fits a signed column.
-const FORMAT_NOTE: u64 = u64::MAX >> 1;
 
 /// The replies to a batch share buffers, each for this many replies of a typical length. A reply that is kept keeps its buffer alive.
 const REPLIES_PER_BUFFER: usize = 64;
@@ -345,6 +340,7 @@ impl<A: App> Replica<A> {
 
     fn execute_all(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
         self.executor.recover()?;
+        self.app().cannot_apply().map_or(Ok(()), |cause| Err(StoreError::Stalled(cause)))?;
         let mut outcome = Vec::with_capacity(REPLY_BYTES);
         let mut encoded = BytesMut::with_capacity(commands.len().min(REPLIES_PER_BUFFER) * REPLY_BYTES);
         for entry in commands {
@@ -406,13 +402,14 @@ impl<A: App> Replica<A> {
         Ok(())
     }
 
-    /// Lets the next commit delete all notes, and store these instead.
-    fn replace_notes(&mut self, notes: &[Note]) -> Result<(), StoreError> {
+    /// The changes that replace all notes of the database by these.
+    fn replacement(&mut self, notes: &[Note]) -> Result<Vec<Note>, StoreError> {
         self.take_changes()?;
         let sessions = self.sessions.notes()?.into_iter().map(|(key, _)| key);
         let keys = sessions.chain(self.executor.timers.stored().keys()).chain(self.extension.keys());
-        self.unsaved.extend(keys.map(|key| (key, None)).chain(notes.iter().cloned()));
-        Ok(())
+        let mut changes = self.unsaved.clone();
+        changes.extend(keys.map(|key| (key, None)).chain(notes.iter().cloned()));
+        Ok(changes)
     }
 }
 
@@ -432,6 +429,10 @@ impl<A: App> Service for Replica<A> {
 
     fn timing(&self) -> Option<Timing> {
         self.executor.timers.timing(A::USES_TIME)
+    }
+
+    fn cannot_apply(&self) -> Option<String> {
+        self.app().cannot_apply()
     }
 
     fn applied(&self) -> LogIndex {
@@ -477,19 +478,19 @@ impl<A: App> Service for Replica<A> {
             return Ok(());
         }
         take_owner(&mut notes);
-        self.executor.forget_failure()?;
-        if self.stored.is_some() {
-            self.replace_notes(&notes)?;
-        }
+        let changes = self.stored.map(|_| self.replacement(&notes)).transpose()?;
         let mut notes = read_notes(notes)?;
-        self.restore_state(version, snapshot)?;
+        let restored = self.executor.prepare_restore().and_then(|()| {
+            self.restore_state(version, snapshot)?;
+            changes.map_or(Ok(()), |changes| self.executor.app.commit(last, &changes))
+        });
+        // `App::upgrade` replaces the application itself, which no rollback undoes.
+        self.executor.finish_restore(restored, version == A::VERSION)?;
         self.extension.restore(core::mem::take(&mut notes.extension))?;
         self.continue_after(last, notes);
         if self.stored.is_some() {
+            (self.stored, self.unsaved) = (Some(last), Vec::new());
             self.take_changes()?;
-            // A rollback would undo the restore too, so this can't be retried.
-            self.executor.app.commit(last, &core::mem::take(&mut self.unsaved))?;
-            self.stored = Some(last);
         }
         Ok(())
     }
@@ -500,15 +501,16 @@ impl<A: App> Service for Replica<A> {
             return self.restore(snapshot).map(|()| true);
         }
         let mut snapshot = snapshot.take(len);
-        let Some(mut head) = snapshot_head::read(&mut snapshot, A::VERSION, &mut self.extension)? else {
+        let Some(mut head) = stream_head(&mut snapshot, A::VERSION, &mut self.extension)? else {
             return Ok(false);
         };
-        self.executor.forget_failure()?;
+        self.executor.prepare_restore()?;
         take_owner(&mut head.notes);
         let (notes, len) = (read_notes(head.notes)?, snapshot.limit());
         if !self.executor.app.restore_streaming(&mut snapshot, len)? {
             return Ok(false);
         }
+        self.executor.finish_restore(Ok(()), false)?;
         if !head.has_section {
             self.extension.restore(Vec::new())?;
         }
@@ -521,73 +523,4 @@ impl<A> Drop for Replica<A> {
     fn drop(&mut self) {
         self.executor.feed.end();
     }
-}
-
-/// Puts the head of a snapshot before the application's state. It isn't generic, so that it is compiled once.
-fn freeze(
-    (version, last): (u32, u64),
-    format: Format,
-    (sessions, timers): (&Sessions, &Timers),
-    extension: &Hosted,
-    state: Frozen,
-) -> Result<Frozen, StoreError> {
-    let (sessions, timers, extension) = (sessions.clone(), timers.stored().clone(), extension.freeze()?);
-    Ok(Box::new(move |out| {
-        let mut notes = sessions.notes().map_err(io::Error::other)?;
-        notes.extend(timers.notes().map_err(io::Error::other)?);
-        notes.extend(extension()?);
-        notes.extend(format_note(format));
-        let head = encode_own(&(version, last, notes)).map_err(io::Error::other)?;
-        out.write_all(&(head.len() as u64).to_le_bytes())?;
-        out.write_all(&head)?;
-        state(out)
-    }))
-}
-
-/// The version, the last index and the notes.
-fn read_head(snapshot: &mut dyn Read) -> Result<(u32, u64, Vec<Note>), StoreError> {
-    let (mut len, mut head) = ([0; 8], Vec::new());
-    snapshot.read_exact(&mut len)?;
-    snapshot.take(u64::from_le_bytes(len)).read_to_end(&mut head)?;
-    let unreadable = |error| StoreError::Fatal(format!("this version can't read the snapshot: {error}"));
-    decode_own(&head).map_err(unreadable)
-}
-
-/// The state of the extension in a snapshot of any application, if it has one.
-///
-/// # Errors
-/// If the head of the snapshot can't be read.
-pub fn extension_section(snapshot: &mut dyn Read) -> Result<Option<Vec<u8>>, StoreError> {
-    let (.., notes) = read_head(snapshot)?;
-    Ok(notes.into_iter().find(|(key, _)| *key == SECTION_NOTE).and_then(|(_, section)| section))
-}
-
-/// Postcard has none, so that format version 2 can read everything.
-fn format_note(format: Format) -> Vec<Note> {
-    Vec::from_iter((format == Format::Cbor).then(|| (FORMAT_NOTE, Some(vec![VERSION]))))
-}
-
-/// What the notes of a snapshot or a database contain.
-struct Notes {
-    sessions: Sessions,
-    timers: Timers,
-    extension: Vec<Note>,
-    format: Format,
-}
-
-fn read_notes(mut notes: Vec<Note>) -> Result<Notes, StoreError> {
-    let note = notes.iter().position(|(key, _)| *key == FORMAT_NOTE).and_then(|at| notes.remove(at).1);
-    let format = match note.as_deref() {
-        Some([version, ..]) => Format::with_version(*version)
-            .map_err(|error| StoreError::Fatal(format!("this program can't read the state: {error}")))?,
-        _ => Format::Postcard,
-    };
-    let (extension, others): (_, Vec<_>) = notes.into_iter().partition(|(key, _)| Hosted::owns(*key));
-    let (timers, sessions) = others.into_iter().partition(|(key, _)| Timers::owns(*key));
-    Ok(Notes {
-        sessions: Sessions::from_notes(sessions)?,
-        timers: Timers::from_notes(timers)?,
-        extension,
-        format,
-    })
 }

@@ -1,16 +1,93 @@
-//! Reads the head of a snapshot from a stream. One of its notes holds all locks and registers, so it can be as large as a state.
+//! The head of a snapshot, and the notes in it. One of them holds all locks and registers, so it can be as large as a state.
 //!
 //! ```text
 //!  length of the head, u64 │ postcard of (App::VERSION, last index, notes) │ the application's state
 //! ```
 
-use std::io::Read;
+use std::io::{self, Read};
 
 use serde::de::DeserializeOwned;
+use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 
+use crate::codec::{Format, VERSION, decode_own, encode_own};
 use crate::extension::{Hosted, SECTION_NOTE};
+use crate::sessions::Sessions;
 use crate::state::Note;
+use crate::timers::Timers;
+
+/// The key of the note with the format version. The others are sessions, whose keys are log indexes, or belong to the timers or the extension.
+/// It fits a signed column.
+const FORMAT_NOTE: u64 = u64::MAX >> 1;
+
+/// Puts the head of a snapshot before the application's state. It isn't generic, so that it is compiled once.
+pub(crate) fn freeze(
+    (version, last): (u32, u64),
+    format: Format,
+    (sessions, timers): (&Sessions, &Timers),
+    extension: &Hosted,
+    state: Frozen,
+) -> Result<Frozen, StoreError> {
+    let (sessions, timers, extension) = (sessions.clone(), timers.stored().clone(), extension.freeze()?);
+    Ok(Box::new(move |out| {
+        let mut notes = sessions.notes().map_err(io::Error::other)?;
+        notes.extend(timers.notes().map_err(io::Error::other)?);
+        notes.extend(extension()?);
+        notes.extend(format_note(format));
+        let head = encode_own(&(version, last, notes)).map_err(io::Error::other)?;
+        out.write_all(&(head.len() as u64).to_le_bytes())?;
+        out.write_all(&head)?;
+        state(out)
+    }))
+}
+
+/// The version, the last index and the notes.
+pub(crate) fn read_head(snapshot: &mut dyn Read) -> Result<(u32, u64, Vec<Note>), StoreError> {
+    let (mut len, mut head) = ([0; 8], Vec::new());
+    snapshot.read_exact(&mut len)?;
+    snapshot.take(u64::from_le_bytes(len)).read_to_end(&mut head)?;
+    let unreadable = |error| StoreError::Fatal(format!("this version can't read the snapshot: {error}"));
+    decode_own(&head).map_err(unreadable)
+}
+
+/// The state of the extension in a snapshot of any application, if it has one.
+///
+/// # Errors
+/// If the head of the snapshot can't be read.
+pub fn extension_section(snapshot: &mut dyn Read) -> Result<Option<Vec<u8>>, StoreError> {
+    let (.., notes) = read_head(snapshot)?;
+    Ok(notes.into_iter().find(|(key, _)| *key == SECTION_NOTE).and_then(|(_, section)| section))
+}
+
+/// Postcard has none, so that format version 2 can read everything.
+pub(crate) fn format_note(format: Format) -> Vec<Note> {
+    Vec::from_iter((format == Format::Cbor).then(|| (FORMAT_NOTE, Some(vec![VERSION]))))
+}
+
+/// What the notes of a snapshot or a database contain.
+pub(crate) struct Notes {
+    pub(crate) sessions: Sessions,
+    pub(crate) timers: Timers,
+    pub(crate) extension: Vec<Note>,
+    pub(crate) format: Format,
+}
+
+pub(crate) fn read_notes(mut notes: Vec<Note>) -> Result<Notes, StoreError> {
+    let note = notes.iter().position(|(key, _)| *key == FORMAT_NOTE).and_then(|at| notes.remove(at).1);
+    let format = match note.as_deref() {
+        Some([version, ..]) => Format::with_version(*version)
+            .map_err(|error| StoreError::Fatal(format!("this program can't read the state: {error}")))?,
+        _ => Format::Postcard,
+    };
+    let (extension, others): (_, Vec<_>) = notes.into_iter().partition(|(key, _)| Hosted::owns(*key));
+    let (timers, sessions) = others.into_iter().partition(|(key, _)| Timers::owns(*key));
+    Ok(Notes {
+        sessions: Sessions::from_notes(sessions)?,
+        timers: Timers::from_notes(timers)?,
+        extension,
+        format,
+    })
+}
 
 /// What is left of a head after the extension has read its section.
 pub(crate) struct Head {
@@ -19,8 +96,8 @@ pub(crate) struct Head {
     pub(crate) has_section: bool,
 }
 
-/// Restores the extension on the way. `None` if the head is malformed, has another version, or the extension can't stream its section.
-pub(crate) fn read(
+/// Like [`read_head`], but restores the extension on the way. `None` if the head is malformed, has another version, or the extension can't stream its section.
+pub(crate) fn stream_head(
     snapshot: &mut dyn Read,
     version: u32,
     extension: &mut Hosted,

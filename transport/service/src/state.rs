@@ -34,7 +34,8 @@ pub trait State: Send + 'static {
     /// Replaces the state with that of a snapshot.
     ///
     /// # Errors
-    /// If the snapshot can't be read, or the state's own storage fails. The node stops then.
+    /// If the snapshot can't be read, or the state's own storage fails. The replica retries if it can [roll back](Self::rollback), and otherwise
+    /// the node stops.
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError>;
 
     /// For a state in a database: the last `applied` and all notes that [`commit`](Self::commit) has stored. `None` if the state is in
@@ -72,6 +73,12 @@ pub trait State: Send + 'static {
     /// If the database can't be opened. The replica doesn't start then.
     fn open_in(&mut self, _directory: &Path) -> Result<(), StoreError> {
         Ok(())
+    }
+
+    /// See [`Service::cannot_apply`](synod_transport::service::Service::cannot_apply).
+    #[doc(hidden)]
+    fn cannot_apply(&self) -> Option<String> {
+        None
     }
 
     /// See [`Service::restore_streaming`](synod_transport::service::Service::restore_streaming).

@@ -162,8 +162,7 @@ impl<A: SqlApp> State for Sqlite<A> {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let restored = self.database_mut().and_then(|database| database.restore(snapshot));
-        restored.map_err(|error| error.during("can't restore the snapshot").into_store_error())
+        self.database_mut().and_then(|database| database.restore(snapshot)).map_err(Error::into_store_error)
     }
 
     fn stored(&self) -> Result<Option<(u64, Vec<Note>)>, StoreError> {
@@ -176,6 +175,10 @@ impl<A: SqlApp> State for Sqlite<A> {
 
     fn rollback(&mut self) -> Result<bool, StoreError> {
         self.database_mut().and_then(Database::rollback).map(|()| true).map_err(Error::into_store_error)
+    }
+
+    fn cannot_apply(&self) -> Option<String> {
+        self.database.as_ref()?.mismatch().map(ToString::to_string)
     }
 }
 

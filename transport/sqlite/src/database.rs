@@ -23,8 +23,6 @@ const PAGE_BYTES: u64 = 4096;
 const CACHED_STATEMENTS: usize = 64;
 /// Only another program can hold the write lock. A stalled replica retries anyway, and hands over its leadership meanwhile.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(100);
-/// A node stops if it can't restore a snapshot, so it waits longer.
-const RESTORE_BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 const RESTORE_CACHE_BYTES: u64 = 32 << 20;
 
 /// With `NORMAL`, a commit doesn't sync. A checkpoint does, which keeps the file consistent after a power loss. `OFF` wouldn't.
@@ -117,6 +115,10 @@ impl Database {
         executed
     }
 
+    pub(crate) fn mismatch(&self) -> Option<&Error> {
+        self.mismatch.as_ref()
+    }
+
     /// The connection that commands use, for a short query between two batches.
     pub(crate) fn read(&self) -> Result<&Transaction, Error> {
         self.check_usable()?;
@@ -182,6 +184,7 @@ impl Database {
 
     fn new(connection: Connection, path: PathBuf, options: Options) -> Result<Self, Error> {
         connection.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
+        connection.busy_timeout(BUSY_TIMEOUT)?;
         let guard = Guard::install(&connection)?;
         functions::install(&connection, &guard)?;
         let tx = Transaction { connection, guard, version: 0, is_writable: false };
@@ -203,7 +206,6 @@ impl Database {
     fn configure(&mut self, is_restoring: bool) -> Result<(), Error> {
         self.is_restoring = true;
         let connection = &self.tx.connection;
-        connection.busy_timeout(if is_restoring { RESTORE_BUSY_TIMEOUT } else { BUSY_TIMEOUT })?;
         connection.pragma_update(None, "foreign_keys", !is_restoring)?;
         connection.pragma_update(None, "ignore_check_constraints", is_restoring)?;
         set_cache(

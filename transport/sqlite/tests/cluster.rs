@@ -1,13 +1,15 @@
 //! Three nodes, each with its own databases.
 
+use std::path::Path;
 use std::time::Duration;
 
 use synod::sim::Simulation;
-use synod::testing::Cluster;
-use synod::{CallError, Consistency, Node};
+use synod::testing::{Cluster, MemoryNetwork};
+use synod::{CallError, Consistency, Node, Replica, Start};
 use synod_sqlite::Sqlite;
+use synod_sqlite::rusqlite::Connection;
 
-use crate::support::{Scripts, app, rows, schema, script};
+use crate::support::{Schema, Script, Scripts, app, rows, schema, script};
 
 schema!(
     Log,
@@ -76,6 +78,74 @@ async fn each_group_has_its_own_database_and_keeps_it_across_restarts() {
     groups.delete("a").await.unwrap();
     groups.create("a", "log").await.unwrap();
     assert_eq!(groups.open::<Db>("a").await.unwrap().call(&insert).await.unwrap(), "1");
+}
+
+schema!(Migrated, <Log as Schema>::SCHEMA, "ALTER TABLE t ADD COLUMN note");
+
+type DiskNode<S> = Node<Replica<Sqlite<Scripts<S>>>>;
+
+/// Node 0 creates the cluster, and the others join it.
+async fn start_in<S: Schema>(data: &Path, network: &MemoryNetwork, at: usize) -> DiskNode<S> {
+    let builder = Node::builder(data.join(at.to_string()), app::<S>()).network(network.clone());
+    let builder = builder.listen(format!("127.0.0.1:{}", 7001 + at)).options(|it| {
+        it.consensus.keep_entries = 0;
+        it.consensus.election_timeout = Duration::from_millis(500);
+        it.consensus.heartbeat_interval = Duration::from_millis(25);
+    });
+    builder.start(if at == 0 { Start::Found } else { Start::join(["127.0.0.1:7001"]) }).await.unwrap()
+}
+
+/// Waits until the node is stalled for this reason, or no longer stalled.
+async fn await_stall<S: Schema>(node: &DiskNode<S>, cause: Option<&str>) {
+    let mut status = node.handle().watch();
+    let is_due = |it: &synod::Status| match (&it.stalled, cause) {
+        (Some(stalled), Some(cause)) => stalled.contains(cause),
+        (stalled, cause) => stalled.is_none() && cause.is_none(),
+    };
+    let reached =
+        tokio::time::timeout(Duration::from_secs(60), status.wait_for(|it| it.stopped || is_due(it)));
+    assert_eq!(reached.await.unwrap().unwrap().failed, None);
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_again() {
+    let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
+    let start = async |at| start_in::<Log>(data.path(), &network.host(), at).await;
+    let mut nodes = [start(0).await, start(1).await, start(2).await];
+    nodes[2].stop().await;
+    let client = nodes[0].client().with_timeout(Duration::from_secs(60));
+    let insert = script(&["INSERT INTO t DEFAULT VALUES"]);
+    client.call(&insert).await.unwrap();
+    for node in &nodes[..2] {
+        node.read(Consistency::Linearizable, |_| ()).await.unwrap();
+        node.handle().snapshot().await.unwrap();
+    }
+    let outsider = Connection::open(data.path().join("2/replica-state/default/state.sqlite")).unwrap();
+    outsider.execute_batch("BEGIN IMMEDIATE").unwrap();
+    nodes[2] = start(2).await;
+    await_stall(&nodes[2], Some("can't restore the snapshot: database is locked")).await;
+    assert!(nodes[2].handle().snapshot().await.is_err());
+
+    nodes[1].stop().await;
+    client.call(&insert).await.unwrap();
+    drop(outsider);
+    await_stall(&nodes[2], None).await;
+    let reader = nodes[2].read(Consistency::Linearizable, Sqlite::reader).await.unwrap().unwrap();
+    assert_eq!(rows(&reader, "SELECT count(*) FROM t").unwrap(), "2");
+}
+
+#[tokio::test]
+async fn a_node_that_is_rolled_back_after_a_migration_is_not_ready_even_without_a_command() {
+    let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
+    let start = async |at| start_in::<Migrated>(data.path(), &network.host(), at).await;
+    let nodes = [start(0).await, start(1).await, start(2).await];
+    let client = nodes[0].client().with_timeout(Duration::from_secs(60));
+    client.call(&Script { version: 1, ..script(&["SELECT note FROM t"]) }).await.unwrap();
+    nodes[2].read(Consistency::Linearizable, |_| ()).await.unwrap();
+    nodes[2].stop().await;
+
+    let old = start_in::<Log>(data.path(), &network.host(), 2).await;
+    assert!(old.check_ready().await.unwrap_err().contains("doesn't have migration 1"));
 }
 
 /// The simulation also compares all replicas after each command, and restores each snapshot.

@@ -17,8 +17,6 @@ pub(super) struct Alarms {
     file: PathBuf,
     committed: Content,
     rows: Vec<Row>,
-    /// A node stops if the commit of a snapshot fails, so that one never does.
-    is_restoring: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -30,18 +28,11 @@ struct Content {
 
 impl Alarms {
     pub(super) fn new(node: usize, group: usize) -> Self {
-        Self {
-            node,
-            group,
-            file: PathBuf::new(),
-            committed: Content::default(),
-            rows: Vec::new(),
-            is_restoring: false,
-        }
+        Self { node, group, file: PathBuf::new(), committed: Content::default(), rows: Vec::new() }
     }
 
     fn operate(&self) -> io::Result<()> {
-        match Oracle::with(|it| it.fails(self.node)) && !self.is_restoring {
+        match Oracle::with(|it| it.fails(self.node)) {
             true => Err(io::Error::other("the database is busy")),
             false => Ok(()),
         }
@@ -110,7 +101,8 @@ impl State for Alarms {
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        (self.rows, self.is_restoring) = (postcard::from_bytes(&bytes).map_err(io::Error::other)?, true);
+        self.rows = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
+        self.operate().inspect_err(|_| Oracle::with(|it| it.count("failed restores")))?;
         Oracle::with(|it| it.count("restored snapshots"));
         Ok(())
     }
@@ -122,7 +114,7 @@ impl State for Alarms {
 
     fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
         self.operate()?;
-        (self.committed.applied, self.is_restoring) = (applied, false);
+        self.committed.applied = applied;
         self.committed.rows.clone_from(&self.rows);
         for (key, value) in notes {
             match value {

@@ -6,14 +6,14 @@ use synod_transport::host::HostError;
 use synod_transport::machine::{Machine, Role};
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::service::Service;
-use synod_transport::store::{LogStore, SnapshotMeta};
+use synod_transport::store::{LogStore, SnapshotMeta, StoreError};
 use synod_transport::time::Instant;
 
 use super::Driver;
 use crate::error::{NodeError, ReadError};
 use crate::stall::{Stall, Unapplied};
 use crate::timer::Timer;
-use crate::transfers::check_log;
+use crate::transfers::{check_end, check_log};
 
 impl<M, S, N, V> Driver<M, S, N, V>
 where
@@ -37,7 +37,9 @@ where
         if let Some(store) = turn.restore_from.take() {
             self.snapshots.return_store(store, turn.newest.take());
             self.committed.retain(|entry| entry.position.index > turn.applied.index);
-            check_log(&self.host, turn.applied.index)?;
+            if unapplied.as_ref().is_none_or(|it| !it.needs_restore) {
+                check_log(&self.host, turn.applied.index)?;
+            }
         } else {
             self.counters.applied += turn.applied.index.since(self.applied.index);
         }
@@ -52,11 +54,16 @@ where
         if let Some(frozen) = turn.frozen.take() {
             let configuration = self.host.machine().configuration_at(turn.applied.index);
             let snapshot = SnapshotMeta { at: turn.applied, configuration, ..SnapshotMeta::default() };
-            self.snapshots.save(snapshot, frozen);
+            // A node that joins may bring a database. Until its log reaches that, it knows neither the term nor the members.
+            let index = turn.applied.index;
+            let is_ahead = index > self.host.apply_through() && check_end(&self.host, index).is_err();
+            let ahead = StoreError::Misuse("the log hasn't caught up with the state yet");
+            self.snapshots.save(snapshot, if is_ahead { Err(ahead) } else { frozen });
         }
         self.snapshots.grow(commands as u64, bytes as u64, now, &self.options);
-        if !has_restored {
-            self.note_outcome(unapplied, now);
+        match has_restored {
+            true => self.note_restore(unapplied, now),
+            false => self.note_outcome(unapplied, now),
         }
         Ok(true)
     }
@@ -67,12 +74,19 @@ where
             self.reads.fail_all(&ReadError::Stalled(stall.unapplied.cause.clone()));
         }
         let Some(turn) = self.service.here() else { return Ok(false) };
+        self.snapshots.behind |= self.stall.as_ref().is_some_and(|stall| stall.is_restore_due(now));
         if self.snapshots.behind {
             turn.restore_from = self.snapshots.lend_store();
             return Ok(turn.restore_from.is_some());
         }
         turn.freeze = core::mem::take(&mut self.snapshots.freeze);
         if let Some(stall) = &mut self.stall {
+            if stall.unapplied.needs_restore {
+                if core::mem::take(&mut turn.freeze) {
+                    self.snapshots.answer(Err(StoreError::Stalled(stall.unapplied.cause.clone())));
+                }
+                return Ok(false);
+            }
             let is_due = stall.retry_at <= now || turn.freeze;
             if is_due {
                 turn.take_unapplied(&mut stall.unapplied);
@@ -123,7 +137,20 @@ where
         self.role.0 == Role::Leader
     }
 
-    /// Begins, continues or ends a stall, after a turn that has applied commands.
+    /// A restore never ends a stall, because the snapshot may not cover the commands that wait.
+    fn note_restore(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
+        match (&mut self.stall, unapplied) {
+            (Some(stall), None) => (stall.unapplied.needs_restore, stall.retry_at) = (false, now),
+            (Some(stall), Some(mut unapplied)) => {
+                unapplied.commands = core::mem::take(&mut stall.unapplied.commands);
+                unapplied.through = stall.unapplied.through;
+                self.note_outcome(Some(unapplied), now);
+            }
+            (None, unapplied) => self.note_outcome(unapplied, now),
+        }
+    }
+
+    /// Begins, continues or ends a stall.
     fn note_outcome(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
         let (node, earlier) = (self.host.machine().id(), self.stall.take());
         let Some(unapplied) = unapplied else {

@@ -17,7 +17,7 @@ synod_plant::faults! {
 
     /// Loses the sessions when a snapshot is restored.
     SnapshotWithoutSessions = "snapshot-without-sessions" breaks "a retry has no effect after a snapshot"
-        edit("replica::read_notes", "Sessions::from_notes(sessions)?", "Sessions::default()");
+        edit("snapshot_head::read_notes", "Sessions::from_notes(sessions)?", "Sessions::default()");
 
     /// Reads a state of another version as if it were its own.
     AnyVersion = "any-version" breaks "old states are upgraded"
