@@ -7,12 +7,12 @@ mod order;
 mod positional;
 mod window;
 
-use core::borrow::Borrow;
 use std::io::{self, Read};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use cbor::{Origin, Summary};
 pub(crate) use error::CodecError;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
 pub use limits::{MAX_DEPTH, MAX_STATE_DEPTH};
@@ -59,7 +59,7 @@ impl Format {
     ) -> Result<T, CodecError> {
         match self {
             Self::Postcard => positional::decode(bytes, limits),
-            Self::Cbor => cbor::decode(bytes, limits),
+            Self::Cbor => cbor::decode(bytes, limits, Origin::Unknown),
         }
     }
 
@@ -70,7 +70,7 @@ impl Format {
     ) -> Result<T, CodecError> {
         match self {
             Self::Postcard => positional::decode_unchecked(bytes),
-            Self::Cbor => cbor::decode(bytes, Limits::MESSAGE),
+            Self::Cbor => cbor::decode(bytes, Limits::MESSAGE, Origin::Unknown),
         }
     }
 
@@ -82,22 +82,14 @@ impl Format {
         }
     }
 
-    /// Encodes a value and drops it, and checks that it reads back. Its type may normalise it. Returns what was read, too.
-    pub(crate) fn round_trip<T: Serialize + DeserializeOwned>(
-        self,
-        value: impl Borrow<T>,
-        limits: Limits,
-    ) -> Result<(Vec<u8>, T), CodecError> {
-        if self == Self::Cbor {
-            let bytes = cbor::encode(value.borrow(), limits)?;
-            drop(value);
-            return cbor::decode(&bytes, limits).map(|read| (bytes, read));
-        }
-        // This also limits the depth, which postcard doesn't.
-        let original = cbor::summarize(value.borrow(), limits)?;
-        let bytes = positional::encode(value.borrow())?;
-        drop(value);
-        positional::read_back(&bytes, original.as_ref(), limits)
+    /// Encodes a value that has to read back.
+    pub(crate) fn draft<T: Serialize>(self, value: &T, limits: Limits) -> Result<Draft, CodecError> {
+        let (original, bytes) = match self {
+            // The summary also limits the depth, which postcard doesn't.
+            Self::Postcard => (cbor::summarize(value, limits)?.map(Box::new), positional::encode(value)?),
+            Self::Cbor => (None, cbor::encode(value, limits)?),
+        };
+        Ok(Draft { format: self, limits, bytes, original })
     }
 
     /// Encodes a command, and checks that it reads back.
@@ -105,7 +97,7 @@ impl Format {
         self,
         command: &T,
     ) -> Result<Vec<u8>, CodecError> {
-        let (bytes, read) = self.round_trip::<T>(command, Limits::MESSAGE)?;
+        let (bytes, read) = self.draft(command, Limits::MESSAGE)?.read_back::<T>()?;
         // Variants of an untagged enum can have the same encoding.
         if core::mem::discriminant(&read) != core::mem::discriminant(command) {
             return Err(CodecError::new("it reads back as another variant"));
@@ -146,6 +138,25 @@ impl Format {
                 "{error}; this cluster uses postcard, which can't carry all serde types: migrate it to CBOR with `Admin::migrate`"
             ),
             _ => error.to_string(),
+        }
+    }
+}
+
+/// An encoding that has not been checked yet. The check doesn't need the original value.
+pub(crate) struct Draft {
+    format: Format,
+    limits: Limits,
+    bytes: Vec<u8>,
+    original: Option<Box<Summary>>,
+}
+
+impl Draft {
+    /// Returns the bytes and what they read as, or fails if they lose something. The type may normalise its value.
+    pub(crate) fn read_back<T: Serialize + DeserializeOwned>(self) -> Result<(Vec<u8>, T), CodecError> {
+        let Self { format, limits, bytes, original } = self;
+        match format {
+            Format::Postcard => positional::read_back(&bytes, original.as_deref(), limits),
+            Format::Cbor => cbor::decode(&bytes, limits, Origin::SameTypes).map(|read| (bytes, read)),
         }
     }
 }

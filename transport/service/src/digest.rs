@@ -11,7 +11,7 @@ mod survey;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(crate) use fingerprint::{Fingerprint, FrozenFingerprint, MAX_LAYOUTS, survey};
-pub(crate) use survey::Extent;
+pub(crate) use survey::{Extent, Survey};
 
 use crate::codec::large_stack;
 

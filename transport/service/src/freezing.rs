@@ -1,82 +1,104 @@
 //! Freezes a state by cloning it, although a clone may share something that changes, as in an `Arc<Mutex<u64>>`.
 //!
-//! A snapshot of such a clone would contain the effects of later commands, and a restart would apply them again. Encoding every state at
-//! once would be safe, but no command is applied meanwhile. So we first take a sample of bounded size:
+//! A snapshot of such a clone would contain the effects of later commands, and a restart would apply them again. So a state is encoded at
+//! once, while no command is applied. That would defeat a `CowMap`, so there is one exception, which a sample of bounded size decides:
 //!
-//! - If the sample is the whole state, or shows a lock or an atomic, the state is encoded at once.
-//! - Otherwise the clone is encoded later. That fails if its sample has changed by then, or if it has a lock that the sample has missed.
+//! A large state is encoded later if its sample has a type that is cheap to clone, and no lock or atomic. That fails if the sample has
+//! changed by then, or if the rest has a lock. From then on, states of this type are encoded at once.
 
-use core::borrow::Borrow;
+use core::any::TypeId;
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::Serialize;
 
 use crate::codec::{CodecError, with_large_stack};
-use crate::digest::{Extent, survey};
+use crate::digest::{Extent, Survey, survey};
 
 /// A result that may still have to be computed, on any thread.
 pub(crate) type Deferred<R> = Box<dyn FnOnce() -> Result<R, CodecError> + Send>;
 
-/// Runs `work` on the state as it is now, with a stack that suffices for it.
-pub(crate) fn freeze<T, R>(
+/// Runs `encode` on the state as it is now, and `finish` after the clone has been dropped. Both get a stack that suffices for the state.
+pub(crate) fn freeze<T, E, R>(
     state: &T,
-    work: impl FnOnce(Cloned<'_, T>) -> Result<R, CodecError> + Send + 'static,
+    encode: impl FnOnce(&T) -> Result<E, CodecError> + Send + 'static,
+    finish: impl FnOnce(E) -> Result<R, CodecError> + Send + 'static,
 ) -> Deferred<R>
 where
     T: Clone + Serialize + Send + 'static,
+    E: Send + 'static,
     R: Send + 'static,
 {
-    let state = state.clone();
-    let (is_small, hash) = match survey(&state, Extent::Sample) {
-        Ok(first) if !first.is_complete && first.mutable_type.is_none() => {
-            // A type that is written differently each time can't be watched for changes.
-            (false, sample(&state).filter(|second| *second == first.hash))
-        }
-        first => (first.is_ok_and(|first| first.is_complete), None),
+    let (state, id) = (state.clone(), TypeId::of::<T>());
+    let plan = Plan::choose(id, &|extent| survey(&state, extent));
+    let encode = move || -> Result<Deferred<R>, CodecError> {
+        let encoded = encode(&state)?;
+        plan.check(id, &|extent| survey(&state, extent))?;
+        Ok(Box::new(move || {
+            drop(state);
+            finish(encoded)
+        }))
     };
-    let run = move || {
-        let mut is_intact = true;
-        if let Some(name) = hash.and_then(|_| survey(&state, Extent::Everything).ok()?.mutable_type) {
-            return Err(not_frozen(&format!("it has a `{name}`")));
+    plan.run(Box::new(encode))
+}
+
+type Surveyor<'a> = &'a dyn Fn(Extent) -> Result<Survey, CodecError>;
+
+/// When a state is encoded.
+#[derive(Clone, Copy)]
+enum Plan {
+    /// At once, and it needs no large stack.
+    Small,
+    AtOnce,
+    Later {
+        sample_hash: u64,
+    },
+}
+
+impl Plan {
+    fn choose(id: TypeId, survey: Surveyor<'_>) -> Self {
+        let Ok(sample) = survey(Extent::Sample) else { return Self::AtOnce };
+        if sample.is_complete {
+            return Self::Small;
         }
-        let result = work(Cloned { state, hash, is_intact: &mut is_intact });
-        if is_intact { result } else { Err(not_frozen("it has changed after it was cloned")) }
-    };
-    if hash.is_some() {
-        return Box::new(move || with_large_stack(run));
-    }
-    let result = if is_small { run() } else { with_large_stack(run) };
-    Box::new(move || result)
-}
-
-/// The clone of a state. It is checked for changes when it is dropped, so that its memory can be freed as soon as it is encoded.
-pub(crate) struct Cloned<'a, T: Serialize> {
-    state: T,
-    /// The hash of the sample, unless the state had no time to change.
-    hash: Option<u64>,
-    is_intact: &'a mut bool,
-}
-
-impl<T: Serialize> Borrow<T> for Cloned<'_, T> {
-    fn borrow(&self) -> &T {
-        &self.state
-    }
-}
-
-impl<T: Serialize> Drop for Cloned<'_, T> {
-    fn drop(&mut self) {
-        // A type that has panicked may do so again.
-        if self.hash.is_some() && !std::thread::panicking() {
-            *self.is_intact = sample(&self.state) == self.hash;
+        let can_wait =
+            sample.has_shared_type && sample.mutable_type.is_none() && !unfrozen_types().contains(&id);
+        // A type that is written differently each time can't be watched for changes.
+        if can_wait && survey(Extent::Sample).is_ok_and(|second| second.hash == sample.hash) {
+            return Self::Later { sample_hash: sample.hash };
         }
+        Self::AtOnce
+    }
+
+    fn run<R: Send + 'static>(self, encode: Deferred<Deferred<R>>) -> Deferred<R> {
+        let finish: Result<Deferred<R>, _> = match self {
+            Self::Small => {
+                let result = encode().and_then(|finish| finish());
+                return Box::new(move || result);
+            }
+            Self::AtOnce => with_large_stack(encode),
+            Self::Later { .. } => Ok(Box::new(move || encode()?())),
+        };
+        Box::new(move || with_large_stack(finish?))
+    }
+
+    /// Fails if the clone may have changed before it was encoded.
+    fn check(self, id: TypeId, survey: Surveyor<'_>) -> Result<(), CodecError> {
+        let Self::Later { sample_hash } = self else { return Ok(()) };
+        let why = match survey(Extent::Everything)?.mutable_type {
+            Some(name) => format!("it has a `{name}`"),
+            None if survey(Extent::Sample)?.hash == sample_hash => return Ok(()),
+            None => "it has changed after it was cloned".to_owned(),
+        };
+        unfrozen_types().insert(id);
+        Err(CodecError::new(format_args!(
+            "`Clone` doesn't freeze it, because {why}; from now on, commands wait while it is encoded"
+        )))
     }
 }
 
-fn sample(state: &impl Serialize) -> Option<u64> {
-    survey(state, Extent::Sample).ok().map(|sample| sample.hash)
-}
-
-fn not_frozen(why: &str) -> CodecError {
-    CodecError::new(format_args!(
-        "`Clone` doesn't freeze it, because {why}; keep locks and atomics out of a large state, or implement `State`"
-    ))
+/// The types of states that have failed [`Plan::check`]. The finding concerns the type, so it holds for every replica in the process.
+fn unfrozen_types() -> MutexGuard<'static, BTreeSet<TypeId>> {
+    static TYPES: Mutex<BTreeSet<TypeId>> = Mutex::new(BTreeSet::new());
+    TYPES.lock().unwrap_or_else(PoisonError::into_inner)
 }

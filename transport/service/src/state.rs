@@ -1,6 +1,5 @@
 //! How the state of an application gets into snapshots, and out of them.
 
-use core::borrow::Borrow;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -9,7 +8,7 @@ use serde::de::DeserializeOwned;
 use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 
-use crate::codec::{CodecError, Format, Limits, stream_state, with_large_stack};
+use crate::codec::{CodecError, Draft, Format, Limits, stream_state, with_large_stack};
 use crate::digest::{Fingerprint, FrozenFingerprint};
 use crate::freezing::{Deferred, freeze};
 
@@ -18,8 +17,8 @@ use crate::freezing::{Deferred, freeze};
 /// Every type with `Clone`, `Serialize` and `Deserialize` has this trait. Such a state is read back before it becomes a snapshot, and may nest
 /// [`MAX_STATE_DEPTH`](crate::MAX_STATE_DEPTH) levels deep. See [`App::VERSION`](crate::App::VERSION) for how it may change.
 ///
-/// It freezes by `Clone`, and no command is applied meanwhile. So keep large collections in a [`CowMap`](crate::CowMap), whose clone takes
-/// constant time.
+/// No command is applied while it is cloned and encoded. So keep large collections in a [`CowMap`](crate::CowMap): its clone takes constant
+/// time, and is encoded in the background.
 ///
 /// Implement the trait yourself if the state lives in a database. A node then checks only
 /// that the bytes read back, so test [`restore`](Self::restore), for example with `synod::sim`.
@@ -107,9 +106,10 @@ pub type Note = (u64, Option<Vec<u8>>);
 impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     /// The caller is a `State` that wraps this one, and older nodes may have to read the result. So it is postcard if possible.
     fn freeze(&self) -> Result<Frozen, StoreError> {
-        Ok(frozen(freeze(self, |state| {
-            let postcard = encode::<T>(Borrow::<T>::borrow(&state), Format::Postcard);
-            postcard.or_else(|_| encode::<T>(state, Format::Cbor))
+        let drafts =
+            |state: &T| Ok([Format::Postcard, Format::Cbor].map(|it| it.draft(state, Limits::STATE)));
+        Ok(frozen(freeze(self, drafts, |[postcard, cbor]| {
+            checked::<T>(postcard, Format::Postcard).or_else(|_| checked::<T>(cbor, Format::Cbor))
         })))
     }
 
@@ -128,11 +128,17 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     }
 
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {
-        Ok(frozen(freeze(self, move |state| encode::<T>(state, format))))
+        let draft = move |state: &T| Ok(format.draft(state, Limits::STATE));
+        Ok(frozen(freeze(self, draft, move |draft| checked::<T>(draft, format))))
     }
 
+    /// A replica that has restarted holds normalised values, so all replicas hash the state as it reads back, if it does.
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
-        let fingerprint = freeze(self, |state| Fingerprint::of(Borrow::<T>::borrow(&state)));
+        let both = |state: &T| Ok((Fingerprint::of(state)?, Format::Cbor.draft(state, Limits::STATE)));
+        let fingerprint = freeze(self, both, |(live, draft)| match draft.and_then(Draft::read_back::<T>) {
+            Ok((_, restored)) => Fingerprint::of(&restored),
+            Err(_) => Ok(live),
+        });
         Ok(Box::new(move || Ok(fingerprint()?)))
     }
 }
@@ -148,11 +154,11 @@ pub fn from_snapshot<T: DeserializeOwned>(snapshot: &[u8]) -> Option<T> {
 }
 
 /// Fails unless the state reads back, because the log is purged on the strength of it.
-fn encode<T: Serialize + DeserializeOwned>(
-    state: impl Borrow<T>,
+fn checked<T: Serialize + DeserializeOwned>(
+    draft: Result<Draft, CodecError>,
     format: Format,
 ) -> Result<(Format, Vec<u8>), CodecError> {
-    let encoded = format.round_trip::<T>(state, Limits::STATE);
+    let encoded = draft.and_then(Draft::read_back::<T>);
     encoded.map(|(bytes, _)| (format, bytes)).map_err(|error| CodecError::new(format.advise(&error)))
 }
 

@@ -22,7 +22,8 @@ use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
 use super::window::Window;
 
-use item::Item;
+use item::Document;
+pub(super) use lost::Origin;
 pub(super) use output::{Encoded, Summary};
 use read::Doubts;
 use renames::Renames;
@@ -54,13 +55,17 @@ pub(super) fn summarize(value: &impl Serialize, limits: Limits) -> Result<Option
 }
 
 /// Fails if `T` would lose a stored field, variant or element, or round a number.
-pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
+pub(super) fn decode<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    limits: Limits,
+    origin: Origin,
+) -> Result<T, CodecError> {
     let first = match read::read::<T>(bytes, limits.depth, None) {
         Ok((value, doubts)) if doubts.is_none() || encodes_to(&value, bytes, limits)? => return Ok(value),
         Ok((value, doubts)) => Ok((encode_marked(&value, limits)?, doubts)),
         Err(error) => Err(error),
     };
-    let renames = examine(bytes, first, &|bytes, renames| {
+    let renames = examine(bytes, origin, first, &|bytes, renames| {
         let (value, doubts) = read::read::<T>(bytes, limits.depth, renames)?;
         Ok((encode_marked(&value, limits)?, doubts))
     })?;
@@ -103,13 +108,14 @@ type Recoded = Result<(Encoded, Doubts), CodecError>;
 /// Judges an input that doesn't come back as it was, and returns the renames that it needs. This isn't generic, so it is compiled once.
 fn examine<'a>(
     stored: &'a [u8],
+    origin: Origin,
     first: Recoded,
     recode: &dyn Fn(&[u8], Option<&Renames<'_>>) -> Recoded,
 ) -> Result<Option<Renames<'a>>, CodecError> {
     let renames = match &first {
         Ok((_, doubts)) if doubts.ignored.is_empty() && !doubts.has_unknown_variant => None,
         first => Renames::search(stored, first.as_ref().ok().map(|(kept, _)| kept), &|renames| {
-            recode(stored, Some(renames)).ok().map(|(kept, _)| kept)
+            recode(stored, Some(renames)).and_then(|(kept, _)| kept.sorted()).ok()
         })?,
     };
     let recode = |bytes: &[u8]| recode(bytes, renames.as_ref());
@@ -117,14 +123,15 @@ fn examine<'a>(
     if !doubts.ignored.is_empty() {
         lost::check_ignored((stored, &doubts.ignored), (&kept.bytes, &recode(&kept.bytes)?.1.ignored))?;
     }
-    lost::check(stored, &kept, &|bytes| recode(bytes).ok().map(|(kept, _)| kept.bytes))?;
+    lost::check(stored, &kept.sorted()?, origin, &|bytes| recode(bytes).ok().map(|(kept, _)| kept.bytes))?;
     Ok(renames)
 }
 
 fn check_foreign(stored: &[u8], doubts: &Doubts, accepts: &dyn Fn(&[u8]) -> bool) -> Result<(), CodecError> {
     lost::check_ignored((stored, &doubts.ignored), (&[], &[]))?;
+    let document = Document::new(stored);
     for set in &doubts.sets {
-        if Item::at(stored, *set)?.has_duplicates()? {
+        if document.item(*set)?.has_duplicates()? {
             return Err(CodecError::duplicates());
         }
     }

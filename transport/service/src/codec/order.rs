@@ -2,8 +2,7 @@
 
 /// Serde presents sets as sequences, so only the name of the type tells them apart.
 pub(crate) fn is_unordered(type_name: &str) -> bool {
-    let mut outer_names = type_name.split('<').map(|path| path.rsplit("::").next().unwrap_or(path));
-    let name = outer_names.find(|name| !matches!(*name, "Box" | "Arc" | "Rc")).unwrap_or_default();
+    let name = outer_name(type_name);
     let iterators = ["hash::map::Iter", "hash::map::Keys", "hash::map::Values", "hash::set::Iter"];
     // The type of a sequence that serde has buffered is unknown.
     let is_buffered = type_name.contains("private::ser::content::Content");
@@ -11,6 +10,16 @@ pub(crate) fn is_unordered(type_name: &str) -> bool {
         || name.ends_with("Heap")
         || is_buffered
         || iterators.iter().any(|it| type_name.contains(it))
+}
+
+/// Whether a type is known to drop duplicates. A heap keeps them, and so may a `MultiSet` or a `ChangeSet`.
+pub(super) fn drops_duplicates(type_name: &str) -> bool {
+    ["HashSet", "BTreeSet", "IndexSet"].iter().any(|set| outer_name(type_name).ends_with(set))
+}
+
+fn outer_name(type_name: &str) -> &str {
+    let mut names = type_name.split('<').map(|path| path.rsplit("::").next().unwrap_or(path));
+    names.find(|name| !matches!(*name, "Box" | "Arc" | "Rc")).unwrap_or_default()
 }
 
 /// Whether two encodings consist of the same bytes, in any order.

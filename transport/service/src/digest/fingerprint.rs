@@ -110,8 +110,13 @@ impl Hasher {
         self.survey.as_mut().is_some_and(|survey| survey.stops_after(items))
     }
 
+    /// Notes the type of a collection, which a transparent wrapper may have hidden.
+    fn meet(&mut self, type_name: &'static str) {
+        self.survey.iter_mut().for_each(|survey| survey.note(type_name));
+    }
+
     fn bytes(&mut self, bytes: &[u8]) -> u64 {
-        hash_bytes(self.survey.as_mut().map_or(bytes, |survey| survey.part_of(bytes)))
+        self.survey.as_mut().map_or(Some(bytes), |survey| survey.part_of(bytes)).map_or(0, hash_bytes)
     }
 
     fn nested<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed {
@@ -127,15 +132,24 @@ impl Hasher {
         hash
     }
 
+    /// Names matter only for layouts, which a survey doesn't report.
+    #[inline]
+    fn name(&self, name: &str) -> u64 {
+        if self.survey.is_some() { 0 } else { hash_bytes(name.as_bytes()) }
+    }
+
     fn note(&mut self, name: u64, layout: u64) {
-        if self.layouts.insert((fold(name), fold(layout))) && self.layouts.len() > MAX_LAYOUTS {
+        if self.survey.is_none()
+            && self.layouts.insert((fold(name), fold(layout)))
+            && self.layouts.len() > MAX_LAYOUTS
+        {
             self.layouts.pop_last();
         }
     }
 
     /// Returns the hash of a variant's name.
     fn variant(&mut self, name: &str, number: u32, variant: &str) -> u64 {
-        let name = mix(hash_bytes(name.as_bytes()), hash_bytes(variant.as_bytes()));
+        let name = mix(self.name(name), self.name(variant));
         self.note(name, number.into());
         name
     }
@@ -254,6 +268,7 @@ impl<'a> ser::Serializer for &'a mut Hasher {
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Hashed {
         self.current = type_name::<I>();
+        self.meet(self.current);
         let mut list = self.serialize_seq(None)?;
         for item in items {
             if list.is_cut() {
@@ -265,6 +280,7 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     }
 
     fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Hashed {
+        self.meet(type_name::<I>());
         let mut map = self.serialize_map(None)?;
         for (key, value) in entries {
             if map.is_cut() {
@@ -280,7 +296,7 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     }
 
     fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Items<'a>, CodecError> {
-        Ok(self.items(hash_bytes(name.as_bytes()), 0))
+        Ok(self.items(self.name(name), 0))
     }
 
     fn serialize_tuple_variant(
@@ -297,12 +313,12 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     /// A struct with a flattened field is a map, too.
     fn serialize_map(self, _: Option<usize>) -> Result<Items<'a>, CodecError> {
         let name = self.current.split('<').next().and_then(|path| path.rsplit("::").next());
-        let name = hash_bytes(name.unwrap_or_default().as_bytes());
+        let name = self.name(name.unwrap_or_default());
         Ok(Items { is_unordered: true, ..self.items(name, 0) })
     }
 
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<Items<'a>, CodecError> {
-        Ok(Items { fields: Some(0), ..self.items(hash_bytes(name.as_bytes()), 0) })
+        Ok(Items { fields: Some(0), ..self.items(self.name(name), 0) })
     }
 
     fn serialize_struct_variant(
@@ -409,7 +425,7 @@ macro_rules! structs {
             type Error = CodecError;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), CodecError> {
-                self.name_field(hash_bytes(name.as_bytes()));
+                self.name_field(self.hasher.name(name));
                 self.value(value).map(|item| self.add(item))
             }
 

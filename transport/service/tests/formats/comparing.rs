@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use synod_service::{App, CowMap, Format};
 
+use super::normalising::Decimal;
 use super::support::{Data, Keep, Single};
 
 /// Has a node compute its checksum, and returns the request with which it would lead the next comparison.
@@ -156,4 +157,17 @@ fn buffered_sets_and_adjacent_tags_are_compared_too() {
     let batch = |end| Buffered { kind: Kind::Batch { ids: (0..end).collect() } };
     assert!(!alarm(batch(50), batch(50)) && alarm(batch(50), batch(51)));
     assert!(alarm(Adjacent::Idle, Adjacent::Busy(1)));
+}
+
+#[test]
+fn a_value_that_a_restart_normalises_is_no_difference() {
+    let decimal = |text: &str| Decimal(text.to_owned());
+    assert!(!alarm(decimal("-0.00"), decimal("0.00")) && !alarm(decimal("0.00"), decimal("-0.00")));
+    assert!(alarm(decimal("-0.00"), decimal("0.01")));
+}
+
+#[test]
+fn a_state_that_does_not_read_back_is_compared_as_it_is() {
+    let wide = |value: u128| super::support::Buffered::In { value };
+    assert!(alarm(wide(1), wide(2)) && !alarm(wide(1), wide(1)));
 }

@@ -1,6 +1,6 @@
 //! Serde rounds numbers and merges duplicates without an error. A node refuses both.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet};
 use std::num::Saturating;
 
 use serde::{Deserialize, Serialize};
@@ -115,6 +115,8 @@ fn an_upgrade_loses_neither() {
     assert_eq!(upgrade::<BTreeSet<u32>>(vec![5, 5]), None);
     assert_eq!(upgrade::<BTreeSet<u8>>(vec![5u8, 5]), None);
     assert_eq!(upgrade(vec![6, 5]), Some(vec![BTreeSet::from([5, 6])]));
+    let heap = upgrade::<BinaryHeap<u64>>(BinaryHeap::from([5u64, 5, 3])).unwrap().remove(0);
+    assert_eq!(heap.into_sorted_vec(), [3, 5, 5]);
 }
 
 #[test]
@@ -135,4 +137,63 @@ fn a_unit_variant_can_get_optional_fields_but_a_unit_struct_or_a_newtype_cannot(
     assert_says(convert::<Command>(json!("Add")), "amount");
     assert_says(convert_anywhere::<Ping>(()), "expected struct Ping");
     assert_says(convert_anywhere::<Id>(7), "expected tuple struct Id");
+}
+
+#[test]
+fn the_order_of_a_hash_map_has_no_part_in_a_verdict() {
+    for _ in 0..20 {
+        let stored = json!({"A": ["Xa", "xA"], "B": ["Y", "Z"]});
+        assert_says(convert::<HashMap<Lowercase, BTreeSet<Lowercase>>>(stored), "duplicate");
+        // A set of bytes is one item, whose content has another order after each probe.
+        let stored = (Vec::from_iter(0..9u8), ["Xa", "xA"].map(String::from));
+        assert_says(convert::<(HashSet<u8>, BTreeSet<Lowercase>)>(stored), "duplicate");
+    }
+}
+
+#[test]
+fn a_duplicate_is_found_although_every_entry_changes() {
+    assert_says(convert::<BTreeSet<Lowercase>>(json!(["Ab", "aB", "Zed"])), "duplicate");
+}
+
+#[test]
+fn and_although_the_entry_without_a_counterpart_is_the_one_that_was_kept() {
+    let stored = json!({"A": "A", "B": "B", "C": "C", "D": "D", "Xa": "E", "xA": "F"});
+    assert_says(convert::<BTreeMap<Lowercase, Lowercase>>(stored), "duplicate");
+}
+
+#[test]
+fn a_field_that_vanishes_next_to_a_flattened_map_is_no_duplicate() {
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    struct Open {
+        id: u32,
+        #[serde(default, skip_serializing)]
+        retired: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+        #[serde(flatten)]
+        extra: BTreeMap<Lowercase, String>,
+    }
+    for stored in [json!({"id": 1, "retired": "x", "k": "v"}), json!({"id": 1, "note": null, "K": "v"})] {
+        let extra = convert_anywhere::<Open>(stored).unwrap().extra;
+        assert_eq!(extra, [("k".to_owned().into(), "v".to_owned())].into());
+    }
+    assert_says(convert::<Open>(json!({"id": 1, "note": null, "K": "v", "k": "w"})), "duplicate");
+}
+
+#[test]
+fn a_number_does_not_read_back_as_another_untagged_variant() {
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Either<A, B> {
+        First(A),
+        Second(B),
+    }
+    fn is_refused<A: Data, B: Data>(value: B) {
+        let node = Single::new(Format::Cbor, Keep::<_>(vec![Either::<A, B>::Second(value)]));
+        assert_says(node.snapshot(), "reads back as another value");
+    }
+    is_refused::<f64, u64>(5);
+    is_refused::<f32, f64>(0.5);
+    is_refused::<Vec<f64>, Vec<u8>>(vec![5]);
+    assert_eq!(convert(5), Ok(Either::<f64, u64>::First(5.0)), "another program may have written it");
 }

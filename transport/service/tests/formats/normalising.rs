@@ -21,7 +21,7 @@ impl From<String> for Lowercase {
 
 /// Like `rust_decimal`, it asks for any item if the format allows that.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-struct Decimal(String);
+pub(crate) struct Decimal(pub(crate) String);
 
 impl<'de> Deserialize<'de> for Decimal {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {

@@ -123,3 +123,59 @@ fn but_no_other_name_is_guessed() {
     assert_says(convert::<Event>(json!("opened")), "unknown variant `opened`");
     assert_says(convert::<Event>(json!({"Held": 1})), "unknown variant `Held`");
 }
+
+#[test]
+fn a_renamed_field_is_not_taken_for_a_new_enum() {
+    #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+    enum Phase {
+        #[default]
+        Open,
+    }
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    struct Ticket {
+        #[serde(default)]
+        phase: Phase,
+        #[serde(alias = "name")]
+        title: Lowercase,
+    }
+    let stored = Vec::from_iter((0..1100).map(|id| json!({"name": format!("Ann {id}")})));
+    let (tickets, _) = convert::<(Vec<Ticket>, Value)>((stored, 1)).unwrap();
+    assert_eq!(tickets[1099], Ticket { phase: Phase::Open, title: "ann 1099".to_owned().into() });
+}
+
+#[test]
+fn a_long_linked_list_can_get_an_alias() {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Old {
+        tail: Option<Box<Old>>,
+    }
+    #[derive(Clone, Serialize, Deserialize)]
+    struct New {
+        #[serde(alias = "tail")]
+        next: Option<Box<New>>,
+    }
+    // Cloning and dropping recurse.
+    let thread = std::thread::Builder::new().stack_size(64 << 20).spawn(|| {
+        let list = (1..8000).fold(Old { tail: None }, |tail, _| Old { tail: Some(Box::new(tail)) });
+        let snapshot = Single::new(Format::Cbor, Keep::<_>(vec![(list, 1)])).snapshot().unwrap();
+        let read = restore::<(New, Value), 0>(&snapshot).unwrap();
+        std::iter::successors(Some(&read[0].0), |node| node.next.as_deref()).count()
+    });
+    assert_eq!(thread.unwrap().join().unwrap(), 8000);
+}
+
+#[test]
+fn a_change_of_case_is_found_among_more_variants_than_there_are_passes() {
+    macro_rules! codes {
+        ($($name:ident)*) => {
+            #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+            #[serde(rename_all(serialize = "lowercase"))]
+            enum Code { $($name),* }
+        };
+    }
+    codes! {
+        A0 A1 A2 A3 A4 A5 A6 A7 A8 A9 B0 B1 B2 B3 B4 B5 B6 B7 B8 B9 C0 C1 C2 C3 C4 C5 C6 C7 C8 C9 D0 D1 D2 D3 D4
+        D5 D6 D7 D8 D9 E0 E1 E2 E3 E4 E5 E6 E7 E8 E9 F0 F1 F2 F3 F4 F5 F6 F7 F8 F9 G0 G1 G2 G3 G4 G5 G6 G7 G8 G9
+    }
+    assert_eq!(convert(Code::G9), Ok(Code::G9));
+}

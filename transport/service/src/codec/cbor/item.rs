@@ -1,9 +1,10 @@
 //! A view of encoded items, for the checks that compare two encodings. The bytes have been decoded or encoded before, so their depth is
 //! limited.
 
+use core::cell::RefCell;
 use core::hash::{BuildHasher, BuildHasherDefault, Hash};
 use core::ops::Range;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::DefaultHasher;
 
 use minicbor::Decoder;
@@ -14,11 +15,23 @@ use super::number::Number;
 use super::tags;
 use crate::codec::error::CodecError;
 
-/// One item with everything inside it, and its offset in the whole encoding.
+/// What is found out about an item of this size is remembered. Otherwise a walk would scan a deep value once for each level.
+const LARGE_ITEM_BYTES: usize = 256;
+
+/// A whole encoding, with the ends and the signatures of its large items by their offsets.
+#[derive(Default)]
+pub(super) struct Document<'a> {
+    bytes: &'a [u8],
+    ends: RefCell<BTreeMap<usize, usize>>,
+    signatures: RefCell<BTreeMap<usize, Signature>>,
+}
+
+/// One item with everything inside it, and its offset in the document.
 #[derive(Clone, Copy)]
 pub(super) struct Item<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) at: usize,
+    document: &'a Document<'a>,
 }
 
 /// An entry of a map, or an element of an array. An element is its own key.
@@ -28,28 +41,47 @@ pub(super) struct Entry<'a> {
     pub(super) value: Item<'a>,
 }
 
-impl<'a> Item<'a> {
-    pub(super) fn whole(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0 }
+impl<'a> Document<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, ..Self::default() }
     }
 
     /// The item that begins at an offset.
-    pub(super) fn at(bytes: &'a [u8], at: usize) -> Result<Self, CodecError> {
-        let mut input = Decoder::new(bytes);
-        input.set_position(at);
-        Self::whole(bytes).next(&mut input)
+    pub(super) fn item(&'a self, at: usize) -> Result<Item<'a>, CodecError> {
+        let known = self.ends.borrow().get(&at).copied();
+        let end = known.map_or_else(|| self.scan(at, &mut |_| ()), Ok)?;
+        if end - at >= LARGE_ITEM_BYTES {
+            self.ends.borrow_mut().insert(at, end);
+        }
+        Ok(Item { bytes: self.bytes.get(at..end).unwrap_or_default(), at, document: self })
     }
 
+    /// Visits the entries of the item at an offset, and returns its end.
+    fn scan(&'a self, at: usize, visit: &mut dyn FnMut(Entry<'a>)) -> Result<usize, CodecError> {
+        let mut input = Decoder::new(self.bytes);
+        input.set_position(at);
+        let (mut left, is_map) = match input.datatype()? {
+            Type::Map | Type::MapIndef => (input.map()?, true),
+            Type::Array | Type::ArrayIndef => (input.array()?, false),
+            _ => (input.skip().map(|()| Some(0))?, false),
+        };
+        while has_next(&mut input, &mut left)? {
+            let key = self.item(input.position())?;
+            let value = if is_map { self.item(key.range().end)? } else { key };
+            input.set_position(value.range().end);
+            visit(Entry { key, value });
+        }
+        Ok(input.position())
+    }
+}
+
+impl<'a> Item<'a> {
     pub(super) fn range(self) -> Range<usize> {
         self.at..self.at + self.bytes.len()
     }
 
     pub(super) fn is_map(self) -> bool {
         matches!(Decoder::new(self.bytes).datatype(), Ok(Type::Map | Type::MapIndef))
-    }
-
-    pub(super) fn is_array(self) -> bool {
-        matches!(Decoder::new(self.bytes).datatype(), Ok(Type::Array | Type::ArrayIndef))
     }
 
     pub(super) fn text(self) -> Option<&'a str> {
@@ -71,16 +103,8 @@ impl<'a> Item<'a> {
 
     /// The contents of a map or an array. Other items have none.
     pub(super) fn entries(self) -> Result<Vec<Entry<'a>>, CodecError> {
-        let (mut input, mut entries, is_map) = (Decoder::new(self.bytes), Vec::new(), self.is_map());
-        let mut left = match (is_map, self.is_array()) {
-            (true, _) => input.map()?,
-            (_, true) => input.array()?,
-            _ => Some(0),
-        };
-        while has_next(&mut input, &mut left)? {
-            let key = self.next(&mut input)?;
-            entries.push(Entry { key, value: if is_map { self.next(&mut input)? } else { key } });
-        }
+        let mut entries = Vec::new();
+        self.document.scan(self.at, &mut |entry| entries.push(entry))?;
         Ok(entries)
     }
 
@@ -93,95 +117,57 @@ impl<'a> Item<'a> {
         })
     }
 
-    /// A hash of all heads and scalars, in any order.
-    pub(super) fn digest(self) -> Result<u64, CodecError> {
-        let (mut input, mut sum) = (Decoder::new(self.bytes), 0u64);
-        while input.position() < self.bytes.len() {
-            let start = input.position();
-            match input.datatype()? {
-                Type::Array | Type::ArrayIndef => input.array().map(drop)?,
-                Type::Map | Type::MapIndef => input.map().map(drop)?,
-                Type::Break => input.set_position(start + 1),
-                _ => input.skip()?,
-            }
-            sum = sum.wrapping_add(hash(self.bytes.get(start..input.position())));
-        }
-        Ok(sum)
-    }
-
     /// Summarizes the scalars in this item, in a way that most changes of its type don't affect.
     pub(super) fn signature(self) -> Signature {
-        let mut signature = Signature::default();
-        // An item that can't be read has no part in any signature.
-        signature.add(&mut Decoder::new(self.bytes)).map_or_else(|_| Signature::default(), |()| signature)
+        let known = self.document.signatures.borrow().get(&self.at).copied();
+        let signature = known.unwrap_or_else(|| self.compute_signature());
+        if self.bytes.len() >= LARGE_ITEM_BYTES {
+            self.document.signatures.borrow_mut().insert(self.at, signature);
+        }
+        signature
     }
 
-    fn next(self, input: &mut Decoder<'a>) -> Result<Self, CodecError> {
-        let start = input.position();
-        input.skip()?;
-        Ok(Self { bytes: self.bytes.get(start..input.position()).unwrap_or_default(), at: self.at + start })
+    fn compute_signature(self) -> Signature {
+        if let Some(number) = self.number() {
+            return Signature::of(number.to_f32().to_bits());
+        }
+        if let Some(text) = self.text() {
+            return Signature::of(text);
+        }
+        if let Ok(flag) = Decoder::new(self.bytes).bool() {
+            return Signature::of(flag);
+        }
+        // The item was scanned when it was created, so this can't fail.
+        let entries = self.entries().unwrap_or_default().into_iter();
+        if self.is_map() {
+            let key = |key: Self| key.text().map_or_else(|| key.signature(), |_| Signature::default());
+            return Signature::join(entries.flat_map(|entry| [key(entry.key), entry.value.signature()]));
+        }
+        let bytes = BTreeSet::from_iter(self.packed().unwrap_or_default());
+        let bytes = bytes.into_iter().map(|byte| Signature::of(f32::from(*byte).to_bits()));
+        Signature::join(BTreeSet::from_iter(entries.map(|entry| entry.value.signature()).chain(bytes)))
     }
 }
 
-/// The hashes of scalars. It ignores keys that are strings, the type of a number, and the usual defaults: null, false, zero and the empty
-/// string.
-#[derive(Default)]
-pub(super) struct Signature(Vec<u64>);
+/// Stands for the hashes of scalars. It ignores their order, duplicates in an array, keys that are strings, the type of a number, and the
+/// usual defaults: null, false, zero and the empty string.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Signature {
+    pub(super) sum: u64,
+    /// Probably stays the same if a few scalars are added or removed.
+    pub(super) max: u64,
+}
 
 impl Signature {
-    /// Stays the same if the scalars are reordered.
-    pub(super) fn sum(self) -> u64 {
-        self.0.into_iter().fold(0, u64::wrapping_add)
+    fn of<T: Hash + Default + PartialEq>(scalar: T) -> Self {
+        let hash = if scalar == T::default() { 0 } else { hash(scalar) };
+        Self { sum: hash, max: hash }
     }
 
-    /// Also stays the same if duplicates are removed.
-    pub(super) fn distinct_sum(self) -> u64 {
-        BTreeSet::from_iter(self.0).into_iter().fold(0, u64::wrapping_add)
-    }
-
-    /// Probably stays the same if a few scalars are added or removed.
-    pub(super) fn max(self) -> u64 {
-        self.0.into_iter().max().unwrap_or(0)
-    }
-
-    fn add(&mut self, input: &mut Decoder<'_>) -> Result<(), CodecError> {
-        if let Some(number) = Number::read(&mut input.probe()) {
-            self.add_scalar(number.to_f32().to_bits());
-            return Ok(input.skip()?);
-        }
-        match input.datatype()? {
-            Type::Array | Type::ArrayIndef => {
-                let mut left = input.array()?;
-                while has_next(input, &mut left)? {
-                    self.add(input)?;
-                }
-            }
-            Type::Map | Type::MapIndef => {
-                let mut left = input.map()?;
-                while has_next(input, &mut left)? {
-                    match input.datatype()? {
-                        Type::String => input.skip()?,
-                        _ => self.add(input)?,
-                    }
-                    self.add(input)?;
-                }
-            }
-            Type::Tag => {
-                input.tag()?;
-                self.add(input)?;
-            }
-            Type::Bytes => input.bytes()?.iter().for_each(|byte| self.add_scalar(f32::from(*byte).to_bits())),
-            Type::String => self.add_scalar(input.str()?),
-            Type::Bool => self.add_scalar(input.bool()?),
-            _ => input.skip()?,
-        }
-        Ok(())
-    }
-
-    fn add_scalar<T: Hash + Default + PartialEq>(&mut self, scalar: T) {
-        if scalar != T::default() {
-            self.0.push(hash(scalar));
-        }
+    fn join(parts: impl IntoIterator<Item = Self>) -> Self {
+        let add =
+            |all: Self, part: Self| Self { sum: all.sum.wrapping_add(part.sum), max: all.max.max(part.max) };
+        parts.into_iter().fold(Self::default(), add)
     }
 }
 

@@ -8,15 +8,21 @@
 //! Probes are made once for each place in the types, so their number doesn't grow with the data.
 //!
 //! Sets and maps come back in another order, so their entries are paired by content. A wrong pair can hide a loss, but can't invent one.
+//! The kept encoding is sorted first, so that all replicas make the same pairs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::item::{Entry, Item};
+use super::item::{Document, Entry, Item};
 use super::names::keys_where;
+use super::number::Number;
 use super::output::{Encoded, Mark, Role};
 use crate::codec::error::CodecError;
+use crate::codec::order::Histogram;
 
 type Checked = Result<(), CodecError>;
+
+/// Decodes bytes, and encodes the value again.
+type Recode<'a> = dyn Fn(&[u8]) -> Option<Vec<u8>> + 'a;
 
 /// Replacements for a value: a string, and a float. No ordinary type reads both without a trace.
 const OTHER_TEXT: &[u8] = b"\x6c\0synod probe";
@@ -28,9 +34,19 @@ const BEGIN_MAP: u8 = 0xbf;
 const BREAK: u8 = 0xff;
 const NULL: &[u8] = b"\xf6";
 
-/// How many places of the types are probed for one value, and how many entries of a collection that has shrunk.
+/// How many places of the types are probed for one value, how many entries of a collection that has shrunk, and how many names that come
+/// back as one variant in one place.
 const MAX_PLACES: usize = 1024;
 const MAX_ENTRIES: usize = 4;
+const MAX_NAMES: usize = 8;
+
+/// Which types have written the input.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::codec) enum Origin {
+    /// Those that read it. They may normalise a number, but if it changes its type, another variant of an untagged enum has taken it.
+    SameTypes,
+    Unknown,
+}
 
 /// Fails if the deserializer was told to skip a field. `stored` and `kept` are bytes, with the offsets of the skipped values. `kept` is
 /// what the type writes itself: a field with `skip_deserializing` is skipped there too, and doesn't count.
@@ -44,16 +60,18 @@ pub(super) fn check_ignored(stored: (&[u8], &[usize]), kept: (&[u8], &[usize])) 
     Ok(())
 }
 
-/// Fails if `kept` lacks something of `stored`. `recode` decodes bytes and encodes the value again.
-pub(super) fn check(stored: &[u8], kept: &Encoded, recode: &dyn Fn(&[u8]) -> Option<Vec<u8>>) -> Checked {
+/// Fails if `kept` lacks something of `stored`.
+pub(super) fn check(stored: &[u8], kept: &Encoded, origin: Origin, recode: &Recode<'_>) -> Checked {
     let is_name = |mark: &Mark| matches!(mark.role, Role::Variant { .. } | Role::Literal);
-    let digest = Item::whole(&kept.bytes).digest()?;
-    let mut comparison = Comparison { stored, kept, digest, recode, cleared: BTreeSet::new(), places: 0 };
+    let (old, new, histogram) =
+        (Document::new(stored), Document::new(&kept.bytes), Histogram::of(&kept.bytes));
+    let (cleared, names, places) = Default::default();
+    let mut comparison = Comparison { stored, kept, histogram, origin, recode, cleared, names, places };
     // A name that the type writes is known to it.
     for (at, mark) in kept.marks().iter().filter(|(_, mark)| is_name(mark)) {
         comparison.cleared.extend(kept.name_at(*at).map(|name| Question::Variant(mark.type_name, name)));
     }
-    comparison.items(Item::whole(stored), Item::whole(&kept.bytes), Place::default())
+    comparison.items(old.item(0)?, new.item(0)?, Place::default())
 }
 
 pub(super) fn unknown(what: &str, name: &str) -> CodecError {
@@ -89,10 +107,13 @@ struct Comparison<'a> {
     stored: &'a [u8],
     kept: &'a Encoded,
     /// Of `kept`.
-    digest: u64,
-    recode: &'a dyn Fn(&[u8]) -> Option<Vec<u8>>,
+    histogram: Histogram,
+    origin: Origin,
+    recode: &'a Recode<'a>,
     /// The questions whose answer is yes.
     cleared: BTreeSet<Question<'a>>,
+    /// How many names have been probed that came back as this variant.
+    names: BTreeMap<(Place<'a>, Option<&'a str>), usize>,
     places: usize,
 }
 
@@ -106,6 +127,11 @@ impl<'a> Comparison<'a> {
         let has_lost_shape = kept.bytes == NULL || (stored.is_map() && !kept.is_map() && !is_variant);
         if has_lost_shape && !self.ask(Question::Converted(place), |this| this.is_read(stored))? {
             return Err(changed(place.field, &CodecError::new("its type ignores the stored one")));
+        }
+        let kind = |item: Item<'a>| (item.number().map(Number::float), item.packed().is_some());
+        let has_null = stored.bytes == NULL || kept.bytes == NULL;
+        if self.origin == Origin::SameTypes && !has_null && kind(stored) != kind(kept) {
+            return Err(changed(place.field, &CodecError::new("a number changes its type")));
         }
         let Some(mark) = mark else {
             let Some((stored, kept)) = stored.number().zip(kept.number()) else {
@@ -128,16 +154,23 @@ impl<'a> Comparison<'a> {
         let (old, new) = (data(stored)?, data(kept)?);
         let name = old.map_or(stored, |entry| entry.key);
         let Some(variant) = name.text() else { return Ok(()) };
-        if !self.ask(Question::Variant(mark.type_name, variant), |this| this.has_effect(name, OTHER_TEXT))? {
-            return Err(unknown("variant", variant));
+        let question = Question::Variant(mark.type_name, variant);
+        let names = self.names.entry((place, self.kept.name_at(kept.at))).or_default();
+        // One probe shows that this variant doesn't take in unknown names, unless the pair is wrong. Then the names may be any data.
+        if !self.cleared.contains(&question) && *names < MAX_NAMES {
+            *names += 1;
+            if !self.ask(question, |this| this.has_effect(name, OTHER_TEXT))? {
+                return Err(unknown("variant", variant));
+            }
         }
+        let variant = self.kept.name_at(kept.at).unwrap_or_default();
         old.zip(new).map_or(Ok(()), |(old, new)| self.items(old.value, new.value, Place { variant, ..place }))
     }
 
     /// Serde writes a struct with a flattened field as a map of indefinite length.
     fn has_only_fields(&self, map: Item<'a>) -> Result<bool, CodecError> {
         let entries = map.entries()?;
-        let is_field = |entry: &Entry<'a>| self.is_literal(entry.key);
+        let is_field = |entry: &Entry<'a>| self.kept.is_literal(entry.key);
         Ok(entries.iter().all(is_field) && (!entries.is_empty() || map.bytes.first() == Some(&BEGIN_MAP)))
     }
 
@@ -148,8 +181,8 @@ impl<'a> Comparison<'a> {
         let all = stored.entries()?;
         let mut pairing = Pairing { pairs: Vec::new(), stored: all.clone(), kept: kept.entries()? };
         pairing.pair_by(|entry| entry.key.bytes);
-        let tag = pairing.pairs.iter().find(|(_, new)| self.is_literal(new.value));
-        let variant = tag.and_then(|(old, _)| old.value.text()).unwrap_or(place.variant);
+        let tag = pairing.pairs.iter().find(|(_, new)| self.kept.is_literal(new.value));
+        let variant = tag.and_then(|(_, new)| new.value.text()).unwrap_or(place.variant);
         let place_of = |entry: &Entry<'a>| Place { variant, field: entry.key.text().unwrap_or("?"), ..place };
         let vanished = pairing.stored.clone();
         pairing.pair_by_content();
@@ -185,10 +218,14 @@ impl<'a> Comparison<'a> {
         mark: Option<Mark>,
         place: Place<'a>,
     ) -> Checked {
-        let unique = mark.filter(|mark| mark.role == Role::Map || mark.is_set());
+        let unique = mark.filter(|mark| mark.is_set_or_map());
         let mut pairing = Pairing { pairs: Vec::new(), stored: stored.entries()?, kept: kept.entries()? };
         let len = |item: Item<'a>, entries: &[_]| item.packed().map_or(entries.len(), <[u8]>::len);
         let (before, after) = (len(stored, &pairing.stored), len(kept, &pairing.kept));
+        if unique.is_some() {
+            // Like the kept entries. Most normalisations keep this order.
+            pairing.stored.sort_by_key(|entry| entry.key.bytes);
+        }
         if unique.is_some() || before != after {
             pairing.pair_by(|entry| entry.key.bytes);
             pairing.pair_by_content();
@@ -206,7 +243,7 @@ impl<'a> Comparison<'a> {
                 self.items(old.key, new.key, place)?;
             }
             // Outside of any struct, the key of a map is the best name for an error.
-            let key = old.key.text().filter(|_| place.owner.is_none() && old.value.number().is_some());
+            let key = old.key.text().filter(|_| place.owner.is_none() && new.value.number().is_some());
             self.items(old.value, new.value, Place { field: key.unwrap_or(place.field), ..place })?;
         }
         Ok(())
@@ -222,28 +259,22 @@ impl<'a> Comparison<'a> {
             // An array of one integer that follows in a byte.
             return Ok(twice.is_some_and(|byte| !is_filtered(&[0x81, 0x18, *byte])));
         }
-        let (all, mut seen) = (stored.entries()?, BTreeSet::new());
-        if let Some(twice) = all.iter().find(|entry| !seen.insert(entry.key.bytes)) {
-            let others = all.iter().copied().filter(|entry| entry.key.bytes != twice.key.bytes);
-            return Ok(self.has_effect(stored, &rebuild(stored, others)));
-        }
+        let all = stored.entries()?;
         for entry in missing.iter().chain(&all).copied().take(MAX_ENTRIES) {
             if is_filtered(&rebuild(stored, [entry])) {
                 return Ok(false);
             }
             // A set keeps the first of two equal entries, and a map the last.
             let at_front = || rebuild(stored, [entry].into_iter().chain(without(&all, entry)));
-            if !self.has_effect(stored, &rebuild(stored, without(&all, entry)))
-                || (stored.is_map() && self.has_effect(stored, &at_front()))
+            let has_twin = !self.has_effect(stored, &rebuild(stored, without(&all, entry)))
+                || (stored.is_map() && self.has_effect(stored, &at_front()));
+            // A field next to a flattened map may vanish too, but serde refuses to read it twice.
+            if has_twin && self.probe(stored, &rebuild(stored, all.iter().copied().chain([entry]))).is_some()
             {
                 return Ok(true);
             }
         }
         Ok(false)
-    }
-
-    fn is_literal(&self, kept: Item<'a>) -> bool {
-        self.kept.mark_of(kept).is_some_and(|mark| mark.role == Role::Literal)
     }
 
     fn ask(&mut self, question: Question<'a>, probe: impl FnOnce(&Self) -> bool) -> Result<bool, CodecError> {
@@ -263,13 +294,13 @@ impl<'a> Comparison<'a> {
 
     /// Whether the type fails, or reads another value, if this item is replaced.
     fn has_effect(&self, item: Item<'a>, other: &[u8]) -> bool {
-        self.probe(item, other) != Some(self.digest)
+        self.probe(item, other).as_ref() != Some(&self.histogram)
     }
 
-    /// The digest of what is kept if this item is replaced.
-    fn probe(&self, item: Item<'a>, other: &[u8]) -> Option<u64> {
+    /// Stands for what is kept if this item is replaced.
+    fn probe(&self, item: Item<'a>, other: &[u8]) -> Option<Histogram> {
         let changed = [self.stored.get(..item.at)?, other, self.stored.get(item.range().end..)?].concat();
-        Item::whole(&(self.recode)(&changed)?).digest().ok()
+        (self.recode)(&changed).map(|kept| Histogram::of(&kept))
     }
 }
 
@@ -283,9 +314,8 @@ struct Pairing<'a> {
 impl<'a> Pairing<'a> {
     /// Pairs the most similar values first, and the rest in their order.
     fn pair_by_content(&mut self) {
-        self.pair_by(|entry| entry.value.signature().sum());
-        self.pair_by(|entry| entry.value.signature().distinct_sum());
-        self.pair_by(|entry| entry.value.signature().max());
+        self.pair_by(|entry| entry.value.signature().sum);
+        self.pair_by(|entry| entry.value.signature().max);
         self.pair_by(|_| ());
     }
 

@@ -16,7 +16,7 @@ pub(super) enum Number {
     F64(f64),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Float {
     F32,
     F64,
@@ -67,6 +67,15 @@ impl Number {
             Self::F32(kept) if kept == self.to_f32() => self.check_fits(Float::F32),
             Self::F64(kept) if kept == self.to_f64() => self.check_fits(Float::F64),
             _ => Ok(()),
+        }
+    }
+
+    /// `None` for an integer.
+    pub(super) fn float(self) -> Option<Float> {
+        match self {
+            Self::Unsigned(_) | Self::Negative(_) => None,
+            Self::F32(_) => Some(Float::F32),
+            Self::F64(_) => Some(Float::F64),
         }
     }
 

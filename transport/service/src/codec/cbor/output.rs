@@ -3,9 +3,11 @@
 
 use core::convert::Infallible;
 
+use minicbor::Decoder;
 use minicbor::encode::Write;
 
-use super::item::Item;
+use super::item::{Document, Item};
+use crate::codec::error::CodecError;
 use crate::codec::order::{Histogram, is_unordered};
 
 /// What an item is in serde's data model. `owner` is serde's name of the struct or the enum.
@@ -32,8 +34,8 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    pub(super) fn is_set(self) -> bool {
-        self.role == Role::Sequence && is_unordered(self.type_name)
+    pub(super) fn is_set_or_map(self) -> bool {
+        self.role == Role::Map || (self.role == Role::Sequence && is_unordered(self.type_name))
     }
 }
 
@@ -70,23 +72,69 @@ impl Encoded {
         self.marks().get(index).map(|(_, mark)| *mark)
     }
 
+    pub(super) fn is_literal(&self, item: Item<'_>) -> bool {
+        self.mark_of(item).is_some_and(|mark| mark.role == Role::Literal)
+    }
+
+    /// Sorts every set and map by the bytes of its entries, so that no check depends on the order of a hash map.
+    pub(super) fn sorted(self) -> Result<Self, CodecError> {
+        let mut sorted = Self::marked();
+        self.copy_sorted(Document::new(&self.bytes).item(0)?, &mut sorted)?;
+        Ok(sorted)
+    }
+
     /// The name of the variant or the literal at an offset.
     pub(super) fn name_at(&self, at: usize) -> Option<&str> {
         // A variant with data begins with the head of a map, which is one byte.
-        let text = |at| Item::whole(self.bytes.get(at..)?).text();
-        text(at).or_else(|| text(at + 1))
+        self.text_at(at).or_else(|| self.text_at(at + 1))
     }
 
     pub(in crate::codec) fn has_set_or_map(&self) -> bool {
-        self.marks().iter().any(|(_, mark)| mark.is_set() || mark.role == Role::Map)
+        self.marks().iter().any(|(_, mark)| mark.is_set_or_map())
     }
 
     /// The numbers of all variants without data.
     pub(in crate::codec) fn unit_variants(&self) -> impl Iterator<Item = u32> {
         self.marks().iter().filter_map(|(at, mark)| match mark.role {
-            Role::Variant { index, .. } => Item::whole(self.bytes.get(*at..)?).text().map(|_| index),
+            Role::Variant { index, .. } => self.text_at(*at).map(|_| index),
             _ => None,
         })
+    }
+
+    fn text_at(&self, at: usize) -> Option<&str> {
+        Decoder::new(self.bytes.get(at..)?).str().ok()
+    }
+
+    fn copy_sorted(&self, item: Item<'_>, out: &mut Self) -> Result<(), CodecError> {
+        let (mark, entries) = (self.mark_of(item), item.entries()?);
+        let is_unordered = mark.is_some_and(Mark::is_set_or_map);
+        mark.into_iter().for_each(|mark| out.mark(mark));
+        let head_end = entries.first().map_or(item.range().end, |first| first.key.at);
+        let tail = entries.last().map_or(head_end, |last| last.value.range().end)..item.range().end;
+        out.bytes.extend(self.bytes.get(item.at..head_end).unwrap_or_default());
+        if let Some(packed) = item.packed().filter(|_| is_unordered) {
+            let start = out.bytes.len() - packed.len();
+            out.bytes.split_at_mut(start).1.sort_unstable();
+        }
+        let mut parts = Vec::new();
+        for entry in &entries {
+            // The fields next to a flattened map keep their order.
+            let is_moved = is_unordered && entries.len() > 1 && !self.is_literal(entry.key);
+            parts.extend(is_moved.then(Self::marked));
+            let out = parts.last_mut().filter(|_| is_moved).unwrap_or(out);
+            if item.is_map() {
+                self.copy_sorted(entry.key, out)?;
+            }
+            self.copy_sorted(entry.value, out)?;
+        }
+        parts.sort_by(|left, right| (&left.bytes, left.marks()).cmp(&(&right.bytes, right.marks())));
+        for part in parts {
+            let moved = part.marks().iter().map(|(at, mark)| (out.bytes.len() + at, *mark));
+            out.marks.get_or_insert_default().extend(moved);
+            out.bytes.extend(part.bytes);
+        }
+        out.bytes.extend(self.bytes.get(tail).unwrap_or_default());
+        Ok(())
     }
 }
 

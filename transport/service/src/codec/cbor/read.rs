@@ -21,7 +21,7 @@ use super::number::{Float, Number};
 use super::renames::{Expected, Renames};
 use super::tags;
 use crate::codec::error::CodecError;
-use crate::codec::order::is_unordered;
+use crate::codec::order::{drops_duplicates, is_unordered};
 
 type Read<T> = Result<T, CodecError>;
 
@@ -39,7 +39,7 @@ pub(super) struct Doubts {
     /// Whether it has buffered a map or an array.
     pub(super) may_have_buffered_fields: bool,
     pub(super) has_unknown_variant: bool,
-    /// Whether it has buffered another value, or read keys that may be equal. In a stream, this also replaces the offsets.
+    /// Whether it has buffered another value, or read keys or elements that may be equal. In a stream, this also replaces the offsets.
     is_unseen: bool,
 }
 
@@ -174,7 +174,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     fn note_sequence(&mut self, type_name: &str) {
         // The initial bytes of arrays with less than two elements.
         if !matches!(self.input.initial_byte(), Some(0x80 | 0x81)) && is_unordered(type_name) {
-            match self.input.offset() {
+            match self.input.offset().filter(|_| drops_duplicates(type_name)) {
                 Some(offset) => self.doubts.sets.push(offset),
                 None => self.doubts.is_unseen = true,
             }

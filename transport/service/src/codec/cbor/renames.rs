@@ -7,8 +7,8 @@
 use core::cell::{Cell, RefCell};
 
 use super::input::Names;
-use super::item::Item;
-use super::names::for_each_key;
+use super::item::Document;
+use super::names::keys_where;
 use super::output::{Encoded, Role};
 use crate::codec::error::CodecError;
 
@@ -92,7 +92,8 @@ impl<'a> Renames<'a> {
 impl Guess {
     /// Tries a name with the same letters first, as `rename_all` makes them, and then the order of declaration.
     fn new(stored: &[u8], expected: Expected, name: &str) -> Option<Self> {
-        let entries = expected.map.map_or(Ok(Vec::new()), |at| Item::at(stored, at)?.entries()).ok()?;
+        let stored = Document::new(stored);
+        let entries = expected.map.map_or(Ok(Vec::new()), |at| stored.item(at)?.entries()).ok()?;
         let present: Vec<_> = entries.iter().filter_map(|entry| entry.key.text()).collect();
         let unknown: Vec<_> = present.iter().filter(|key| !expected.names.contains(key)).collect();
         let mut absent: Vec<_> = expected.names.iter().enumerate().collect();
@@ -134,8 +135,9 @@ impl Guess {
         let Expected { owner, names, .. } = self.expected;
         let tried = self.candidates.last().copied();
         let (mut writes_name, mut writes_candidate) = (false, false);
+        let document = Document::new(&kept.bytes);
         for (at, _) in kept.marks().iter().filter(|(_, mark)| mark.role == Role::Struct { owner }) {
-            let entries = Item::at(&kept.bytes, *at)?.entries()?;
+            let entries = document.item(*at)?.entries()?;
             let keys: Vec<_> = entries.iter().filter_map(|entry| entry.key.text()).collect();
             // All variants of an enum have the same owner.
             if keys.iter().all(|key| names.contains(key) || unknown.iter().any(|name| name == key)) {
@@ -154,11 +156,8 @@ impl Guess {
 
     /// Stands for all values under this name.
     fn values_in(&self, bytes: &[u8]) -> Result<u64, CodecError> {
-        let mut sum = 0u64;
-        for_each_key(bytes, &mut |key| {
-            let value = bytes.get(key.value).filter(|_| key.text == self.name);
-            sum = sum.wrapping_add(value.map_or(0, |value| Item::whole(value).signature().sum()));
-        })?;
-        Ok(sum)
+        let (document, keys) = (Document::new(bytes), keys_where(bytes, |key| key.text == self.name)?);
+        keys.iter()
+            .try_fold(0u64, |sum, key| Ok(sum.wrapping_add(document.item(key.value.start)?.signature().sum)))
     }
 }

@@ -5,13 +5,15 @@ mod schema;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 
 use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, Serialize};
+use synod_service::Format;
 
-use super::support::{Buffered, convert};
+use super::support::{Buffered, Keep, Single, convert, restore};
 use generator::{Change, Generator};
-use schema::{Field, Fields, Type, Value, complete, set};
+use schema::{Field, Fields, NORMALISES, ROTATION, Type, Value, complete, set};
 
 const SEEDS: u64 = 168;
 
@@ -66,12 +68,32 @@ fn every_change_is_read_without_loss_or_refused() {
                 || format!("seed {seed}, {changes:?}, buffered: {is_buffered}\n{value:?}\n{new:?}\n{read:?}");
             assert_eq!(read.as_ref().ok().map(|it| &it.0), expected.as_ref(), "{}", context());
         }
+        assert_order_is_irrelevant(seed, value);
     }
     for (change, can_be_refused) in TABLE {
         let outcomes = &outcomes[&change];
         assert_eq!(outcomes.contains(&false), can_be_refused, "{change:?}");
         assert!(can_be_refused || outcomes.contains(&true), "{change:?}");
     }
+}
+
+/// All replicas must judge the same bytes alike, even if entries can only be paired by guessing.
+fn assert_order_is_irrelevant(seed: u64, value: Value) {
+    let Value::List(values) = value else { panic!("every value is a list") };
+    let value = Value::Map((0..).map(|key| format!("key {key}")).zip(values).collect());
+    for list in TYPES.lock().unwrap().iter_mut() {
+        let Type::List(of) = list else { panic!("every type is a list") };
+        *list = Type::Map(of.clone());
+    }
+    let stored = Keep::<_>(vec![Buffered::In { value: Program::<0>(value) }]);
+    let snapshot = Single::new(Format::Cbor, stored).snapshot().unwrap();
+    NORMALISES.store(true, Ordering::Relaxed);
+    let verdicts = [1, 2, 0].map(|rotation| {
+        ROTATION.store(rotation, Ordering::Relaxed);
+        restore::<Buffered<Program<1>>, 0>(&snapshot)
+    });
+    NORMALISES.store(false, Ordering::Relaxed);
+    assert!(verdicts.iter().all(|verdict| *verdict == verdicts[0]), "seed {seed}: {verdicts:?}");
 }
 
 /// A type, a value, changes, and the new type. Even seeds go through the table, and odd ones add up to three more changes.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use serde::de::{
     self, DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor,
@@ -73,6 +74,35 @@ pub(super) fn set(values: impl IntoIterator<Item = Value>) -> BTreeSet<Hashed> {
         .collect()
 }
 
+/// How far sets and maps are rotated when they are written. It stands for the seed of a hash map.
+pub(super) static ROTATION: AtomicUsize = AtomicUsize::new(0);
+/// Whether integers, texts and keys are normalised when they are read, so that few entries come back as they were stored.
+pub(super) static NORMALISES: AtomicBool = AtomicBool::new(false);
+
+fn normalise<T>(value: T, rule: fn(T) -> T) -> T {
+    if NORMALISES.load(Ordering::Relaxed) { rule(value) } else { value }
+}
+
+struct RotatedSet<T>(Vec<T>);
+
+impl<T> RotatedSet<T> {
+    fn of(items: impl IntoIterator<Item = T>) -> Self {
+        let mut items = Vec::from_iter(items);
+        let by = ROTATION.load(Ordering::Relaxed) % items.len().max(1);
+        items.rotate_left(by);
+        Self(items)
+    }
+}
+
+impl<T> IntoIterator for RotatedSet<T> {
+    type Item = T;
+    type IntoIter = std::vec::IntoIter<T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -82,8 +112,8 @@ impl Serialize for Value {
             Self::Text(it) => it.serialize(to),
             Self::Option(it) => it.serialize(to),
             Self::List(it) => it.serialize(to),
-            Self::Set(it) => it.serialize(to),
-            Self::Map(it) => it.serialize(to),
+            Self::Set(it) => to.collect_seq(RotatedSet::of(it)),
+            Self::Map(it) => to.collect_map(RotatedSet::of(it)),
             Self::Struct(name, fields) => {
                 let mut to = to.serialize_struct(name, fields.len())?;
                 fields.iter().try_for_each(|(name, value)| to.serialize_field(name, value))?;
@@ -113,11 +143,11 @@ impl<'de> DeserializeSeed<'de> for &Type {
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Value, D::Error> {
         Ok(match self {
-            Type::U32 => Value::Integer(u32::deserialize(from)?.into()),
-            Type::I64 => Value::Integer(i64::deserialize(from)?),
+            Type::U32 => Value::Integer(normalise(u32::deserialize(from)?, |_| 7).into()),
+            Type::I64 => Value::Integer(normalise(i64::deserialize(from)?, |_| 7)),
             Type::F32 => Value::F32(f32::deserialize(from)?.to_bits()),
             Type::F64 => Value::F64(f64::deserialize(from)?.to_bits()),
-            Type::Text => Value::Text(String::deserialize(from)?),
+            Type::Text => Value::Text(normalise(String::deserialize(from)?, |_| "text".to_owned())),
             Type::Option(_) => from.deserialize_option(self)?,
             Type::List(_) => from.deserialize_seq(self)?,
             Type::Set(of) => Value::Set(from.deserialize_seq(SetOf(of))?),
@@ -175,6 +205,8 @@ impl<'de> Visitor<'de> for &Type {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let Type::Map(of) = self else { return mismatch() };
         let entries = std::iter::from_fn(|| map.next_entry_seed(std::marker::PhantomData, &**of).transpose());
+        let new_key = |key: String| normalise(key, |key| key.replace("key", "KEY"));
+        let entries = entries.map(|entry| entry.map(|(key, value)| (new_key(key), value)));
         entries.collect::<Result<_, _>>().map(Value::Map)
     }
 
