@@ -1,5 +1,6 @@
 //! Three nodes, each with its own databases.
 
+use std::fs::DirEntry;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ schema!(
     Log,
     "CREATE TABLE t (k INTEGER PRIMARY KEY, luck DEFAULT (random()), at DEFAULT (unixepoch('subsec')))"
 );
+
+const PATIENCE: Duration = Duration::from_secs(60);
 
 type Db = Sqlite<Scripts<Log>>;
 
@@ -61,7 +64,7 @@ async fn replicas_are_equal_after_a_crash_and_a_lost_disk() {
 #[tokio::test(start_paused = true)]
 async fn each_group_has_its_own_database_and_keeps_it_across_restarts() {
     let mut cluster = start().await;
-    let groups = cluster.remote().groups().with_timeout(Duration::from_secs(60));
+    let groups = cluster.remote().groups().with_timeout(PATIENCE);
     let insert = script(&["INSERT INTO t DEFAULT VALUES RETURNING k"]);
     for at in 0..3 {
         for name in ["a", "b"] {
@@ -87,24 +90,23 @@ type DiskNode<S> = Node<Replica<Sqlite<Scripts<S>>>>;
 /// Node 0 creates the cluster, and the others join it.
 async fn start_in<S: Schema>(data: &Path, network: &MemoryNetwork, at: usize) -> DiskNode<S> {
     let builder = Node::builder(data.join(at.to_string()), app::<S>()).network(network.clone());
-    let builder = builder.listen(format!("127.0.0.1:{}", 7001 + at)).options(|it| {
-        it.consensus.keep_entries = 0;
-        it.consensus.election_timeout = Duration::from_millis(500);
-        it.consensus.heartbeat_interval = Duration::from_millis(25);
-    });
+    let builder =
+        builder.group_kind("log", app::<S>).listen(format!("127.0.0.1:{}", 7001 + at)).options(|it| {
+            it.consensus.keep_entries = 0;
+            it.consensus.election_timeout = Duration::from_millis(500);
+            it.consensus.heartbeat_interval = Duration::from_millis(25);
+        });
     builder.start(if at == 0 { Start::Found } else { Start::join(["127.0.0.1:7001"]) }).await.unwrap()
 }
 
-/// Waits until the node is stalled for this reason, or no longer stalled.
-async fn await_stall<S: Schema>(node: &DiskNode<S>, cause: Option<&str>) {
-    let mut status = node.handle().watch();
-    let is_due = |it: &synod::Status| match (&it.stalled, cause) {
-        (Some(stalled), Some(cause)) => stalled.contains(cause),
-        (stalled, cause) => stalled.is_none() && cause.is_none(),
+async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(2));
+    let polling = async {
+        while !holds().await {
+            ticks.tick().await;
+        }
     };
-    let reached =
-        tokio::time::timeout(Duration::from_secs(60), status.wait_for(|it| it.stopped || is_due(it)));
-    assert_eq!(reached.await.unwrap().unwrap().failed, None);
+    tokio::time::timeout(PATIENCE, polling).await.unwrap();
 }
 
 #[tokio::test]
@@ -113,7 +115,7 @@ async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_a
     let start = async |at| start_in::<Log>(data.path(), &network.host(), at).await;
     let mut nodes = [start(0).await, start(1).await, start(2).await];
     nodes[2].stop().await;
-    let client = nodes[0].client().with_timeout(Duration::from_secs(60));
+    let client = nodes[0].client().with_timeout(PATIENCE);
     let insert = script(&["INSERT INTO t DEFAULT VALUES"]);
     client.call(&insert).await.unwrap();
     for node in &nodes[..2] {
@@ -123,29 +125,44 @@ async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_a
     let outsider = Connection::open(data.path().join("2/replica-state/default/state.sqlite")).unwrap();
     outsider.execute_batch("BEGIN IMMEDIATE").unwrap();
     nodes[2] = start(2).await;
-    await_stall(&nodes[2], Some("can't restore the snapshot: database is locked")).await;
+    let stall = || nodes[2].handle().status().stalled;
+    until(async || stall().is_some_and(|it| it == "can't restore the snapshot: database is locked")).await;
     assert!(nodes[2].handle().snapshot().await.is_err());
 
     nodes[1].stop().await;
     client.call(&insert).await.unwrap();
     drop(outsider);
-    await_stall(&nodes[2], None).await;
+    until(async || stall().is_none()).await;
     let reader = nodes[2].read(Consistency::Linearizable, Sqlite::reader).await.unwrap().unwrap();
     assert_eq!(rows(&reader, "SELECT count(*) FROM t").unwrap(), "2");
 }
 
 #[tokio::test]
-async fn a_node_that_is_rolled_back_after_a_migration_is_not_ready_even_without_a_command() {
-    let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
-    let start = async |at| start_in::<Migrated>(data.path(), &network.host(), at).await;
-    let nodes = [start(0).await, start(1).await, start(2).await];
-    let client = nodes[0].client().with_timeout(Duration::from_secs(60));
-    client.call(&Script { version: 1, ..script(&["SELECT note FROM t"]) }).await.unwrap();
-    nodes[2].read(Consistency::Linearizable, |_| ()).await.unwrap();
-    nodes[2].stop().await;
+async fn a_node_that_is_rolled_back_after_a_migration_is_never_ready() {
+    for group in [None, Some("other")] {
+        let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
+        let start = async |at| start_in::<Migrated>(data.path(), &network.host(), at).await;
+        let nodes = [start(0).await, start(1).await, start(2).await];
+        let groups = nodes[0].groups().with_timeout(PATIENCE);
+        let client = match group {
+            Some(name) => {
+                groups.create(name, "log").await.unwrap();
+                groups.open(name).await.unwrap()
+            }
+            None => nodes[0].client().with_timeout(PATIENCE),
+        };
+        client.call(&Script { version: 1, ..script(&["SELECT note FROM t"]) }).await.unwrap();
+        let is_migrated = |it: DirEntry| {
+            Connection::open(it.path().join("state.sqlite"))
+                .is_ok_and(|it| it.prepare("SELECT note FROM t").is_ok())
+        };
+        until(async || data.path().join("2/replica-state").read_dir().unwrap().flatten().any(is_migrated))
+            .await;
+        nodes[2].stop().await;
 
-    let old = start_in::<Log>(data.path(), &network.host(), 2).await;
-    assert!(old.check_ready().await.unwrap_err().contains("doesn't have migration 1"));
+        let old = start_in::<Log>(data.path(), &network.host(), 2).await;
+        until(async || old.check_ready().await.unwrap_err().contains("doesn't have migration 1")).await;
+    }
 }
 
 /// The simulation also compares all replicas after each command, and restores each snapshot.

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 
 use synod_membership::placement::{Placement, State};
 use synod_membership::redundancy::{Condition, Replica};
+use synod_node::{Consistency, ReadError};
 use synod_transport::ids::NodeId;
 use tokio::time::sleep;
 
@@ -55,11 +56,24 @@ async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
         }
         sleep(host.election_timeout / 4).await;
     }
+    await_restores(host).await;
     host.default.unready.send_replace(own_stall(host).await);
     if let Err(error) = record.with(|record| record.set(REBUILDING, None::<&bool>)).await {
         tracing::warn!(%error, "cannot record that the groups are repaired; the next start will check it again");
     }
     Ok(())
+}
+
+/// A replica answers a read once it has restored its snapshot. By then, it also knows whether this program can use its database.
+async fn await_restores(host: &Host) {
+    let replicas = Vec::from_iter(host.replicas().values().cloned());
+    let mut stalled = BTreeSet::new();
+    for replica in replicas {
+        if let Err(ReadError::Stalled(_)) = replica.handle.read(Consistency::Stale, |_| ()).await {
+            stalled.insert(replica.key.group());
+        }
+    }
+    host.surveyor.local.set_stalled(stalled);
 }
 
 /// Why the node isn't ready. One that has kept its disk waits only for its own replicas.
