@@ -30,7 +30,7 @@ struct Args {
     #[arg(long, value_name = "FILE")]
     etcd: Option<String>,
     /// Only the rows of `cluster` whose name contains one of these, such as `puts/leader/64/`. Only these parts of `sqlite`: `inserts`,
-    /// `join` or `timers`.
+    /// `join`, `timers` or `replica`.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
     /// The size of the database that a node joins in `sqlite`. The disk needs five times as much [default: 500].
@@ -131,7 +131,8 @@ impl Name {
             }
             Self::Sqlite => {
                 "Applications in SQLite. Inserts: three processes of each system on the same disk, with the callers in the \
-                 leader's,\nand the CPU time of all three. Timers: CPU time per command of one replica, without a log."
+                 leader's,\nand the CPU time of all three. Timers: what a million pending ones cost such a cluster. Replica: the same \
+                 for\none replica, without a log."
             }
             Self::Transport => {
                 "Networks on loopback: two endpoints on one thread, or on a thread each. CPU time of the process."

@@ -35,10 +35,10 @@ impl Cluster {
         cluster.settle().map(|_| cluster)
     }
 
-    /// Starts three Synod nodes. `flags` are for the first one.
+    /// Starts three Synod nodes.
     pub(crate) fn synod(data: &Path, flags: &[&str]) -> Result<Self> {
         let mut cluster = Self::default();
-        for flags in [flags, &[], &[]] {
+        for _ in 0..3 {
             cluster.add_synod(data, flags)?;
         }
         Ok(cluster)

@@ -26,7 +26,7 @@ struct Args {
     #[command(flatten)]
     effort: Effort,
     /// Only these parts.
-    #[arg(long, value_parser = ["inserts", "join", "timers"])]
+    #[arg(long, value_parser = ["inserts", "join", "timers", "replica"])]
     only: Vec<String>,
     /// The size of the database that a node joins. The disk needs five times as much.
     #[arg(long, default_value_t = 500)]
@@ -55,12 +55,13 @@ fn main() -> Result<()> {
     };
     let quick = args.effort.quick;
     let timers = if quick { 10_000 } else { 1_000_000 };
-    part("inserts", &|data| inserts(data, args.effort, timers))?;
+    part("inserts", &|data| inserts(data, args.effort))?;
     part("join", &|data| join(data, if quick { 20 } else { args.database_mb }))?;
-    part("timers", &|data| timers::measure(data, timers, if quick { 3 } else { 101 }))
+    part("timers", &|data| with_pending_timers(data, timers, if quick { 1 } else { 41 }))?;
+    part("replica", &|data| timers::measure(data, timers, if quick { 3 } else { 101 }))
 }
 
-fn inserts(data: &Path, effort: Effort, timers: u32) -> Result<Vec<Figure>> {
+fn inserts(data: &Path, effort: Effort) -> Result<Vec<Figure>> {
     let (rounds, time) = match (effort.quick, effort.long) {
         (true, _) => (1, Duration::from_millis(200)),
         (_, true) => (9, Duration::from_secs(5)),
@@ -69,7 +70,7 @@ fn inserts(data: &Path, effort: Effort, timers: u32) -> Result<Vec<Figure>> {
     let hiqlite = build_hiqlite()?;
     let mut clusters = [
         ("synod-sqlite", Cluster::synod(&data.join("synod"), &[])?),
-        ("with pending timers", Cluster::synod(&data.join("timers"), &["--timers", &timers.to_string()])?),
+        ("synod without a database", Cluster::synod(&data.join("memory"), &["--without-database"])?),
         ("hiqlite", Cluster::hiqlite(&hiqlite, &data.join("hiqlite"), &["immediate"])?),
         ("hiqlite, syncs every 200 ms", Cluster::hiqlite(&hiqlite, &data.join("lazy"), &["interval_200"])?),
     ];
@@ -89,6 +90,32 @@ fn inserts(data: &Path, effort: Effort, timers: u32) -> Result<Vec<Figure>> {
             let row = Row::new("inserts", *name).with("callers", callers);
             figures.push(row.figure("inserts", median(&rates), "1/s"));
             figures.push(row.figure("CPU per insert", median(&cpu_us), "µs"));
+        }
+    }
+    Ok(figures)
+}
+
+/// Compares a cluster that has pending timers with one that has none. The host's speed drifts by more than they differ, so the rounds are short.
+fn with_pending_timers(data: &Path, timers: u32, rounds: usize) -> Result<Vec<Figure>> {
+    let (mut figures, timers) = (Vec::new(), timers.to_string());
+    for (name, flags) in [("insert", &[][..]), ("insert, set a timer", &["--sets-timers"])] {
+        let start =
+            |count| Cluster::synod(&data.join(name).join(count), &[flags, &["--timers", count]].concat());
+        let (mut none, mut pending) = (start("0")?, start(&timers)?);
+        for callers in CALLERS {
+            let request = Request { callers, time: Duration::from_millis(200) };
+            let (mut times, mut cpu) = (Vec::new(), Vec::new());
+            for round in 0..rounds {
+                let (without, with) = match round % 2 {
+                    0 => (none.round(request)?, pending.round(request)?),
+                    _ => pending.round(request).and_then(|with| Ok((none.round(request)?, with)))?,
+                };
+                times.push(without.0 / with.0);
+                cpu.push(with.1 / without.1);
+            }
+            let row = Row::new("timers", name).with("callers", callers);
+            figures.push(row.figure("more time", (median(&times) - 1.0) * 100.0, "%"));
+            figures.push(row.figure("more CPU", (median(&cpu) - 1.0) * 100.0, "%"));
         }
     }
     Ok(figures)

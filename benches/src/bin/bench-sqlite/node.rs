@@ -81,44 +81,60 @@ pub(crate) struct Args {
     /// Join this node. Without it, bootstrap a cluster.
     #[arg(long)]
     join: Option<String>,
-    /// First set this many timers.
+    /// Only count the rows, in memory. No database can be faster than that.
+    #[arg(long)]
+    without_database: bool,
+    /// Each insert also sets a timer, and cancels the previous one.
+    #[arg(long)]
+    sets_timers: bool,
+    /// In a new cluster, first set this many timers.
     #[arg(long, default_value_t = 0)]
     timers: u32,
-    /// First insert this many large rows, and replace the log by a snapshot.
+    /// In a new cluster, first insert this many large rows, and replace the log by a snapshot.
     #[arg(long, default_value_t = 0)]
     large_rows: u32,
 }
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: Args) -> Result<()> {
+    let start = args.join.as_ref().map_or(Start::Found, |seed| Start::join([seed]));
+    if args.without_database {
+        let node = Node::builder(args.data, RowCount(0)).listen(args.address).start(start).await?;
+        return workload::serve(WithoutDatabase(node.client(), node)).await;
+    }
     let builder = Node::builder(args.data, Sqlite::new(Orders)).listen(args.address).options(|options| {
         if args.large_rows > 0 {
             options.consensus.keep_entries = 0;
         }
     });
-    let node = builder.start(args.join.as_ref().map_or(Start::Found, |seed| Start::join([seed]))).await?;
+    let node = builder.start(start).await?;
     ensure!(args.join.is_none() || !HAS_FILLED.load(Ordering::Relaxed), "the node has got no snapshot");
     let client = node.client().with_timeout(TIMEOUT);
-    for (count, command) in [(args.timers, Command::AddTimers), (args.large_rows, Command::AddLargeRows)] {
-        for _ in 0..count.div_ceil(BULK) {
-            client.call(&command).await?;
+    if args.join.is_none() {
+        for (count, command) in [(args.timers, Command::AddTimers), (args.large_rows, Command::AddLargeRows)]
+        {
+            for _ in 0..count.div_ceil(BULK) {
+                client.call(&command).await?;
+            }
+        }
+        if args.large_rows > 0 {
+            node.handle().snapshot().await?;
         }
     }
-    if args.large_rows > 0 {
-        node.handle().snapshot().await?;
-    }
-    workload::serve(Synod { node, client }).await
+    let insert = if args.sets_timers { Command::InsertWithTimer } else { Command::Insert };
+    workload::serve(Synod { node, client, insert }).await
 }
 
 #[derive(Clone)]
 struct Synod {
     node: Node<Replica<Sqlite<Orders>>>,
     client: Client<Sqlite<Orders>>,
+    insert: fn(Order) -> Command,
 }
 
 impl Database for Synod {
     async fn insert(&self, order: Order) -> Result<()> {
-        Ok(self.client.call(&Command::Insert(order)).await?)
+        Ok(self.client.call(&(self.insert)(order)).await?)
     }
 
     async fn rows(&self) -> Result<u64> {
@@ -128,6 +144,36 @@ impl Database for Synod {
 
     async fn is_leader(&self) -> Result<bool> {
         let status = self.node.status();
+        Ok(status.leader == Some(status.id))
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct RowCount(u64);
+
+impl App for RowCount {
+    type Command = Order;
+    type Reply = ();
+
+    fn apply(&mut self, _: Order, _index: u64) {
+        self.0 += 1;
+    }
+}
+
+#[derive(Clone)]
+struct WithoutDatabase(Client<RowCount>, Node<Replica<RowCount>>);
+
+impl Database for WithoutDatabase {
+    async fn insert(&self, order: Order) -> Result<()> {
+        Ok(self.0.call(&order).await?)
+    }
+
+    async fn rows(&self) -> Result<u64> {
+        Ok(self.1.read(Consistency::Stale, |count| count.0).await?)
+    }
+
+    async fn is_leader(&self) -> Result<bool> {
+        let status = self.1.status();
         Ok(status.leader == Some(status.id))
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn measure(data: &Path, timers: u32, rounds: usize) -> Result<Vec<Fig
     };
     let mut figures = Vec::new();
     let mut add = |name, [none, pending, ratio]: [f64; 3]| {
-        let row = Row::new("timers", name).with("pending", timers.into());
+        let row = Row::new("replica", name).with("pending", timers.into());
         figures.push(row.figure("CPU without timers", none, "ns"));
         figures.push(row.figure("CPU with timers", pending, "ns"));
         figures.push(row.figure("difference", (ratio - 1.0) * 100.0, "%"));
