@@ -27,7 +27,8 @@ fn unique<Id: Ord + Copy + Send>(make: impl Fn() -> Id + Sync) -> Vec<Id> {
         let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(thread)).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
-    all.sort_unstable();
+    // The stable sort only has to merge the eight runs.
+    all.sort();
     all.dedup();
     assert_eq!(all.len(), THREADS * EACH);
     all

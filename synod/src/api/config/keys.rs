@@ -108,12 +108,16 @@ fn closest(name: &str, keys: impl Iterator<Item = &'static str>) -> Option<&'sta
         return None;
     }
     let name = name.to_ascii_lowercase().replace(['-', '.'], "_");
+    let length = name.chars().count();
     let extends =
         |long: &str, short: &str| long.strip_prefix(short).is_some_and(|rest| rest.starts_with('_'));
     let distance = |known: &str| {
-        let distance = strsim::osa_distance(&name, known);
-        let is_typo = distance <= (known.len() / 3).min(2);
-        (is_typo || extends(&name, known) || extends(known, &name)).then_some(distance)
+        let (typos, is_related) = ((known.len() / 3).min(2), extends(&name, known) || extends(known, &name));
+        // The distance is at least the difference of the lengths, which is cheaper to compute.
+        if !is_related && length.abs_diff(known.len()) > typos {
+            return None;
+        }
+        Some(strsim::osa_distance(&name, known)).filter(|distance| is_related || *distance <= typos)
     };
     let score = |key: &str| distance(&key.replace('.', "_")).into_iter().chain(distance(split(key).1)).min();
     keys.filter_map(|key| Some((score(key)?, key))).min_by_key(|(score, _)| *score).map(|(_, key)| key)

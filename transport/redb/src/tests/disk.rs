@@ -68,7 +68,7 @@ impl Disk {
         let inner = self.inner();
         let mut bytes = inner.durable.clone();
         if rng.below(2) == 0 {
-            bytes.resize(inner.cached.len(), 0);
+            resize(&mut bytes, inner.cached.len());
         }
         let mode = rng.below(3);
         let complete = usize::try_from(rng.below(inner.unsynced.len() as u64 + 1)).unwrap();
@@ -111,7 +111,7 @@ impl StorageBackend for Disk {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.operation()?.cached.resize(usize::try_from(len).unwrap(), 0);
+        resize(&mut self.operation()?.cached, usize::try_from(len).unwrap());
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl StorageBackend for Disk {
         let mut inner = self.operation()?;
         if !inner.ignores_syncs {
             let len = inner.cached.len();
-            inner.durable.resize(len, 0);
+            resize(&mut inner.durable, len);
             for (at, write) in std::mem::take(&mut inner.unsynced) {
                 // The file may have shrunk after the write.
                 if let Some(place) = inner.durable.get_mut(at..at + write.len()) {
@@ -141,4 +141,10 @@ impl StorageBackend for Disk {
         inner.unsynced.push((from, data.to_vec()));
         if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
+}
+
+/// Unoptimised, `Vec::resize` writes one byte at a time, which would be most of the time of all tests.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
 }
