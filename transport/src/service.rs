@@ -41,11 +41,7 @@ pub trait Service {
         Err(StoreError::Misuse("this service takes no snapshots"))
     }
 
-    /// Replaces the state with that of a snapshot, which is complete and was checked.
-    ///
-    /// # Errors
-    /// After [`StoreError::Stalled`], the node keeps storing its log and voting, and calls this again after a pause, before it applies or
-    /// reads anything. Any other error stops the node.
+    /// Replaces the state with that of a snapshot, which is complete and was checked. After [`StoreError::Stalled`], the node tries again.
     fn restore(&mut self, _snapshot: &mut dyn Read) -> Result<(), StoreError> {
         Err(StoreError::Misuse("this service takes no snapshots"))
     }
@@ -70,23 +66,19 @@ pub trait Service {
     }
 }
 
-/// What a driver has to know about the timers of a service. Its fields are for Synod's own crates, and may change in any release.
+/// What a driver has to know about the timers of a service. It is for Synod's own crates, and may change in any release.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// Turns a stamp into a command.
-    #[doc(hidden)]
     pub encode: fn(Stamp) -> Bytes,
     /// Whether a command may read the time. Others never cause the first stamp, which an earlier release can't read.
-    #[doc(hidden)]
     pub reads_time: fn(&[u8]) -> bool,
     /// The entry with the last stamp that was applied.
-    #[doc(hidden)]
     pub last: LogIndex,
     /// How long after that stamp the next timer is due.
-    #[doc(hidden)]
     pub next: Option<Duration>,
     /// How many timers were due at that stamp, up to a limit. Each needs a stamp of its own.
-    #[doc(hidden)]
     pub due: usize,
 }
 

@@ -294,8 +294,7 @@ pub enum StoreError {
     /// The data that was asked for is damaged, but the store still works. The text names the file.
     #[error("{0}")]
     Damaged(String),
-    /// From [`Service::apply`](crate::service::Service::apply): this replica can't apply the next command at the moment, for a reason that
-    /// other replicas may not have. The text names it.
+    /// A [`Service`](crate::service::Service) can't continue at the moment, for a reason that other replicas may not have. The text names it.
     #[error("{0}")]
     Stalled(String),
 }
