@@ -2,6 +2,7 @@
 //!
 //! The mapping is our own because the usual ones lose data: they read `Some(None)` as `None`, and they drop a field that was renamed.
 
+mod head;
 mod input;
 mod item;
 mod lost;

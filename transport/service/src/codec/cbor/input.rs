@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 use minicbor::Decoder;
-use minicbor::data::{Tag, Type};
+use minicbor::data::Type;
 use minicbor::decode::Error;
 use serde::de::Visitor;
 
+use super::head::Head;
 use crate::codec::error::CodecError;
 use crate::codec::window::Window;
 
@@ -22,24 +23,9 @@ const LAST_SHORT_STRING: u8 = 0x77;
 /// The fields of a struct, or the variants of an enum.
 pub(super) type Names = &'static [&'static str];
 
-/// Declares methods that consume an item with the [`Decoder`]'s method of the same name. A closure in the deserializer would do the
-/// same, but it would be another type for each visitor, and be compiled again.
-macro_rules! consuming {
-    () => {
-        consuming! {
-            u64 -> u64, u128 -> u128, i128 -> i128, f32 -> f32, f64 -> f64, bool -> bool, null -> (),
-            array -> Option<u64>, map -> Option<u64>, tag -> Tag
-        }
-    };
-    ($($method:ident -> $type:ty),*) => {$(
-        fn $method(&mut self) -> Read<$type> {
-            self.next(|input| Decoder::$method(input))
-        }
-    )*};
-}
-
 pub(super) trait Input<'de> {
-    consuming!();
+    /// Consumes the head of the next item.
+    fn head(&mut self) -> Read<Head>;
 
     /// Consumes a scalar other than a string, or the head of an array, a map or a tagged item.
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T>;
@@ -70,6 +56,10 @@ pub(super) trait Input<'de> {
 }
 
 impl<'de> Input<'de> for Decoder<'de> {
+    fn head(&mut self) -> Read<Head> {
+        self.next(Head::read)
+    }
+
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
         Ok(read(self)?)
     }
@@ -119,8 +109,9 @@ impl<'de> Input<'de> for Decoder<'de> {
 }
 
 impl<'de> Input<'de> for &mut Window {
-    // The trait's own versions are generic, so every program would compile them.
-    consuming!();
+    fn head(&mut self) -> Read<Head> {
+        self.next(Head::read)
+    }
 
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
         let (value, len) = self.peek(|input| Ok((read(input)?, input.position())))?;

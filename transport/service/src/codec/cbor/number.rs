@@ -3,9 +3,8 @@
 use core::fmt;
 
 use minicbor::Decoder;
-use minicbor::data::Type;
 
-use super::tags;
+use super::head::{Head, Scalar};
 use crate::codec::error::CodecError;
 
 #[derive(Clone, Copy)]
@@ -26,19 +25,16 @@ pub(super) enum Float {
 impl Number {
     /// `None` if the next item is no number.
     pub(super) fn read(input: &mut Decoder<'_>) -> Option<Self> {
-        match input.datatype().ok()? {
-            Type::U8 | Type::U16 | Type::U32 | Type::U64 => input.u128().map(Self::Unsigned),
-            Type::I8 | Type::I16 | Type::I32 | Type::I64 | Type::Int => input.i128().map(Self::Negative),
-            Type::F32 => input.f32().map(Self::F32),
-            Type::F64 => input.f64().map(Self::F64),
-            Type::Tag => match input.probe().tag().ok()?.as_u64() {
-                tags::BIG => input.u128().map(Self::Unsigned),
-                tags::BIG_NEGATIVE => input.i128().map(Self::Negative),
-                _ => return None,
-            },
-            _ => return None,
+        let Ok(Head::Scalar(scalar)) = Head::read(input) else { return None };
+        match scalar {
+            Scalar::U64(value) => Some(Self::Unsigned(value.into())),
+            Scalar::U128(value) => Some(Self::Unsigned(value)),
+            Scalar::I64(value) => Some(Self::Negative(value.into())),
+            Scalar::I128(value) => Some(Self::Negative(value)),
+            Scalar::F32(value) => Some(Self::F32(value)),
+            Scalar::F64(value) => Some(Self::F64(value)),
+            _ => None,
         }
-        .ok()
     }
 
     /// Fails if the type has no float that equals this number.

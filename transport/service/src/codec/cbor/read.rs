@@ -16,6 +16,7 @@ use serde::de::value::{
 };
 use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
+use super::head::{Head, Scalar};
 use super::input::{Input, Names, has_next};
 use super::number::{Float, Number};
 use super::renames::{Expected, Renames};
@@ -84,60 +85,55 @@ struct Reader<'de, I> {
 impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        match self.datatype()? {
-            Type::Array | Type::ArrayIndef => {
-                let mut items =
-                    Items { left: self.input.array()?, fields: take(&mut self.fields), reader: self };
+        match self.head()? {
+            Head::Array(left) => {
+                let mut items = self.items(left);
                 let value = visitor.visit_seq(&mut items)?;
                 items.finish().map(|()| value)
             }
-            Type::Map | Type::MapIndef => {
-                let left = self.input.map()?;
-                let mut items = Items { left, fields: take(&mut self.fields), reader: self };
+            Head::Map(left) => {
+                let mut items = self.items(left);
                 let value = visitor.visit_map(&mut items)?;
                 items.finish().map(|()| value)
             }
-            Type::Tag => self.tagged(visitor),
-            scalar => self.scalar(scalar, visitor),
+            Head::Some => self.nested(|reader| visitor.visit_some(reader)),
+            Head::Scalar(scalar) => self.scalar(scalar, visitor),
         }
     }
 
-    fn scalar<V: Visitor<'de>>(&mut self, kind: Type, visitor: V) -> Read<V::Value> {
-        match kind {
-            Type::U8 | Type::U16 | Type::U32 | Type::U64 => visitor.visit_u64(self.input.u64()?),
-            Type::I8 | Type::I16 | Type::I32 | Type::I64 | Type::Int => {
-                let value = self.input.i128()?;
-                match i64::try_from(value) {
-                    Ok(value) => visitor.visit_i64(value),
-                    Err(_) => visitor.visit_i128(value),
-                }
+    /// The most common items take a shortcut. Inlining it saves time only in an optimised build, and costs every program compile time.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn head(&mut self) -> Read<Head> {
+        match self.datatype()? {
+            Type::U64 => self.input.next(|input| input.u64()).map(|value| Head::Scalar(Scalar::U64(value))),
+            Type::String => Ok(Head::Scalar(Scalar::Text)),
+            Type::Map => self.input.next(|input| input.map()).map(Head::Map),
+            Type::Array => self.input.next(|input| input.array()).map(Head::Array),
+            Type::Bool => {
+                self.input.next(|input| input.bool()).map(|value| Head::Scalar(Scalar::Bool(value)))
             }
-            Type::String => self.input.visit_str(visitor),
-            Type::Bytes => self.input.visit_bytes(visitor),
-            Type::Bool => visitor.visit_bool(self.input.bool()?),
-            Type::F32 => visitor.visit_f32(self.input.f32()?),
-            Type::F64 => visitor.visit_f64(self.input.f64()?),
-            Type::Null => {
-                self.input.null()?;
-                visitor.visit_unit()
-            }
-            other => Err(CodecError::new(format_args!("unexpected CBOR item: {other}"))),
+            _ => self.input.head(),
         }
     }
 
-    fn tagged<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        match self.tag()? {
-            tags::BIG => visitor.visit_u128(self.input.u128()?),
-            tags::BIG_NEGATIVE => visitor.visit_i128(self.input.i128()?),
-            tags::U8_ARRAY => {
-                self.input.tag()?;
-                self.byte_sequence(visitor)
-            }
-            tags::SOME => {
-                self.input.tag()?;
-                self.nested(|reader| visitor.visit_some(reader))
-            }
-            other => Err(CodecError::new(format_args!("unexpected CBOR tag {other}"))),
+    fn items(&mut self, left: Option<u64>) -> Items<'_, 'de, I> {
+        Items { left, fields: take(&mut self.fields), reader: self }
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn scalar<V: Visitor<'de>>(&mut self, scalar: Scalar, visitor: V) -> Read<V::Value> {
+        match scalar {
+            Scalar::U64(value) => visitor.visit_u64(value),
+            Scalar::I64(value) => visitor.visit_i64(value),
+            Scalar::U128(value) => visitor.visit_u128(value),
+            Scalar::I128(value) => visitor.visit_i128(value),
+            Scalar::F32(value) => visitor.visit_f32(value),
+            Scalar::F64(value) => visitor.visit_f64(value),
+            Scalar::Bool(value) => visitor.visit_bool(value),
+            Scalar::Null => visitor.visit_unit(),
+            Scalar::Text => self.input.visit_str(visitor),
+            Scalar::Bytes => self.input.visit_bytes(visitor),
+            Scalar::Packed => self.byte_sequence(visitor),
         }
     }
 
@@ -161,6 +157,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
             Some(0x00..=0x1b) => Ok(Type::U64),
             Some(0x40..=0x5b) => Ok(Type::Bytes),
             Some(0x60..=0x7b) => Ok(Type::String),
+            Some(0x80..=0x9b) => Ok(Type::Array),
             Some(0xa0..=0xbb) => Ok(Type::Map),
             _ => self.input.peek(|input| input.datatype()),
         }
@@ -197,8 +194,8 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Consumes the head of a variant.
     fn variant(&mut self, expected: Expected) -> Read<Variant<'_, 'de, I>> {
         let has_data = self.datatype()? != Type::String;
-        if has_data && self.input.map()? != Some(1) {
-            return Err(CodecError::new("expected a variant, found a map"));
+        if has_data && !matches!(self.head()?, Head::Map(Some(1))) {
+            return Err(CodecError::new("expected the name of a variant, or a map with one entry"));
         }
         let (name, is_known) = match self.input.known_name(expected.names) {
             Some(name) => (name.into(), true),
@@ -213,9 +210,21 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
         Ok(Variant { reader: self, owner: expected.owner, name, renamed, has_data })
     }
 
-    /// The tag of the next item, which must have one.
-    fn tag(&mut self) -> Read<u64> {
-        Ok(self.input.peek(|input| input.tag())?.as_u64())
+    /// Consumes the tag of the next item, if it has this one.
+    fn skip_tag(&mut self, tag: u64) -> Read<()> {
+        if self.datatype()? == Type::Tag && self.input.peek(|input| input.tag())?.as_u64() == tag {
+            self.input.head()?;
+        }
+        Ok(())
+    }
+
+    /// Consumes what precedes the value of an option. Returns whether there is one.
+    fn option(&mut self) -> Read<bool> {
+        match self.datatype()? {
+            Type::Null => self.input.next(|input| input.null()).map(|()| false),
+            Type::Tag => self.skip_tag(tags::SOME).map(|()| true),
+            _ => Ok(true),
+        }
     }
 }
 
@@ -330,9 +339,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
 
     /// Others write a `Vec<u8>` and ask for bytes.
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        if self.datatype()? == Type::Tag && self.tag()? == tags::U8_ARRAY {
-            self.input.tag()?;
-        }
+        self.skip_tag(tags::U8_ARRAY)?;
         self.item(visitor)
     }
 
@@ -341,14 +348,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.datatype()? {
-            Type::Null => {
-                self.input.null()?;
-                visitor.visit_none()
-            }
-            Type::Tag if self.tag()? == tags::SOME => self.tagged(visitor),
-            _ => self.nested(|reader| visitor.visit_some(reader)),
-        }
+        if self.option()? { self.nested(|reader| visitor.visit_some(reader)) } else { visitor.visit_none() }
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Read<V::Value> {
