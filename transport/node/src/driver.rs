@@ -252,6 +252,7 @@ where
             return Err(NodeError::Applied { service, host });
         }
         if self.snapshots.behind {
+            self.snapshots.beyond_log = check_end(&self.host, host).is_err().then_some(self.applied);
             return Ok(());
         }
         check_log(&self.host, host)?;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use synod_transport::ids::Position;
+use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::Entry;
 use synod_transport::time::Instant;
 
@@ -18,8 +18,8 @@ pub(crate) struct Unapplied {
     pub(crate) commands: Vec<Entry>,
     /// The last applied entry, once those are applied.
     pub(crate) through: Position,
-    /// Whether the service must first be restored from the latest snapshot.
-    pub(crate) needs_restore: bool,
+    /// The end of the snapshot that the service has failed to restore. The log continues there.
+    pub(crate) unrestored: Option<LogIndex>,
 }
 
 /// It lasts until a retry has succeeded.
@@ -34,7 +34,7 @@ pub(crate) struct Stall {
 impl Stall {
     /// Begins a stall, or continues the `earlier` one.
     pub(crate) fn after(earlier: Option<&Self>, unapplied: Unapplied, now: Instant) -> Self {
-        let longest = if unapplied.needs_restore { LONGEST_RESTORE_PAUSE } else { LONGEST_PAUSE };
+        let longest = if unapplied.unrestored.is_some() { LONGEST_RESTORE_PAUSE } else { LONGEST_PAUSE };
         let pause = earlier.map_or(FIRST_PAUSE, |it| longest.min(it.pause * 2));
         Self {
             unapplied,
@@ -46,7 +46,7 @@ impl Stall {
 
     /// Whether it is time to repeat a restore that has failed.
     pub(crate) fn is_restore_due(&self, now: Instant) -> bool {
-        self.unapplied.needs_restore && self.retry_at <= now
+        self.unapplied.unrestored.is_some() && self.retry_at <= now
     }
 
     /// If all members stall, this keeps them from passing the leadership on without a pause.

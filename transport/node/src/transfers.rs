@@ -52,6 +52,8 @@ pub(crate) struct Transfers<T> {
     /// Whether a snapshot is being taken, and who has asked for it.
     saving: bool,
     caller: Option<SnapshotReply>,
+    /// Where the service has started, if the log didn't reach that far. Neither the term nor the members there are known.
+    pub(crate) beyond_log: Option<Position>,
     /// Why the latest snapshot wasn't taken.
     pub(crate) failure: Option<String>,
     /// How many commands and bytes the service has applied since the last snapshot, and how long that one is.
@@ -74,6 +76,7 @@ impl<T: Message> Transfers<T> {
             freeze: false,
             saving: false,
             caller: None,
+            beyond_log: None,
             failure: None,
             grown: (0, 0),
             newest_len: 0,
@@ -253,6 +256,9 @@ impl<T: Message> Transfers<T> {
     /// The service has frozen its state. Of the snapshot, only the position and the configuration are known.
     pub(crate) fn save(&mut self, snapshot: SnapshotMeta, frozen: Result<Frozen, StoreError>) {
         match frozen {
+            Ok(_) if self.beyond_log == Some(snapshot.at) => {
+                self.answer(Err(StoreError::Misuse("the log hasn't caught up with the state yet")));
+            }
             Ok(frozen) => self.jobs.push_back(Job::Save(snapshot, frozen)),
             Err(error) => self.answer(Err(error)),
         }

@@ -89,7 +89,7 @@ impl<V> Turn<V> {
     fn stall(&mut self, cause: String) {
         let commands = self.commands.split_off(self.replies.len().min(self.commands.len()));
         self.unapplied =
-            Some(Box::new(Unapplied { cause, commands, through: self.applied, needs_restore: false }));
+            Some(Box::new(Unapplied { cause, commands, through: self.applied, unrestored: None }));
         self.applied = self.commands.last().map_or(self.before, |entry| entry.position);
     }
 }
@@ -97,22 +97,22 @@ impl<V> Turn<V> {
 impl<V: Service> Turn<V> {
     /// Restores the service from the latest snapshot, unless it has applied as much.
     fn restore(&mut self, store: &dyn SnapshotStore) -> Result<(), StoreError> {
-        let (cause, needs_restore) = match restore(&mut self.service, self.applied.index, store) {
+        let (cause, unrestored) = match restore(&mut self.service, self.applied.index, store) {
             Ok(newest) => {
-                let restored = newest.as_ref().filter(|newest| newest.at.index > self.applied.index);
+                let restored = newest.as_ref().filter(|newest| newest.at.index >= self.applied.index);
                 self.applied = restored.map_or(self.applied, |newest| newest.at);
                 self.newest = newest;
-                (self.service.cannot_apply(), false)
+                (self.service.cannot_apply(), None)
             }
             // The snapshot is intact, so the log can continue after it.
             Err(StoreError::Stalled(cause)) => {
                 self.newest = store.newest()?;
-                (Some(cause), true)
+                (Some(cause), Some(self.newest.as_ref().ok_or_else(lost_snapshot)?.at.index))
             }
             Err(error) => return Err(error),
         };
         let (commands, through) = (Vec::new(), self.applied);
-        self.unapplied = cause.map(|cause| Box::new(Unapplied { cause, commands, through, needs_restore }));
+        self.unapplied = cause.map(|cause| Box::new(Unapplied { cause, commands, through, unrestored }));
         Ok(())
     }
 
@@ -171,4 +171,9 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
         });
         Ok(())
     }
+}
+
+/// A store forgets a snapshot in which it has found damage.
+pub(crate) fn lost_snapshot() -> StoreError {
+    StoreError::Damaged("the snapshot that the service still needs is gone".to_owned())
 }

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::io::Read;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::ThreadId;
+use std::time::Duration;
 
 use crate::common::toy::ToyCommand;
 use crate::common::{Disk, Hub, Journal, Toy, ToyMessage, bytes, promptly, settle};
@@ -209,6 +210,46 @@ async fn a_service_that_keeps_its_own_state_continues_after_it() {
     let snapshot = promptly(handle.snapshot()).await.unwrap();
     assert_eq!(snapshot.at, Position::new(4, 3), "nothing was applied since the start");
     assert_eq!(handle.read(Consistency::Linearizable, |counter| counter.count).await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_is_ahead_of_its_log_takes_no_snapshot() {
+    let (handle, _, _run, open) = count(3, log(None, vec![]), Shared::new());
+    drop(open);
+    let refused = StoreError::Misuse("the log hasn't caught up with the state yet");
+    assert_eq!(promptly(handle.snapshot()).await, Err(SnapshotError::Failed(refused)));
+}
+
+/// Can't restore a snapshot.
+struct Busy;
+
+impl Service for Busy {
+    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        ().apply(commands, replies)
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> Result<(), StoreError> {
+        Err(StoreError::Stalled("busy".to_owned()))
+    }
+}
+
+/// The log still has all entries, but the host continues after the snapshot.
+#[tokio::test(start_paused = true)]
+async fn a_node_stops_if_the_snapshot_that_it_has_failed_to_restore_is_lost() {
+    let (mut snapshots, at) = (Shared::new(), Position::new(4, 3));
+    snapshots.begin(at).unwrap();
+    snapshots.write_chunk(0, b"x").unwrap();
+    snapshots.install(SnapshotMeta { at, len: 1, checksum: crc32c(0, b"x"), configuration: None }).unwrap();
+    let entry =
+        |index| Entry { position: Position::new(4, index), kind: EntryKind::Command, payload: bytes("x") };
+    let host = Host::new(Indifferent, log(None, (1..=3).map(entry).collect()), LogIndex::ZERO);
+    let (handle, driver) = synod_node::start(host, Hub::default().join(1), Busy, Options::default());
+    let run = tokio::spawn(driver.with_snapshots(snapshots.clone()).without_threads().run());
+    promptly(handle.watch().wait_for(|status| status.stalled.is_some())).await.unwrap();
+
+    *snapshots.0.lock().unwrap() = MemSnapshotStore::new(1);
+    let ended = tokio::time::timeout(Duration::from_secs(60), run).await.unwrap().unwrap();
+    assert!(matches!(ended, Err(NodeError::Snapshots(StoreError::Damaged(_)))), "{ended:?}");
 }
 
 /// Starts a node of three with small frames.

@@ -176,6 +176,8 @@ impl Database {
         }
         if self.is_restoring {
             self.configure(false)?;
+            // The undone pages would stay in the write-ahead log, on a disk that they may have filled.
+            self.tx.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;
         }
         self.load_version()?;
         self.has_lost_commands = false;

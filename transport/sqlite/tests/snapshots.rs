@@ -91,6 +91,7 @@ fn a_restore_that_is_cut_short_changes_nothing() {
     for len in (0..snapshot.len()).rev().step_by(97) {
         assert!(rig.replica.restore(&mut &snapshot[..len]).is_err(), "{len}");
     }
+    assert_eq!(rig.directory.path().join("state.sqlite-wal").metadata().unwrap().len(), 0);
     assert!(rig.restart::<Odd>().unwrap().snapshot() == before);
 }
 

@@ -13,7 +13,8 @@ use super::Driver;
 use crate::error::{NodeError, ReadError};
 use crate::stall::{Stall, Unapplied};
 use crate::timer::Timer;
-use crate::transfers::{check_end, check_log};
+use crate::transfers::check_log;
+use crate::turn::lost_snapshot;
 
 impl<M, S, N, V> Driver<M, S, N, V>
 where
@@ -37,7 +38,10 @@ where
         if let Some(store) = turn.restore_from.take() {
             self.snapshots.return_store(store, turn.newest.take());
             self.committed.retain(|entry| entry.position.index > turn.applied.index);
-            if unapplied.as_ref().is_none_or(|it| !it.needs_restore) {
+            if unapplied.as_ref().is_none_or(|it| it.unrestored.is_none()) {
+                if self.stall.as_ref().and_then(|it| it.unapplied.unrestored) > Some(turn.applied.index) {
+                    return Err(NodeError::Snapshots(lost_snapshot()));
+                }
                 check_log(&self.host, turn.applied.index)?;
             }
         } else {
@@ -54,11 +58,7 @@ where
         if let Some(frozen) = turn.frozen.take() {
             let configuration = self.host.machine().configuration_at(turn.applied.index);
             let snapshot = SnapshotMeta { at: turn.applied, configuration, ..SnapshotMeta::default() };
-            // A node that joins may bring a database. Until its log reaches that, it knows neither the term nor the members.
-            let index = turn.applied.index;
-            let is_ahead = index > self.host.apply_through() && check_end(&self.host, index).is_err();
-            let ahead = StoreError::Misuse("the log hasn't caught up with the state yet");
-            self.snapshots.save(snapshot, if is_ahead { Err(ahead) } else { frozen });
+            self.snapshots.save(snapshot, frozen);
         }
         self.snapshots.grow(commands as u64, bytes as u64, now, &self.options);
         match has_restored {
@@ -81,7 +81,7 @@ where
         }
         turn.freeze = core::mem::take(&mut self.snapshots.freeze);
         if let Some(stall) = &mut self.stall {
-            if stall.unapplied.needs_restore {
+            if stall.unapplied.unrestored.is_some() {
                 if core::mem::take(&mut turn.freeze) {
                     self.snapshots.answer(Err(StoreError::Stalled(stall.unapplied.cause.clone())));
                 }
@@ -140,7 +140,7 @@ where
     /// A restore never ends a stall, because the snapshot may not cover the commands that wait.
     fn note_restore(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
         match (&mut self.stall, unapplied) {
-            (Some(stall), None) => (stall.unapplied.needs_restore, stall.retry_at) = (false, now),
+            (Some(stall), None) => (stall.unapplied.unrestored, stall.retry_at) = (None, now),
             (Some(stall), Some(mut unapplied)) => {
                 unapplied.commands = core::mem::take(&mut stall.unapplied.commands);
                 unapplied.through = stall.unapplied.through;
