@@ -31,6 +31,8 @@ const WARNING_DELAY: Duration = Duration::from_secs(2);
 const STALE_RECORDS: Duration = Duration::from_secs(60);
 /// After this many rounds, the names are resolved again.
 const ROUNDS_PER_CONNECTION: u64 = 10;
+/// A member that is starting names no id for a moment, but not for this many rounds.
+const ROUNDS_TO_START: u32 = 20;
 const UNLOCATED: &str = "can't tell which peer this node is: each name in the list must lead to a node of its own, and a node outside it needs `advertise`";
 
 /// How an empty node gets into the cluster.
@@ -124,7 +126,7 @@ impl<'a> Search<'a> {
 
     /// For an empty node.
     pub(super) async fn decide(mut self) -> Result<Decision, StartError> {
-        let mut earlier = None;
+        let (mut earlier, mut rounds_without_members) = (None, 0);
         loop {
             self.round(earlier.is_some()).await;
             if !self.locate().await? {
@@ -149,7 +151,14 @@ impl<'a> Search<'a> {
             if let Some(decision) = decision.filter(|_| self.lobby.decide()) {
                 return Ok(decision);
             }
-            if self.own_seat().is_some() {
+            if let Some(origin) = &self.launch.origin {
+                // Its database has data, so it never confirms that it is empty.
+                let has_no_member = self.answers.iter().all(|it| it.as_ref().is_ok_and(|it| it.id.is_none()));
+                rounds_without_members = if has_no_member { rounds_without_members + 1 } else { 0 };
+                if rounds_without_members == ROUNDS_TO_START {
+                    origin.require(None)?;
+                }
+            } else if self.own_seat().is_some() {
                 self.check_vote()?;
                 let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.launch.address };
                 self.lobby.confirm(stage, self.launch.name.clone());

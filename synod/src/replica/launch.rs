@@ -296,6 +296,7 @@ impl Launch {
         let notes = notes::keep(
             record.clone(),
             (group.status.clone(), Arc::clone(&group.other_writes)),
+            group.handle.status().applied_index,
             group.changes.peers.clone(),
             Arc::clone(&group.reason),
             failed.clone(),

@@ -21,13 +21,15 @@ const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often it checks whether a peer refuses it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Writes down from time to time what is committed. A cluster that loses its majority needs this.
+/// Writes down from time to time what is committed. A cluster that loses its majority needs this. The next start expects those entries in
+/// the log, so it leaves out the `inherited` ones, which a joining node has only in its database.
 ///
 /// Also gives a reason to stop if the data directory turns out to be a copy, or if somebody has deleted it: the log's files are still open
 /// then, but nobody will ever find what is written to them.
 pub(crate) async fn keep(
     record: SharedRecord,
     (status, other_writes): (watch::Receiver<Status>, Arc<AtomicBool>),
+    inherited: LogIndex,
     peers: Peers,
     reason: Arc<OnceLock<String>>,
     failed: CancellationToken,
@@ -53,7 +55,7 @@ pub(crate) async fn keep(
             continue;
         }
         noted_at = Instant::now();
-        let committed = status.borrow().applied_index;
+        let committed = Some(status.borrow().applied_index).filter(|it| *it > inherited).unwrap_or_default();
         let noted = record.with(move |record| Ok(note(record, committed, verdict))).await;
         if let Some(why) =
             noted.unwrap_or_else(|error| Some(error.to_string())).filter(|_| is_running || is_outdated)

@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
-use synod::{Consistency, Protocol, Replica, StartError};
+use synod::{Consistency, Protocol, Replica, Start, StartError};
 use synod_transport::service::Service as _;
 
 use super::files::{Site, assert_other_fails, copy};
 use super::ledger::{Content, Entries, OWNER};
-use super::{PROTOCOLS, append, assert_entries, create, until};
+use super::{PROTOCOLS, append, assert_entries, create, soon, until};
 
 fn outside(protocol: Protocol) -> Site {
     let mut site = Site::new(protocol);
@@ -38,8 +38,6 @@ async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstr
         let old = Content::of(&site.default_database(0));
         let why = site.refusal(0).await;
         assert!(why.contains("has the data of node 1") && why.contains("an empty database"), "{why}");
-        let from_list = site.builder(0).bootstrap(["127.0.0.1:7001"]).await;
-        assert!(matches!(from_list, Err(StartError::Database(same)) if same == why));
 
         Content::default().write(&site.default_database(0));
         let node = site.start(0).await.unwrap();
@@ -50,6 +48,23 @@ async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstr
         assert_eq!((node.members().iter().count(), node.ask(&Entries).await), (1, Ok(vec![])));
         node.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_database_that_outlives_all_data_directories_keeps_a_list_from_creating_a_cluster() {
+    let site = outside(Protocol::Raft);
+    site.filled().await.stop().await;
+    // The first peer of the list creates the cluster, so this must be another one.
+    Content::of(&site.default_database(0)).write(&site.default_database(2));
+    let bootstrap = |at| site.builder(at).bootstrap(["127.0.0.1:7002", "127.0.0.1:7003"]);
+    tokio::select! {
+        refused = bootstrap(2) => assert!(matches!(refused, Err(StartError::Database(why)) if why.contains("is new"))),
+        _ = bootstrap(1) => panic!("the empty node has stopped waiting"),
+    }
+    assert!(matches!(
+        soon(site.builder(1).start(Start::Existing)).await,
+        Err(StartError::Missing(_) | StartError::New)
+    ));
 }
 
 #[tokio::test]
@@ -87,7 +102,7 @@ async fn a_database_of_another_cluster_node_or_group_is_refused() {
         create(&node, "third", protocol).await;
         append(&node, 3).await;
         let builder = site.builder(1).options(|it| (it.votes, it.groups.max_replicas) = (false, 0));
-        let learner = builder.start(synod::Start::join(["127.0.0.1:7001"])).await.unwrap();
+        let learner = builder.start(Start::join(["127.0.0.1:7001"])).await.unwrap();
         learner.stop().await;
         node.stop().await;
 
@@ -229,7 +244,7 @@ async fn a_group_cannot_keep_its_database_outside_its_directory() {
     let site = Site::new(Protocol::Raft);
     let (probe, path) = (site.probe.clone(), site.path("shared.db"));
     let builder = site.builder(0).group_kind("ledger", move || probe.ledger_in(&path));
-    let node = builder.start(synod::Start::Found).await.unwrap();
+    let node = builder.start(Start::Found).await.unwrap();
     create(&node, "other", Protocol::Raft).await;
     until(async || site.path("shared.db").exists()).await;
     assert_other_fails(&node).await;
