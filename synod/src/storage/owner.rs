@@ -196,7 +196,12 @@ impl Content<'_> {
         let name = owner.map_or_else(|| "another node".to_owned(), |owner| owner.to_string());
         let cause = format!("has the data of {name} up to entry {}, but this node is new", self.applied);
         let cluster = owner.and_then(|it| it.origin()).ok_or_else(|| self.refuse(&cause))?;
-        Ok(Some(Origin { cluster, refusal: self.explain(&format!("{cause} and doesn't join that cluster")) }))
+        let refusal = format!(
+            "the database {cause} and doesn't join that cluster. If that cluster is lost, the database may be the only copy of its data, \
+             so keep it. To start without it, {}",
+            replacement(self.directory)
+        );
+        Ok(Some(Origin { cluster, refusal }))
     }
 
     fn decode(&self) -> Result<Option<Owner>, StartError> {
@@ -213,11 +218,7 @@ impl Content<'_> {
     }
 
     fn refuse(&self, cause: &str) -> StartError {
-        StartError::Database(self.explain(cause))
-    }
-
-    fn explain(&self, cause: &str) -> String {
-        format!("the database {cause}; {}", remedy(self.directory))
+        StartError::Database(format!("the database {cause}; {}", remedy(self.directory)))
     }
 }
 
@@ -230,9 +231,15 @@ impl Origin {
 
 /// What an operator does about a database that can't be used.
 pub(crate) fn remedy(directory: &Path) -> String {
-    let action = match directory.exists() {
+    format!(
+        "to rebuild the state from the cluster's snapshot and log, {} and start the node again",
+        replacement(directory)
+    )
+}
+
+fn replacement(directory: &Path) -> String {
+    match directory.exists() {
         true => format!("move {} away", directory.display()),
         false => "give the application an empty database".to_owned(),
-    };
-    format!("to rebuild the state from the cluster's snapshot and log, {action} and start the node again")
+    }
 }

@@ -37,7 +37,9 @@ async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstr
         fs::remove_dir_all(site.path(0)).unwrap();
         let old = Content::of(&site.default_database(0));
         let why = site.refusal(0).await;
-        assert!(why.contains("has the data of node 1") && why.contains("an empty database"), "{why}");
+        for part in ["has the data of node 1", "may be the only copy", "an empty database"] {
+            assert!(why.contains(part), "{why}");
+        }
 
         Content::default().write(&site.default_database(0));
         let node = site.start(0).await.unwrap();
