@@ -164,7 +164,7 @@ pub enum OperationError {
     #[error("the node has stopped")]
     Stopped,
     /// [Groups](crate::groups) would lose their quorum or their last good copy. The text names them.
-    #[error("{0}; start the nodes that are down, delete these groups, or force the removal")]
+    #[error("{0}; start or repair the other nodes, delete these groups, or force the removal")]
     Needed(String),
 }
 

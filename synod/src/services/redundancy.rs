@@ -162,6 +162,18 @@ impl Surveyor {
         Ok(Response::Done(Bytes::new()))
     }
 
+    /// A replica that moves hands over its leadership, which stalled voters would pass around instead of serving.
+    pub(crate) async fn can_drain(&self, node: u64, is_removed_next: bool) -> Result<(), Response> {
+        let (survey, nodes) = (self.survey().await?, [NodeId::new(node)]);
+        if is_removed_next {
+            require_applying_voter(&survey.census, &nodes).map_err(Response::Refused)?;
+        }
+        match survey.census.group_that_stalls_without(&nodes) {
+            Some(name) => Err(Response::Refused(others_are_stalled(&format!("the group {name:?}"), &nodes))),
+            None => Ok(()),
+        }
+    }
+
     async fn ask_all(&self, members: &Configuration, known: &Answers) -> Answers {
         let asked = members.iter().map(async |(id, _)| Some((id.get(), self.ask(id, known).await?)));
         join_all(asked).await.into_iter().flatten().collect()
@@ -227,12 +239,13 @@ impl Sources {
 
 fn require_applying_voter(census: &Census, nodes: &[NodeId]) -> Result<(), String> {
     match census.default_group_stalls_without(nodes) {
-        true => Err(format!(
-            "the default group needs {}, because its other voters are stalled",
-            name_nodes(nodes)
-        )),
+        true => Err(others_are_stalled("the default group", nodes)),
         false => Ok(()),
     }
+}
+
+fn others_are_stalled(group: &str, nodes: &[NodeId]) -> String {
+    format!("{group} needs {}, because its other voters are stalled", name_nodes(nodes))
 }
 
 fn require_unneeded(census: &Census, nodes: &[NodeId], doubt: Doubt) -> Result<(), String> {

@@ -141,7 +141,7 @@ async fn clients(cluster: &Cluster<Sum>) -> [Client<Sum>; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_replica_that_applies_commands_may_not_stop() {
+async fn the_last_replica_that_applies_commands_may_neither_stop_nor_be_drained_for_its_removal() {
     for (group, name) in ["the default group", "the group \"a\""].into_iter().enumerate() {
         let cluster = start(3, Protocol::Raft, &[0, 1]).await;
         assert_eq!(clients(&cluster).await[group].call(&FATAL).await, Ok(13));
@@ -149,8 +149,11 @@ async fn the_last_replica_that_applies_commands_may_not_stop() {
         let admin = cluster.remote().admin();
         let [stalled, healthy] = [0, 2].map(|at| cluster.node(at).place().id.get());
         admin.can_stop(&[stalled]).await.unwrap();
-        let error = admin.can_stop(&[healthy]).await.unwrap_err().to_string();
-        assert!(error.contains(&format!("{name} needs node {healthy}")), "{error}");
+        for refused in [admin.can_stop(&[healthy]).await, admin.remove(healthy).await] {
+            let error = refused.unwrap_err().to_string();
+            assert!(error.contains(&format!("{name} needs node {healthy}")), "{error}");
+        }
+        assert!(cluster.remote().groups().nodes().await.unwrap().iter().all(|it| !it.is_draining));
     }
 }
 

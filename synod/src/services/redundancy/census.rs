@@ -119,6 +119,15 @@ impl Census {
         self.catalog.groups.iter().filter(needs_them).map(|(_, it)| it.definition.name.as_str()).collect()
     }
 
+    /// The name of a group whose other voters are stalled.
+    pub(super) fn group_that_stalls_without(&self, nodes: &[NodeId]) -> Option<&str> {
+        let stalls = |(id, record): &(&u64, &Record)| {
+            let sets = self.voters(**id, record);
+            sets.iter().any(|voters| self.stalls_without(voters, nodes, |it| it.stalled.contains(id)))
+        };
+        self.catalog.groups.iter().find(stalls).map(|(_, it)| it.definition.name.as_str())
+    }
+
     pub(super) fn default_group_needs(&self, nodes: &[NodeId]) -> bool {
         self.default_voters().iter().any(|voters| self.needs(voters, nodes, Doubt::Distrust))
     }

@@ -30,6 +30,13 @@ pub(crate) struct GroupServer {
     pub(super) restores: mpsc::Sender<Step>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Drain {
+    Begin,
+    BeforeRemoval,
+    End,
+}
+
 impl GroupServer {
     pub(crate) fn request(&self, group: u64, request: Request) -> BoxFuture<'_, Response> {
         Box::pin(self.host.request(group, request))
@@ -67,7 +74,9 @@ impl GroupServer {
                 reply(Ok(host.default.change(vec![Change::Delete { group: id }]).await?))
             }
             CatalogRequest::Nodes => reply(Ok(self.nodes())),
-            CatalogRequest::Drain { node, is_draining } => reply(self.drain(node, is_draining).await?),
+            CatalogRequest::Drain { node, is_draining } => {
+                reply(self.drain(node, if is_draining { Drain::Begin } else { Drain::End }).await?)
+            }
             CatalogRequest::Recover { id } => reply(Ok(self.recover(id).await?)),
             CatalogRequest::Restore(request) => {
                 let (done, outcome) = oneshot::channel();
@@ -90,7 +99,11 @@ impl GroupServer {
         self.host.default.catch_up().await?;
         let has_replicas =
             self.host.catalog.read(|it| it.host_of(node).is_some_and(|(_, host)| host.all > 0));
-        if has_replicas && self.host.is_up(node) { self.drain(node, true).await.map(drop) } else { Ok(()) }
+        if has_replicas && self.host.is_up(node) {
+            self.drain(node, Drain::BeforeRemoval).await.map(drop)
+        } else {
+            Ok(())
+        }
     }
 
     async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {
@@ -127,10 +140,14 @@ impl GroupServer {
         }
     }
 
-    async fn drain(&self, node: u64, is_draining: bool) -> Result<Result<(), GroupError>, Response> {
+    async fn drain(&self, node: u64, drain: Drain) -> Result<Result<(), GroupError>, Response> {
+        let is_draining = drain != Drain::End;
         let find =
             || self.host.catalog.read(|it| it.host_of(node).map(|(_, host)| (host.is_draining, host.all)));
         let Some((was_draining, _)) = find() else { return Ok(Err(GroupError::UnknownNode(node))) };
+        if is_draining && !was_draining {
+            self.host.surveyor.can_drain(node, drain == Drain::BeforeRemoval).await?;
+        }
         if was_draining != is_draining {
             self.host.default.change(vec![Change::Drain { node, is_draining }]).await?;
         }
