@@ -36,7 +36,7 @@ fn timers_survive_every_accident_and_their_planted_faults_are_found() {
             run_timers(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters,
         );
     }
-    assert_eq!(seen.len(), 10, "{seen:?}");
+    assert_eq!(seen.len(), 11, "{seen:?}");
     let missed: Vec<_> =
         TIMER_FAULTS.iter().filter(|fault| find_with_timers(**fault, 0..100).is_none()).collect();
     assert!(missed.is_empty(), "no run reveals {missed:?}");
