@@ -114,15 +114,21 @@ async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_a
     let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
     let start = async |at| start_in::<Log>(data.path(), &network.host(), at).await;
     let mut nodes = [start(0).await, start(1).await, start(2).await];
-    nodes[2].stop().await;
+    let (file, stale) = (data.path().join("2/replica-state/default/state.sqlite"), data.path().join("stale"));
+    Connection::open(&file).unwrap().execute("VACUUM INTO ?", [stale.to_str()]).unwrap();
     let client = nodes[0].client().with_timeout(PATIENCE);
     let insert = script(&["INSERT INTO t DEFAULT VALUES"]);
     client.call(&insert).await.unwrap();
-    for node in &nodes[..2] {
-        node.read(Consistency::Linearizable, |_| ()).await.unwrap();
-        node.handle().snapshot().await.unwrap();
-    }
-    let outsider = Connection::open(data.path().join("2/replica-state/default/state.sqlite")).unwrap();
+    until(async || nodes[2].read(Consistency::Linearizable, |_| ()).await.is_ok()).await;
+    nodes[2].handle().snapshot().await.unwrap();
+    nodes[2].stop().await;
+
+    // A peer's snapshot wouldn't do, because the entries may still be queued for the node.
+    std::fs::remove_dir_all(file.parent().unwrap()).unwrap();
+    std::fs::create_dir(file.parent().unwrap()).unwrap();
+    std::fs::rename(stale, &file).unwrap();
+    let outsider = Connection::open(file).unwrap();
+    outsider.pragma_update(None, "journal_mode", "WAL").unwrap();
     outsider.execute_batch("BEGIN IMMEDIATE").unwrap();
     nodes[2] = start(2).await;
     let stall = || nodes[2].handle().status().stalled;
