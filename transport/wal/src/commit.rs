@@ -171,6 +171,14 @@ impl<G: Gathering> CommitQueue<G> {
         Ok(())
     }
 
+    /// If the window is full, returns once its oldest group is durable. Other threads may have filled it again by then.
+    pub(crate) fn make_room(&self) -> Result<(), StoreError> {
+        let state = self.lock();
+        let oldest = (state.waiting_bytes() >= self.window_bytes).then_some(state.durable + 1);
+        drop(state);
+        oldest.map_or(Ok(()), |number| self.sync(number))
+    }
+
     fn synced(&self, group: u64) -> &Condvar {
         let [even, odd] = &self.synced;
         if group % 2 == 0 { even } else { odd }

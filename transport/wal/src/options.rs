@@ -6,7 +6,7 @@ pub struct Options {
     /// Size of a preallocated segment file: 4 KiB to 1 GiB. A group that doesn't fit gets a larger segment of its own.
     pub segment_bytes: usize,
     /// Once this many bytes of batches wait for the disk, the log accepts no more: 1 byte to 256 MiB. The last batch may
-    /// exceed it.
+    /// exceed it. A [`Wal`](crate::Wal) then blocks until there is room. The stores that never block return `StoreError::Full`.
     pub window_bytes: usize,
     /// How many bytes of durable entries are kept in memory for reading, newest first.
     pub cache_bytes: usize,

@@ -16,4 +16,5 @@ mod sharing;
 mod stores;
 mod support;
 mod threads;
+mod window;
 mod zero_fill;

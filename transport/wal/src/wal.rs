@@ -61,34 +61,54 @@ impl Wal {
 
     /// Adds a command after the last entry and returns its position. It is durable once its ticket is synced.
     ///
-    /// # Errors
-    /// [`StoreError::Full`], [`StoreError::Misuse`] (too large) or [`StoreError::Fatal`]. Nothing was added.
-    pub fn append(&self, term: Term, payload: Bytes) -> Result<(Position, Ticket), StoreError> {
-        let mut position = Position::default();
-        let mut entries = Vec::with_capacity(1);
-        let number = self.engine.submit_with(false, |log| {
-            position = Position { term, index: log.index.last().index.next() };
-            entries.push(Entry { position, kind: EntryKind::Command, payload });
-            Batch {
-                id: WriteId::ZERO,
-                truncate_from: None,
-                append: &mut entries,
-                hard_state: None,
-                purge_through: None,
-            }
-        })?;
-        Ok((position, Ticket(number)))
-    }
-
-    /// Applies an atomic change. It is durable once its ticket is synced.
+    /// If the [write window](Options::window_bytes) is full, this first syncs earlier batches, or waits for the thread that does.
     ///
     /// # Errors
-    /// [`StoreError::Full`], [`StoreError::Misuse`] or [`StoreError::Fatal`]. Nothing was changed.
+    /// [`StoreError::Misuse`] (too large) or [`StoreError::Fatal`]. Nothing was added.
+    pub fn append(&self, term: Term, payload: Bytes) -> Result<(Position, Ticket), StoreError> {
+        let mut position = Position::default();
+        let mut entries = vec![Entry { position, kind: EntryKind::Command, payload }];
+        let ticket = self.when_there_is_room(|| {
+            self.engine.submit_with(false, |log| {
+                // Other threads may have appended since the last attempt.
+                position = Position { term, index: log.index.last().index.next() };
+                entries.iter_mut().for_each(|entry| entry.position = position);
+                Batch {
+                    id: WriteId::ZERO,
+                    truncate_from: None,
+                    append: &mut entries,
+                    hard_state: None,
+                    purge_through: None,
+                }
+            })
+        })?;
+        Ok((position, ticket))
+    }
+
+    /// Applies an atomic change. It is durable once its ticket is synced. Like [`Wal::append`], this waits for the write window.
+    ///
+    /// # Errors
+    /// [`StoreError::Misuse`] or [`StoreError::Fatal`]. Nothing was changed.
     pub fn submit(&self, change: Change) -> Result<Ticket, StoreError> {
         let Change { truncate_from, mut append, hard_state, purge_through } = change;
-        let batch =
-            Batch { id: WriteId::ZERO, truncate_from, append: &mut append, hard_state, purge_through };
-        self.engine.submit(batch, false).map(Ticket)
+        self.when_there_is_room(|| {
+            let batch =
+                Batch { id: WriteId::ZERO, truncate_from, append: &mut append, hard_state, purge_through };
+            self.engine.submit(batch, false)
+        })
+    }
+
+    /// Repeats a submission until the window takes it. An empty window takes a batch of any size.
+    fn when_there_is_room(
+        &self,
+        mut submit: impl FnMut() -> Result<u64, StoreError>,
+    ) -> Result<Ticket, StoreError> {
+        loop {
+            match submit() {
+                Err(StoreError::Full) => self.engine.queue.make_room()?,
+                submitted => return submitted.map(Ticket),
+            }
+        }
     }
 
     /// Returns once the ticket's batch and all earlier ones are durable.
