@@ -83,10 +83,10 @@ pub struct Report {
     pub observations: usize,
     /// How much faster the peer's clock runs than the observer's, in parts per billion. `None` with fewer than three
     /// observations.
-    #[cfg_attr(feature = "serde", serde(with = "crate::number::option"))]
+    #[cfg_attr(feature = "serde", serde(default, with = "crate::number::option"))]
     pub drift_ppb: Option<i64>,
     /// The error of the drift, with a confidence of 95 %.
-    #[cfg_attr(feature = "serde", serde(with = "crate::number::option"))]
+    #[cfg_attr(feature = "serde", serde(default, with = "crate::number::option"))]
     pub drift_error_ppb: Option<i64>,
     /// Whether the offset and the drift are within their bounds.
     pub level: Level,

@@ -20,8 +20,11 @@
 //!
 //! ## JSON
 //!
-//! In JSON, 64-bit integers are strings, because many parsers round above 2⁵³; numbers are accepted only below that. Binary formats
-//! use a tuple of one number. Node ids serialize as their own type decides, so use strings for large ones.
+//! In JSON, 64-bit integers are strings, because many parsers round above 2⁵³; numbers are accepted only below that. csv, TOML and YAML
+//! may contain numbers of any size, and binary formats use a tuple of one number. Node ids serialize as their own type decides, so use strings for large ones.
+//!
+//! A cell of csv or a parameter of a query string holds only a type that is a string in JSON, and so does the key of a JSON object. Don't put an `itc` type into
+//! a flattened field of a csv row: csv takes its digits for a number, and reading fails.
 //!
 //! | type | in JSON |
 //! |---|---|
@@ -48,6 +51,8 @@ pub mod causality;
 #[allow(deprecated, reason = "old names refer to each other")]
 mod compat;
 pub mod drift;
+#[cfg(feature = "serde")]
+mod format;
 pub mod hybrid;
 pub mod interval;
 pub mod itc;

@@ -1,5 +1,5 @@
 //! Serialization of 64-bit integers. Readable formats use a string, because many JSON parsers round integers above
-//! 2^53. They also accept numbers that are too small to be rounded.
+//! 2^53. They also accept numbers that are too small to be rounded, and all numbers in formats such as csv, TOML and YAML.
 //!
 //! Other formats use a tuple of one number. For flattened fields and tagged enums, serde forgets that a format is binary,
 //! so a bare number would look as if it came from JavaScript.
@@ -13,6 +13,8 @@ use core::str::FromStr;
 
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
+
+use crate::format::Format;
 
 /// A number as a part of other types.
 #[derive(Clone, Copy)]
@@ -40,10 +42,20 @@ where
     T: Whole + Deserialize<'de>,
     D: Deserializer<'de>,
 {
-    if deserializer.is_human_readable() || is_self_describing_binary::<D::Error>() {
-        deserializer.deserialize_any(NumberOrText(PhantomData))
-    } else {
-        deserializer.deserialize_tuple(1, NumberOrText(PhantomData))
+    visit(deserializer, NumberOrText(PhantomData))
+}
+
+/// Asks for a string, a number or a tuple of one number, with the call that the format supports.
+pub(crate) fn visit<'de, D: Deserializer<'de>, V: Visitor<'de>>(
+    deserializer: D,
+    visitor: V,
+) -> Result<V::Value, D::Error> {
+    match Format::of::<D::Error>() {
+        // The first release wrote bare numbers, and only this call reads both forms.
+        Format::SelfDescribingBinary => deserializer.deserialize_any(visitor),
+        Format::Xml => deserializer.deserialize_str(visitor),
+        _ if deserializer.is_human_readable() => deserializer.deserialize_any(visitor),
+        _ => deserializer.deserialize_tuple(1, visitor),
     }
 }
 
@@ -59,16 +71,6 @@ impl<'de, T: Whole + Deserialize<'de>> Deserialize<'de> for Number<T> {
     }
 }
 
-/// Whether this error type belongs to a decoder of CBOR or MessagePack.
-///
-/// The first release wrote bare numbers, so these formats may contain either form, and only `deserialize_any` accepts both. But formats
-/// like postcard don't support that call, and serde can neither ask nor retry. Unlike the decoder's own type, its error type is also known
-/// within flattened fields and tagged enums. With an unknown decoder, a bare number is an error at worst, and is never misread.
-fn is_self_describing_binary<E>() -> bool {
-    let package = core::any::type_name::<E>().split("::").next();
-    matches!(package, Some("ciborium" | "cbor4ii" | "minicbor_serde" | "serde_cbor" | "rmp_serde" | "rmpv"))
-}
-
 /// Reads a tuple of one number.
 pub(crate) fn only_element<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(mut tuple: A) -> Result<T, A::Error> {
     let number = tuple.next_element()?.ok_or_else(|| A::Error::invalid_length(0, &"one number"))?;
@@ -80,7 +82,7 @@ pub(crate) fn only_element<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(mut tupl
 
 /// Rejects numbers that may be the result of rounding. That includes 2^53, because 2^53 + 1 is rounded to it.
 pub(crate) fn check_exact<E: Error>(number: i128) -> Result<(), E> {
-    if number.unsigned_abs() < 1 << 53 || is_self_describing_binary::<E>() {
+    if number.unsigned_abs() < 1 << 53 || !Format::of::<E>().may_round() {
         return Ok(());
     }
     Err(E::custom(format_args!(
@@ -116,7 +118,7 @@ impl<'de, T: Whole + Deserialize<'de>> Visitor<'de> for NumberOrText<T> {
     }
 }
 
-/// For optional fields, use `#[serde(with = "crate::number::option")]`.
+/// For optional fields, use `#[serde(default, with = "crate::number::option")]`. TOML leaves them out.
 pub(crate) mod option {
     use serde::{Deserialize, Deserializer, Serialize as _, Serializer};
 

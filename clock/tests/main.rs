@@ -49,4 +49,5 @@ mod lamport;
 mod no_std;
 mod ntp;
 mod serialize;
+mod text_formats;
 mod vector;

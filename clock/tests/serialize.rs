@@ -13,6 +13,8 @@ use synod_clock::lamport::{LamportClock, LamportStamp};
 use synod_clock::smear::{LeapTable, Smeared, TaiTime};
 use synod_clock::vector::{DenseClock, Dot, Epoch, PrunedClock, Siblings, VectorClock};
 
+use crate::text_formats::{check_key, check_row, from_csv, to_csv};
+
 /// The value is written as this text, and the text is read back as this value.
 fn check<T: serde::Serialize + DeserializeOwned + std::fmt::Debug>(value: &T, text: &str) {
     assert_eq!(serde_json::to_string(value).unwrap(), text);
@@ -220,4 +222,54 @@ fn what_a_binary_format_wrote_is_not_taken_for_a_rounded_number() {
     let written = [Token::Tuple { len: 1 }, Token::U64(u64::MAX), Token::TupleEnd];
     serde_test::assert_de_tokens(&<Timestamp>::MAX.readable(), &written);
     serde_test::assert_de_tokens(&Epoch(u64::MAX).readable(), &written);
+}
+
+#[test]
+fn times_are_read_back_from_csv_toml_and_query_strings() {
+    #[derive(serde::Serialize, serde::Deserialize, PartialEq, Debug)]
+    struct Row {
+        unix: UnixTime,
+        tai: Option<TaiTime>,
+        epoch: Epoch,
+        stamp: Timestamp,
+        causality: Causality,
+    }
+    for nanos in [0, -5, (1 << 53) + 1, i64::MIN, i64::MAX] {
+        let row = Row {
+            unix: UnixTime::from_nanos(nanos),
+            tai: Some(TaiTime::from_nanos(nanos)),
+            epoch: Epoch(nanos as u64),
+            stamp: Timestamp::from_u64(nanos as u64),
+            causality: Causality::Before,
+        };
+        check_row(&row);
+        check_key(row.unix);
+        check_key(row.stamp);
+    }
+}
+
+#[test]
+fn clocks_are_read_back_from_csv_without_headers() {
+    // The text of this history is `0640`, which csv would take for the number 640.
+    let history: History = serde_json::from_str("\"0640\"").unwrap();
+    let interval = Interval::new(UnixTime::MIN, UnixTime::MAX);
+    let row = (history, interval, LamportStamp { time: u64::MAX, node: 1 }, clock(&[(1, u64::MAX), (2, 3)]));
+    assert_eq!(from_csv(&to_csv(&row, false), false).ok(), Some(row));
+}
+
+/// TOML has no null, so it leaves the drift out.
+#[test]
+fn a_report_without_a_drift_is_read_back_from_toml() {
+    let mut monitor = DriftMonitor::new(DriftOptions::default());
+    monitor.observe(1, Observation { at: UnixTime::MAX, offset_ns: -5, error_ns: 500 });
+    let report = monitor.report(&1).unwrap();
+    assert_eq!(toml::from_str(&toml::to_string(&report).unwrap()), Ok(report));
+}
+
+#[test]
+fn toml_may_contain_large_numbers() {
+    let number = || toml::Value::Integer(i64::MAX);
+    assert_eq!(number().try_into(), Ok(UnixTime::MAX));
+    assert_eq!(number().try_into(), Ok(<Timestamp>::from_u64(u64::MAX >> 1)));
+    assert!(toml::Value::Integer(-1).try_into::<Timestamp>().is_err());
 }

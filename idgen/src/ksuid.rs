@@ -180,4 +180,4 @@ impl From<Ksuid> for [u8; 20] {
 }
 
 #[cfg(feature = "serde")]
-crate::binary::text_or_bytes!(Ksuid, "a KSUID");
+crate::binary::text_or_bytes!(Ksuid, "a KSUID", Ksuid::decode, 27);

@@ -34,6 +34,8 @@ pub mod codec;
 mod compat;
 #[cfg(feature = "generators")]
 mod counting;
+#[cfg(feature = "serde")]
+mod format;
 #[cfg(feature = "generators")]
 pub mod generator;
 #[cfg(feature = "durable")]

@@ -231,4 +231,4 @@ impl From<Uuid> for Ulid {
 
 crate::bits::bits!(Ulid);
 #[cfg(feature = "serde")]
-crate::binary::text_or_bytes!(Ulid, "a ULID");
+crate::binary::text_or_bytes!(Ulid, "a ULID", Ulid::decode, 26);

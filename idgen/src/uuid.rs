@@ -93,4 +93,4 @@ impl Uuid {
 
 crate::bits::bits!(Uuid);
 #[cfg(feature = "serde")]
-crate::binary::text_or_bytes!(Uuid, "a UUID");
+crate::binary::text_or_bytes!(Uuid, "a UUID", Uuid::parse_any, 32);

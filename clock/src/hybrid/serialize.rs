@@ -3,7 +3,7 @@
 use core::fmt;
 use core::marker::PhantomData;
 
-use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Unexpected, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use super::resolution::Resolution;
@@ -19,14 +19,10 @@ impl<L: Resolution> Serialize for Timestamp<L> {
     }
 }
 
-/// Readable formats may contain the text, or a packed number below 2^53. JavaScript rounds larger ones.
+/// Readable formats may contain the text, or a packed number. In JSON, the number must be below 2^53, because JavaScript rounds larger ones.
 impl<'de, L: Resolution> Deserialize<'de> for Timestamp<L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if deserializer.is_human_readable() {
-            deserializer.deserialize_any(Either(PhantomData))
-        } else {
-            crate::number::deserialize(deserializer).map(Self::from_u64)
-        }
+        crate::number::visit(deserializer, Either(PhantomData))
     }
 }
 
@@ -45,6 +41,11 @@ impl<'de, L: Resolution> Visitor<'de> for Either<L> {
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Timestamp<L>, E> {
         text.parse().map_err(E::custom)
+    }
+
+    fn visit_i64<E: Error>(self, packed: i64) -> Result<Timestamp<L>, E> {
+        let unsigned = packed.try_into().map_err(|_| E::invalid_value(Unexpected::Signed(packed), &self))?;
+        self.visit_u64(unsigned)
     }
 
     fn visit_u64<E: Error>(self, packed: u64) -> Result<Timestamp<L>, E> {

@@ -1,5 +1,5 @@
 //! serde support. In formats for people, such as JSON, an id is a string, since JavaScript numbers would lose digits.
-//! Numbers are only read if JavaScript can't have rounded them.
+//! Numbers are only read if JavaScript can't have rounded them: below 2⁵³, or from a format such as csv, TOML or YAML.
 //!
 //! In binary formats, an id is a tuple of one number. For flattened fields and tagged enums, serde forgets that a format
 //! is binary, so a bare number would look as if it came from JavaScript.
@@ -9,10 +9,11 @@
 use core::fmt;
 use core::marker::PhantomData;
 
-use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Unexpected, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use super::{Id, Layout};
+use crate::format::{Format, is_buffered};
 use crate::node::NodeId;
 
 /// The greatest integer that JavaScript rounds no other integer to.
@@ -28,13 +29,15 @@ impl<L: Layout> Serialize for Id<L> {
     }
 }
 
-/// Formats for people may contain a string, or a number below 2⁵³.
+/// Formats for people may contain a string, or a number. In JSON, the number must be below 2⁵³.
 impl<'de, L: Layout> Deserialize<'de> for Id<L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if deserializer.is_human_readable() || is_self_describing_binary::<D::Error>() {
-            deserializer.deserialize_any(Either(PhantomData))
-        } else {
-            deserializer.deserialize_tuple(1, Either(PhantomData))
+        match Format::of::<D::Error>() {
+            // The first release wrote bare numbers, and only this call reads both forms.
+            Format::SelfDescribingBinary => deserializer.deserialize_any(Either(PhantomData)),
+            Format::Xml => deserializer.deserialize_str(Either(PhantomData)),
+            _ if deserializer.is_human_readable() => deserializer.deserialize_any(Either(PhantomData)),
+            _ => deserializer.deserialize_tuple(1, Either(PhantomData)),
         }
     }
 }
@@ -48,18 +51,36 @@ impl<L: Layout> Serialize for NodeId<L> {
 /// Rejects numbers that don't fit into the layout's field.
 impl<'de, L: Layout> Deserialize<'de> for NodeId<L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let node = u32::deserialize(deserializer)?;
+        let node = if is_buffered::<D>() {
+            deserializer.deserialize_any(NodeNumber)?
+        } else {
+            deserializer.deserialize_u32(NodeNumber)?
+        };
         Self::try_from(node).map_err(D::Error::custom)
     }
 }
 
-/// Whether this error type belongs to a decoder of CBOR or MessagePack, where an id of the first release is a bare number.
-///
-/// `deserialize_any` reads both forms, but fails in formats like postcard, and serde has no way to tell them apart. The error type stays the
-/// same within flattened fields and tagged enums. A decoder that isn't listed may reject a bare number, but can't misread it.
-fn is_self_describing_binary<E>() -> bool {
-    let package = core::any::type_name::<E>().split("::").next();
-    matches!(package, Some("ciborium" | "cbor4ii" | "minicbor_serde" | "serde_cbor" | "rmp_serde" | "rmpv"))
+/// Also reads text, which is what serde has buffered for a key in JSON or a value in a query string.
+struct NodeNumber;
+
+impl Visitor<'_> for NodeNumber {
+    type Value = u32;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the number of a node")
+    }
+
+    fn visit_u64<E: Error>(self, node: u64) -> Result<u32, E> {
+        node.try_into().map_err(|_| E::invalid_value(Unexpected::Unsigned(node), &self))
+    }
+
+    fn visit_i64<E: Error>(self, node: i64) -> Result<u32, E> {
+        node.try_into().map_err(|_| E::invalid_value(Unexpected::Signed(node), &self))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<u32, E> {
+        text.parse().map_err(|_| E::invalid_value(Unexpected::Str(text), &self))
+    }
 }
 
 struct Either<L>(PhantomData<L>);
@@ -76,7 +97,7 @@ impl<'de, L: Layout> Visitor<'de> for Either<L> {
     }
 
     fn visit_u64<E: Error>(self, id: u64) -> Result<Id<L>, E> {
-        if id > MAX_SAFE_INTEGER && !is_self_describing_binary::<E>() {
+        if id > MAX_SAFE_INTEGER && Format::of::<E>().may_round() {
             return Err(E::custom(format_args!(
                 "JavaScript may have rounded the id {id}; send it as a string"
             )));

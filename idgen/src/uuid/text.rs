@@ -51,6 +51,25 @@ impl Uuid {
         Text::from_ascii(text)
     }
 
+    /// Reads any of the four forms: with hyphens, without them, in braces, or as a URN. So does serde.
+    ///
+    /// ```
+    /// # use synod_idgen::Uuid;
+    /// let id = Uuid::now_v7();
+    /// assert_eq!(Uuid::parse_any(&id.to_simple()), Ok(id));
+    /// ```
+    ///
+    /// # Errors
+    /// Like [`parse_hyphenated`](Self::parse_hyphenated).
+    pub fn parse_any(text: &str) -> Result<Self, CodecError> {
+        match text.len() {
+            32 => Self::parse_simple(text),
+            38 => Self::parse_braced(text),
+            45 => Self::parse_urn(text),
+            _ => Self::parse_hyphenated(text),
+        }
+    }
+
     /// Reads the standard form in upper or lower case, and no other form.
     ///
     /// # Errors
@@ -123,8 +142,7 @@ impl fmt::Debug for Uuid {
     }
 }
 
-/// Only reads the standard form with hyphens. There are other functions for the other forms, such as
-/// [`Uuid::parse_simple`].
+/// Only reads the standard form with hyphens. [`Uuid::parse_any`] reads the other forms too.
 impl FromStr for Uuid {
     type Err = CodecError;
 

@@ -45,6 +45,8 @@ mod no_std;
 mod one_liners;
 #[cfg(feature = "serde")]
 mod serialize;
+#[path = "../../../clock/tests/text_formats.rs"]
+mod text_formats;
 
 #[cfg(feature = "std")]
 mod examples;

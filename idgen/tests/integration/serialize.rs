@@ -10,6 +10,8 @@ use synod_idgen::node::NodeId;
 use synod_idgen::ulid::Ulid;
 use synod_idgen::uuid::Uuid;
 
+use crate::text_formats::{Flattened, check_key, check_row, from_csv};
+
 #[test]
 fn idgen_p31_ids_are_strings_in_json_and_can_also_be_read_from_numbers() {
     let id = Id::<Twitter>::from_u64((1 << 53) + 1).unwrap();
@@ -83,7 +85,102 @@ fn idgen_p31_long_ids_are_strings_in_json() {
     // The same rules apply as for text.
     assert!(from_str::<Ulid>("\"8ZZZZZZZZZZZZZZZZZZZZZZZZZ\"").is_err());
     assert!(from_str::<Ksuid>("\"aWgEPTl1tmebfsQzFP4bxwgy80W\"").is_err());
-    assert!(from_str::<Uuid>("\"550e8400e29b41d4a716446655440000\"").is_err());
+}
+
+const UUID: Uuid = Uuid::from_u128(0x550e_8400_e29b_41d4_a716_4466_5544_0000);
+const UUID_FORMS: [&str; 4] = [
+    "550E8400-E29B-41D4-A716-446655440000",
+    "550e8400e29b41d4a716446655440000",
+    "{550e8400-e29b-41d4-a716-446655440000}",
+    "urn:uuid:550e8400-e29b-41d4-a716-446655440000",
+];
+
+#[test]
+fn a_uuid_is_read_in_all_forms_that_the_crate_uuid_reads() {
+    for form in UUID_FORMS {
+        assert_eq!(from_str::<Uuid>(&format!("\"{form}\"")).unwrap(), UUID);
+        let ends = [&form[1..], &form[..form.len() - 1]];
+        let wrong = ['-', 'x', 'é', '0'].map(|symbol| form.replacen('4', &format!("{symbol}{symbol}"), 1));
+        for text in ends.into_iter().chain(wrong.iter().map(String::as_str)).chain([&*form.replace('4', "x")])
+        {
+            assert!(::uuid::Uuid::parse_str(text).is_err(), "{text}");
+            assert!(from_str::<Uuid>(&format!("\"{text}\"")).is_err(), "{text}");
+        }
+    }
+}
+
+/// The crates `ulid` and `svix-ksuid` write text in every format, and so do the types of `uuid::fmt`.
+#[test]
+fn text_is_read_from_binary_formats() {
+    fn read<T: DeserializeOwned>(text: &str) -> [Option<T>; 3] {
+        let mut cbor = Vec::new();
+        ciborium::into_writer(text, &mut cbor).unwrap();
+        [
+            ciborium::from_reader(&cbor[..]).ok(),
+            rmp_serde::from_slice(&rmp_serde::to_vec(text).unwrap()).ok(),
+            postcard::from_bytes(&postcard::to_allocvec(text).unwrap()).ok(),
+        ]
+    }
+    for form in UUID_FORMS {
+        assert_eq!(read(form), [Some(UUID); 3]);
+    }
+    assert_eq!(read("7ZZZZZZZZZZZZZZZZZZZZZZZZZ"), [Some(Ulid::MAX); 3]);
+    assert_eq!(read("aWgEPTl1tmebfsQzFP4bxwgy80V"), [Some(Ksuid::MAX); 3]);
+    assert_eq!(read::<Ulid>("8ZZZZZZZZZZZZZZZZZZZZZZZZZ"), [None; 3]);
+}
+
+#[test]
+fn a_uuid_is_read_with_its_cbor_tag() {
+    let tagged = [&[0xd8, 37, 0x50][..], &UUID.to_bytes()].concat();
+    assert_eq!(ciborium::from_reader::<Uuid, _>(&tagged[..]).unwrap(), UUID);
+}
+
+#[derive(serde::Serialize, serde::Deserialize, PartialEq, Debug)]
+struct Row {
+    twitter: Id<Twitter>,
+    discord: Option<Id<Discord>>,
+    node: NodeId<Twitter>,
+    uuid: Uuid,
+    ulid: Ulid,
+    ksuid: Ksuid,
+}
+
+#[test]
+fn ids_are_read_back_from_csv_toml_and_query_strings() {
+    // The text of the small ULIDs and KSUIDs has only digits, so csv takes it for a number.
+    for bits in [0, 7, (1 << 53) + 1, u64::MAX >> 1, u64::MAX] {
+        let row = Row {
+            twitter: Id::from_u64(bits >> 1).unwrap(),
+            discord: Some(Id::from_u64(bits).unwrap()),
+            node: NodeId::new(1023).unwrap(),
+            uuid: Uuid::from_u128(bits.into()),
+            ulid: Ulid::from_u128(bits.into()),
+            ksuid: Ksuid::from_parts(0, bits.into()),
+        };
+        check_row(&row);
+        check_key(row.twitter);
+        check_key(row.node);
+        check_key(row.ksuid);
+    }
+}
+
+#[test]
+fn text_that_looks_like_a_float_is_never_misread_from_csv() {
+    let text = "000000000000000000000001E5";
+    assert_eq!(from_csv::<Ulid>(text, false).unwrap().to_string(), text);
+    let row =
+        |id, ulid| format!("twitter,discord,node,uuid,ulid,ksuid\n{id},1,1,{UUID},{ulid},{}", Ksuid::MAX);
+    let read = |id, ulid| from_csv::<Flattened<Row>>(&row(id, ulid), true).map(|row| row.fields.twitter);
+    assert_eq!(read("4711", "7ZZZZZZZZZZZZZZZZZZZZZZZZZ").unwrap().as_u64(), 4711);
+    assert!(read("4711", text).is_err());
+    // A spreadsheet has rounded this id.
+    assert!(read("1.15292E+18", "7ZZZZZZZZZZZZZZZZZZZZZZZZZ").is_err());
+}
+
+#[test]
+fn toml_may_contain_a_large_id_as_a_number() {
+    let id = toml::Value::Integer(i64::MAX).try_into::<Id<Twitter>>().unwrap();
+    assert_eq!(id.as_i64(), i64::MAX);
 }
 
 #[test]

@@ -1,0 +1,55 @@
+//! Recognises serde's formats.
+//!
+//! serde only says whether a format is human-readable, and within flattened fields and tagged enums it says so of every format. It can't retry
+//! a failed call either. But the decoder's error type is known everywhere, and its name contains the decoder's package. A decoder that isn't
+//! listed here may reject a value, but can't misread it.
+
+use core::any::type_name;
+
+/// A family of formats.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    /// CBOR and MessagePack. Unlike postcard, they support `deserialize_any`.
+    SelfDescribingBinary,
+    /// `deserialize_any` guesses the type of a cell from its text.
+    Csv,
+    /// TOML, YAML and RON, whose integers have 64 bits.
+    Configuration,
+    /// `deserialize_any` reports an element as a map, even if it contains only text.
+    Xml,
+    /// JSON, postcard, bincode and all others.
+    Other,
+}
+
+impl Format {
+    /// The format of the decoder with this error type.
+    pub(crate) fn of<E>() -> Self {
+        match package::<E>() {
+            "ciborium" | "cbor4ii" | "minicbor_serde" | "serde_cbor" | "rmp_serde" | "rmpv" => {
+                Self::SelfDescribingBinary
+            }
+            "csv" | "csv_async" => Self::Csv,
+            "toml" | "toml_edit" | "serde_yaml" | "serde_yaml_ng" | "serde_norway" | "ron" => {
+                Self::Configuration
+            }
+            "quick_xml" => Self::Xml,
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether a number may have passed through JavaScript, which rounds above 2⁵³.
+    #[cfg(feature = "generators")]
+    pub(crate) fn may_round(self) -> bool {
+        self == Self::Other
+    }
+}
+
+/// Whether this deserializer replays a value that serde has buffered, for a flattened field or a tagged enum. The value then has the type that
+/// `deserialize_any` gave it, and serde rejects requests for any other.
+pub(crate) fn is_buffered<D>() -> bool {
+    matches!(package::<D>(), "serde" | "serde_core") && type_name::<D>().contains("::Content")
+}
+
+fn package<T>() -> &'static str {
+    type_name::<T>().split("::").next().unwrap_or_default()
+}
