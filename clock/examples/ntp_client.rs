@@ -64,9 +64,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
             Err(rejection) => println!("{from}: {rejection}"),
         }
+        if let Err(reason) = client.try_interval(arrived_ns) {
+            println!("no time yet: {reason}");
+        }
     }
     let now_ns = counter.now_ns();
-    let (interval, ours) = (client.interval(now_ns).ok_or("too few servers have answered")?, wall());
+    let (interval, ours) = (client.try_interval(now_ns).map_err(|error| error.to_string())?, wall());
     let error_ns = i64::try_from(interval.width().as_nanos() / 2)?;
     let middle = interval.earliest().shifted(error_ns);
     println!("this machine's clock is behind by {} ns, ± {error_ns} ns", middle.nanos_since(ours));

@@ -10,6 +10,7 @@
 //! 4. A [`Discipline`] turns a free-running counter into a clock that follows them.
 //!
 //! [`Client`] combines these steps. You provide a socket and a counter. Nothing here sets the system's clock.
+//! While the client has no time, [`Client::try_interval`] returns the reason and the option to change.
 //!
 //! # Differences from RFC 5905
 //! - Servers are compared with the bare counter, which is never stepped, slewed or run at a corrected frequency. A step
@@ -29,6 +30,7 @@
 
 mod association;
 mod client;
+mod diagnosis;
 mod discipline;
 mod filter;
 mod leap;
@@ -41,6 +43,7 @@ mod timestamp;
 pub use crate::compat::ntp::*;
 pub use association::{PollOptions, Rejection};
 pub use client::{Accepted, Client, ClientOptions};
+pub use diagnosis::{DistanceTerm, ServerProblem, SyncError};
 pub use discipline::{Correction, Discipline, DisciplineOptions, Outcome};
 pub use filter::Sample;
 pub use packet::{Kiss, Leap, Mode, Packet, PacketError, ReferenceId};

@@ -2,6 +2,7 @@
 
 mod association;
 mod client;
+mod diagnosis;
 mod discipline;
 mod honest_servers;
 mod leap;

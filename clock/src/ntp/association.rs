@@ -146,6 +146,11 @@ impl Association {
         if self.reach == 0 { None } else { self.filter.estimate_at_rate(now, frequency_ppb) }
     }
 
+    /// How many answers an estimate is based on.
+    pub(super) fn answers(&self) -> usize {
+        self.filter.len()
+    }
+
     fn kissed(&mut self, kiss: Kiss) -> Rejection {
         match kiss {
             Kiss::Deny | Kiss::Restrict => self.farewell = Some(kiss),

@@ -66,6 +66,11 @@ impl Filter {
         self.samples.insert(0, sample);
     }
 
+    /// The number of samples, up to eight.
+    pub(super) fn len(&self) -> usize {
+        self.samples.len()
+    }
+
     /// What the samples say together at `now`. `None` if there are no samples.
     pub fn estimate(&self, now: UnixTime) -> Option<Estimate> {
         self.estimate_at_rate(now, 0)
@@ -127,6 +132,11 @@ impl Estimate {
         let parts = [ways / 2 + 1, self.sample.root_dispersion_ns, self.dispersion_ns, self.jitter_ns];
         clamp_i64(parts.iter().map(|it| i128::from(*it)).sum()).max(self.error_ns)
     }
+}
+
+/// The part of [`Estimate::dispersion_ns`] that stands for the samples that a filter with this many still lacks.
+pub(super) fn missing_dispersion_ns(samples: usize) -> i64 {
+    (samples + 1..=STAGES).map(|halvings| MAXIMUM_DISPERSION_NS >> halvings).sum()
 }
 
 /// The square of a difference. Differences of more than three days count as three days, so that four billion squares

@@ -66,6 +66,18 @@ impl Default for SelectOptions {
     }
 }
 
+impl SelectOptions {
+    /// How many of this many servers must agree.
+    pub(super) const fn needed(&self, servers: usize) -> usize {
+        if self.agreeing == 0 { servers / 2 + 1 } else { self.agreeing }
+    }
+
+    /// Whether a server takes part in the selection.
+    pub(super) fn qualifies(&self, candidate: &Candidate) -> bool {
+        (1..=self.maximum_distance_ns).contains(&candidate.root_distance_ns)
+    }
+}
+
 /// What most servers agree on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Selection {
@@ -96,14 +108,11 @@ impl Selection {
 
 /// Selects the servers that agree with each other. `None` if too few do. Takes n² steps for n candidates.
 pub fn select(candidates: &[Candidate], options: &SelectOptions) -> Option<Selection> {
-    let fit: Vec<Candidate> = candidates
-        .iter()
-        .filter(|it| (1..=options.maximum_distance_ns).contains(&it.root_distance_ns))
-        .copied()
-        .collect();
+    let fit: Vec<Candidate> = candidates.iter().filter(|it| options.qualifies(it)).copied().collect();
     let overlap = intersect(&fit)?;
     let absent = candidates.len() - fit.len();
-    let majority = (fit.len() + absent) / 2 + 1;
+    let servers = fit.len() + absent;
+    let majority = servers / 2 + 1;
     // An absent server might claim anything, so it supports every offset.
     let (low_ns, high_ns) = shared(&fit, majority.saturating_sub(absent).max(1))?;
     let (mut survivors, liars): (Vec<Candidate>, Vec<Candidate>) =
@@ -111,7 +120,7 @@ pub fn select(candidates: &[Candidate], options: &SelectOptions) -> Option<Selec
     let weight = |it: &Candidate| {
         i128::from(it.stratum) * i128::from(options.maximum_distance_ns) + i128::from(it.root_distance_ns)
     };
-    if survivors.len() < if options.agreeing == 0 { majority } else { options.agreeing } {
+    if survivors.len() < options.needed(servers) {
         return None;
     }
     survivors.sort_by_key(weight);
