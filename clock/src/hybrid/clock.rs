@@ -156,6 +156,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// A clock whose stamps are greater than `last` and smaller than `bound`. Use this if you persist bounds yourself.
     /// No earlier stamp may be greater than `last`.
     pub fn resume(source: P, options: Options, last: Timestamp<L>, bound: Timestamp<L>) -> Self {
+        let options = options.effective();
         let limit = |span| L::packed(span) | L::LOGICAL_MASK;
         let jumps = options.jumps;
         let limits = Limits {
@@ -295,7 +296,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         self.counters.read()
     }
 
-    /// The clock's options.
+    /// The clock's options, with the [`max_lead`](Options::max_lead) that is in effect.
     pub fn options(&self) -> &Options {
         &self.options
     }

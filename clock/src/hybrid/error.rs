@@ -15,16 +15,23 @@ pub enum HybridError {
         max: Duration,
     },
     /// The stamp would be too far ahead of the wall clock. Either the wall clock was set back, or more stamps were
-    /// requested than fit into the time that has passed. Wait until the wall clock catches up.
-    #[error("the clock would be {lead:?} ahead of the wall clock; at most {max:?} is allowed")]
+    /// requested than fit into the time that has passed, or a remote stamp is that far ahead. Wait until the wall clock catches up.
+    #[error(
+        "the clock would be {lead:?} ahead of the wall clock; at most {max:?} is allowed by `max_lead`, which also limits remote stamps \
+         within `max_offset`"
+    )]
     Lead {
         /// How far it would be ahead.
         lead: Duration,
         /// [`Options::max_lead`](super::Options::max_lead).
         max: Duration,
     },
-    /// The stamp would reach the persisted upper bound. The `Keeper` must extend the bound first.
-    #[error("the persisted upper bound is reached and must be extended first")]
+    /// The stamp would reach the persisted upper bound. The `Keeper` must extend the bound first. The bound is only half a
+    /// window to a window ahead of the wall clock, so a remote stamp that is further ahead fails until the wall clock approaches it.
+    #[error(
+        "the persisted upper bound is reached and must be extended first; if remote stamps cause this, raise `KeeperOptions::window` above \
+         twice `max_offset`"
+    )]
     UpperBound,
     /// The wall clock or a remote stamp has reached the end of the range. You need a resolution that lasts longer.
     #[error("the time is beyond the range of this resolution")]

@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+const DEFAULT_LEAD: Duration = Duration::from_secs(10);
+
 /// What to do with a remote stamp that is further ahead of the local wall clock than
 /// [`max_offset`](Options::max_offset).
 ///
@@ -64,11 +66,17 @@ impl Default for Jumps {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
     /// How far a remote stamp may be ahead of the local wall clock.
+    ///
+    /// With `Durable` or a `Keeper`, remote stamps must also stay below the stored ceiling. For that, `KeeperOptions::window` must be more
+    /// than twice this offset, and `max_lead` at least as long as the window.
     pub max_offset: Duration,
     /// What to do with stamps that are further ahead.
     pub offset_policy: OffsetPolicy,
     /// How far the clock may be ahead of the wall clock for any reason, such as remote stamps, too many stamps in a
     /// short time or a wall clock that was set back. Beyond this limit, the clock gives no stamps.
+    ///
+    /// If this has its default of 10 s and `max_offset` is longer, the clock uses `max_offset` plus 10 s, so that it can accept every stamp
+    /// within the offset. Any other value is used as it is, and also limits remote stamps if it is below `max_offset`.
     pub max_lead: Duration,
     /// How to handle jumps of the wall clock.
     pub jumps: Jumps,
@@ -80,8 +88,20 @@ impl Default for Options {
         Self {
             max_offset: Duration::from_millis(500),
             offset_policy: OffsetPolicy::Reject,
-            max_lead: Duration::from_secs(10),
+            max_lead: DEFAULT_LEAD,
             jumps: Jumps::default(),
+        }
+    }
+}
+
+impl Options {
+    /// The limits that a clock uses. A lead that the caller has chosen is never raised, because the intervals of other nodes' reads
+    /// depend on it.
+    pub(super) fn effective(self) -> Self {
+        if self.max_lead == DEFAULT_LEAD && self.max_offset > DEFAULT_LEAD {
+            Self { max_lead: self.max_offset.saturating_add(DEFAULT_LEAD), ..self }
+        } else {
+            self
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use synod_clock::hybrid::{HybridClock, HybridError, Observed, OffsetPolicy, Options, Timestamp};
+use synod_clock::hybrid::{
+    HybridClock, HybridError, Keeper, KeeperOptions, Observed, OffsetPolicy, Options, Timestamp,
+};
+use synod_transport::store::MemStateStore;
 use synod_transport::time::ManualTime;
 
 use crate::hybrid::source::{MILLI, NOW, SECOND, TestSource, boundless, clock, stamp};
@@ -35,6 +38,54 @@ fn clock_p16_the_offset_limit_is_exact() {
     );
     // The logical part does not count.
     assert_eq!(clock.recv(stamp(NOW + MAX, 4094)), Ok(stamp(NOW + MAX, 4095)));
+}
+
+fn five_minutes() -> Options {
+    Options { max_offset: Duration::from_secs(300), ..Options::default() }
+}
+
+#[test]
+fn an_offset_above_the_default_lead_raises_the_lead() {
+    for offset_policy in [OffsetPolicy::Reject, OffsetPolicy::AcceptAndCount, OffsetPolicy::Restamp] {
+        let source = TestSource::at(NOW);
+        let clock = clock(&source, Options { offset_policy, ..five_minutes() });
+        assert_eq!(clock.recv(stamp(NOW + 120 * SECOND, 0)), Ok(stamp(NOW + 120 * SECOND, 1)));
+        assert_eq!(clock.observe(stamp(NOW + 200 * SECOND, 0)), Ok(Observed::Raised));
+        assert_eq!(clock.recv(stamp(NOW + 300 * SECOND, 4095)), Ok(stamp(NOW + 300 * SECOND + 1, 0)));
+        // The interval of a read covers the lead that is in effect.
+        assert_eq!(clock.options().max_lead, Duration::from_secs(310));
+        let (_, interval) = clock.now_interval().unwrap();
+        assert_eq!(interval.latest().as_nanos(), i64::try_from((NOW + 610 * SECOND) * 1000).unwrap());
+        source.set(NOW - 10 * SECOND);
+        assert!(matches!(clock.now(), Err(HybridError::Lead { .. })), "the lead is still limited");
+    }
+    let refused = clock(&TestSource::at(NOW), five_minutes()).recv(stamp(NOW + 301 * SECOND, 0));
+    assert!(matches!(refused, Err(HybridError::Offset { .. })));
+}
+
+#[test]
+fn a_lead_that_was_chosen_stays_in_effect_and_its_error_names_it() {
+    let options = Options { max_lead: Duration::from_secs(60), ..five_minutes() };
+    let clock = clock(&TestSource::at(NOW), options);
+    assert_eq!(clock.options(), &options);
+    let message = clock.recv(stamp(NOW + 120 * SECOND, 0)).unwrap_err().to_string();
+    assert!(message.contains("`max_lead`") && message.contains("`max_offset`"), "{message}");
+}
+
+#[test]
+fn a_stamp_beyond_the_window_of_a_keeper_is_refused_with_the_option_that_accepts_it() {
+    let receive = |max_lead, window| {
+        let clock = clock(&TestSource::at(NOW), Options { max_lead, ..five_minutes() });
+        let options = KeeperOptions { window, ..KeeperOptions::default() };
+        Keeper::start(clock, MemStateStore::new(), options)
+            .unwrap()
+            .shared()
+            .recv(stamp(NOW + 300 * SECOND, 0))
+    };
+    let refused = receive(Options::default().max_lead, KeeperOptions::default().window).unwrap_err();
+    assert!(refused.to_string().contains("`KeeperOptions::window`"), "{refused}");
+    let window = Duration::from_secs(601);
+    assert_eq!(receive(window, window), Ok(stamp(NOW + 300 * SECOND, 1)));
 }
 
 #[test]
