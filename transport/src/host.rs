@@ -20,6 +20,7 @@ mod frames;
 mod offered;
 mod outgoing;
 mod recording;
+pub mod saving;
 mod steps;
 mod verdict;
 

@@ -1,223 +1,30 @@
 //! Moves the state of a service to a snapshot store, and back. A running node does this itself; tools for backups need it too.
 
-use std::io::{self, BufWriter, Read, Write};
-
-use bytes::{Buf, Bytes};
+use synod_transport::host::saving;
 use synod_transport::ids::LogIndex;
 use synod_transport::service::{Frozen, Service};
-use synod_transport::store::StoreError;
-use synod_transport::store::snapshot::{SnapshotMeta, SnapshotStore, crc32c};
+use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 
-/// How many bytes of a snapshot a service reads or writes at a time.
-const BUFFER_BYTES: usize = 64 << 10;
-
-/// Writes a frozen state to a store, installs it and reads it back. Of `snapshot`, only the position and the configuration are known before. Does
-/// nothing if the store has a snapshot that includes as much. Returns the latest snapshot.
+/// Writes a frozen state to a store, installs it and reads it back. Returns the latest snapshot.
 ///
 /// # Errors
-/// If the service can't write its state, or the store can't store it: the old snapshot stays. Or if the store returns other bytes than it
-/// was given. Don't purge the log after an error.
+/// See [`saving::save`]. Don't purge the log after an error.
 pub fn save(
     store: &mut dyn SnapshotStore,
     snapshot: SnapshotMeta,
     frozen: Frozen,
 ) -> Result<SnapshotMeta, StoreError> {
-    if let Some(newest) = store.newest()?.filter(|newest| newest.at.index >= snapshot.at.index) {
-        return Source::new(store).finish(&newest).map(|()| newest);
-    }
-    store.begin(snapshot.at)?;
-    let mut target = Target { store, len: 0, checksum: 0 };
-    let mut writer = BufWriter::with_capacity(BUFFER_BYTES, &mut target);
-    let written = frozen(&mut writer).and_then(|()| writer.flush());
-    // What is left in the buffer after an error must not be written.
-    drop(writer.into_parts());
-    let Target { store, len, checksum } = target;
-    if let Err(error) = written {
-        store.abandon()?;
-        return Err(error.downcast().unwrap_or_else(|error| StoreError::Fatal(error.to_string())));
-    }
-    let saved = SnapshotMeta { len, checksum, ..snapshot };
-    store.install(saved.clone())?;
-    Source::new(store).finish(&saved).map(|()| saved)
+    saving::save(store, snapshot, frozen)
 }
 
 /// Restores a service from the latest snapshot if that includes more than `applied`. Returns the latest snapshot.
 ///
 /// # Errors
-/// If the snapshot is damaged or the service can't read it. Don't use the service then. The error is [`StoreError::Damaged`] if the
-/// store's was.
+/// See [`saving::restore`]. Don't use the service after an error.
 pub fn restore(
     service: &mut impl Service,
     applied: LogIndex,
     store: &dyn SnapshotStore,
 ) -> Result<Option<SnapshotMeta>, StoreError> {
-    let newest = store.newest()?;
-    if let Some(snapshot) = newest.as_ref().filter(|newest| newest.at.index > applied) {
-        let mut source = Source::new(store);
-        let streamed = service.restore_streaming(&mut source, snapshot.len);
-        // The service may not need the last bytes, but the checksum does. Damage also explains why a service has failed.
-        if !source.finish(snapshot).and(streamed)? {
-            let mut source = Source::new(store);
-            let restored = service.restore(&mut source);
-            source.finish(snapshot).and(restored)?;
-        }
-    }
-    Ok(newest)
-}
-
-/// Writes to a store, and computes what [`SnapshotStore::install`] checks.
-struct Target<'a> {
-    store: &'a mut dyn SnapshotStore,
-    len: u64,
-    checksum: u32,
-}
-
-impl Write for Target<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.store.write_chunk(self.len, bytes).map_err(io::Error::other)?;
-        self.len += bytes.len() as u64;
-        self.checksum = crc32c(self.checksum, bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Reads the latest snapshot from a store.
-struct Source<'a> {
-    store: &'a dyn SnapshotStore,
-    offset: u64,
-    checksum: u32,
-    buffer: Bytes,
-}
-
-impl<'a> Source<'a> {
-    fn new(store: &'a dyn SnapshotStore) -> Self {
-        Self { store, offset: 0, checksum: 0, buffer: Bytes::new() }
-    }
-
-    /// Reads the rest, and checks that all bytes are those of this snapshot.
-    fn finish(mut self, snapshot: &SnapshotMeta) -> Result<(), StoreError> {
-        let read = io::copy(&mut self, &mut io::sink());
-        read.map_err(|error| {
-            let why = format!("the latest snapshot is damaged: {error}");
-            match error.downcast() {
-                Ok(StoreError::Damaged(_)) => StoreError::Damaged(why),
-                _ => StoreError::Fatal(why),
-            }
-        })?;
-        if (self.offset, self.checksum) != (snapshot.len, snapshot.checksum) {
-            return Err(StoreError::Fatal("the latest snapshot is damaged".to_owned()));
-        }
-        Ok(())
-    }
-}
-
-impl Read for Source<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.buffer.is_empty() {
-            self.buffer = self.store.read_chunk(self.offset, BUFFER_BYTES).map_err(io::Error::other)?;
-            self.offset += self.buffer.len() as u64;
-            self.checksum = crc32c(self.checksum, &self.buffer);
-        }
-        let len = out.len().min(self.buffer.len());
-        self.buffer.copy_to_slice(out.get_mut(..len).unwrap_or_default());
-        Ok(len)
-    }
-}
-
-#[cfg(all(test, not(synod_loom)))]
-mod tests {
-    use super::*;
-    use synod_transport::ids::Position;
-    use synod_transport::log::Entry;
-    use synod_transport::store::MemSnapshotStore;
-
-    fn at(index: u64) -> SnapshotMeta {
-        SnapshotMeta { at: Position::new(1, index), ..SnapshotMeta::default() }
-    }
-
-    /// Reads only the first byte of a snapshot.
-    struct First(u8);
-
-    impl Service for First {
-        fn apply(&mut self, _: &[Entry], _: &mut Vec<Bytes>) -> Result<(), StoreError> {
-            Ok(())
-        }
-
-        fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-            let mut first = [0];
-            snapshot.read_exact(&mut first).map_err(|error| StoreError::Fatal(error.to_string()))?;
-            self.0 = first[0];
-            Ok(())
-        }
-    }
-
-    #[test]
-    fn a_saved_state_is_restored_unless_it_is_old() {
-        let (mut store, mut service) = (MemSnapshotStore::new(1 << 20), First(0));
-        assert_eq!(restore(&mut service, LogIndex::ZERO, &store), Ok(None));
-        let frozen =
-            |byte: u8| -> Frozen { Box::new(move |out| out.write_all(&vec![byte; 3 * BUFFER_BYTES / 2])) };
-        let saved = save(&mut store, at(5), frozen(7)).unwrap();
-        assert_eq!(saved.len, 3 * BUFFER_BYTES as u64 / 2);
-        assert_eq!(
-            save(&mut store, at(5), frozen(8)),
-            Ok(saved.clone()),
-            "the latest snapshot includes this"
-        );
-        assert_eq!(restore(&mut service, LogIndex::new(5), &store), Ok(Some(saved.clone())));
-        assert_eq!(service.0, 0, "the service has applied as much");
-        assert_eq!(restore(&mut service, LogIndex::new(4), &store), Ok(Some(saved)));
-        assert_eq!(service.0, 7);
-    }
-
-    /// Fails every read.
-    struct Unreadable(StoreError);
-
-    impl SnapshotStore for Unreadable {
-        fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
-            Ok(Some(at(1)))
-        }
-
-        fn read_chunk(&self, _: u64, _: usize) -> Result<Bytes, StoreError> {
-            Err(self.0.clone())
-        }
-
-        fn begin(&mut self, _: Position) -> Result<(), StoreError> {
-            Err(self.0.clone())
-        }
-
-        fn write_chunk(&mut self, _: u64, _: &[u8]) -> Result<(), StoreError> {
-            Err(self.0.clone())
-        }
-
-        fn install(&mut self, _: SnapshotMeta) -> Result<(), StoreError> {
-            Err(self.0.clone())
-        }
-
-        fn abandon(&mut self) -> Result<(), StoreError> {
-            Ok(())
-        }
-    }
-
-    #[test]
-    fn only_damage_in_the_store_is_reported_as_damage() {
-        let restored = |error| restore(&mut First(0), LogIndex::ZERO, &Unreadable(error));
-        assert!(matches!(restored(StoreError::Damaged("a file".to_owned())), Err(StoreError::Damaged(_))));
-        assert!(matches!(restored(StoreError::Full), Err(StoreError::Fatal(_))));
-    }
-
-    #[test]
-    fn a_state_that_cannot_be_written_leaves_the_old_snapshot() {
-        let mut store = MemSnapshotStore::new(10);
-        let saved = save(&mut store, at(1), Box::new(|out| out.write_all(b"old"))).unwrap();
-        let long = save(&mut store, at(2), Box::new(|out| out.write_all(&[0; 11])));
-        assert_eq!(long, Err(StoreError::Full));
-        let broken = save(&mut store, at(2), Box::new(|_| Err(io::Error::other("no"))));
-        assert_eq!(broken, Err(StoreError::Fatal("no".to_owned())));
-        assert_eq!(store.newest(), Ok(Some(saved)));
-    }
+    saving::restore(service, applied, store)
 }
