@@ -1,0 +1,191 @@
+//! Takes, receives and sends snapshots, all on the node's thread.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use synod_transport::host::saving::{restore, save};
+use synod_transport::host::{Host, encode_chunk};
+use synod_transport::ids::{LogIndex, Position};
+use synod_transport::log::Entry;
+use synod_transport::machine::{Machine, Message};
+use synod_transport::net::{Class, Frame};
+use synod_transport::service::Service;
+use synod_transport::store::snapshot::{Chunk, receive};
+use synod_transport::store::{LogStore, LogSummary, SnapshotMeta, SnapshotStore, StoreError};
+use synod_transport::wire::Writer;
+
+use crate::error::NodeError;
+use crate::options::Options;
+
+/// A peer that has asked for a chunk within this time still needs the rest.
+const SENDING: Duration = Duration::from_secs(5);
+
+/// A snapshot and how many of its bytes are stored, for [`Host::snapshot_stored`].
+type Report = (SnapshotMeta, u64);
+
+#[derive(Default)]
+pub(super) struct Snapshots {
+    store: Option<Box<dyn SnapshotStore + Send>>,
+    /// The latest snapshot, which the service contains.
+    newest: Option<SnapshotMeta>,
+    /// Whether the machine has yet to hear of the snapshot that the node has started with.
+    is_unreported: bool,
+    /// Bounded, because the driver takes no frames until these are stored.
+    received: VecDeque<(Chunk, Bytes)>,
+    /// The last entry that was applied after the latest snapshot, or after the latest attempt to take one.
+    last_applied: Option<Position>,
+    entries_since: u64,
+    bytes_since: u64,
+    last_sent: Option<Instant>,
+    pub(super) error: Option<StoreError>,
+}
+
+impl Snapshots {
+    /// Restores the service from the latest snapshot, and returns the last entry that the service then contains.
+    pub(super) fn open(
+        store: Option<Box<dyn SnapshotStore + Send>>,
+        service: &mut impl Service,
+        log: &LogSummary,
+    ) -> Result<(Self, LogIndex), NodeError> {
+        let own = service.applied();
+        let newest = store.as_deref().map_or(Ok(None), |store| restore(service, own, store));
+        let newest = newest.map_err(NodeError::Snapshots)?;
+        let snapshots = Self { store, is_unreported: newest.is_some(), newest, ..Self::default() };
+        let (applied, purged) = (own.max(snapshots.index()), log.base.index);
+        if applied < purged {
+            return Err(NodeError::SnapshotMissing { applied, purged });
+        }
+        // A log may end before a received snapshot, until the machine hears of that.
+        if own > snapshots.index() {
+            check_end(own, log)?;
+        }
+        Ok((snapshots, applied))
+    }
+
+    /// The last entry in the latest snapshot.
+    pub(super) fn index(&self) -> LogIndex {
+        self.newest.as_ref().map_or(LogIndex::ZERO, |snapshot| snapshot.at.index)
+    }
+
+    pub(super) fn note_applied(&mut self, entries: &[Entry]) {
+        self.last_applied = entries.last().map(|entry| entry.position);
+        self.entries_since += entries.len() as u64;
+        self.bytes_since += entries.iter().map(|entry| entry.payload.len() as u64).sum::<u64>();
+    }
+
+    /// Stores received chunks, or takes a snapshot that is due, until there is something to tell the machine. The driver must do that before it
+    /// applies more entries, because the service may have been restored.
+    pub(super) fn next_report<M: Machine>(
+        &mut self,
+        host: &mut Host<M, impl LogStore>,
+        service: &mut impl Service,
+        options: &Options,
+    ) -> Result<Option<Report>, NodeError> {
+        if std::mem::take(&mut self.is_unreported) {
+            return Ok(self.report_newest());
+        }
+        let mut chunks = Vec::new();
+        host.take_received_chunks(&mut chunks);
+        self.received.extend(chunks);
+        while let Some((chunk, bytes)) = self.received.pop_front() {
+            if let Some(report) = self.receive(chunk, &bytes, service, host.applied())? {
+                return Ok(Some(report));
+            }
+        }
+        let Some(at) = self.last_applied.filter(|_| self.is_due(options)) else { return Ok(None) };
+        let configuration = host.machine().configuration_at(at.index);
+        Ok(self.take(SnapshotMeta { at, configuration, ..SnapshotMeta::default() }, service))
+    }
+
+    /// The frame for a message that carries a chunk, unless its snapshot has been replaced or can't be read.
+    pub(super) fn read_chunk(
+        &mut self,
+        message: &impl Message,
+        max_bytes: usize,
+    ) -> Result<Option<(Class, Frame)>, NodeError> {
+        let Some((store, chunk)) = self.store.as_ref().zip(message.chunk()) else { return Ok(None) };
+        let read = store.newest().and_then(|newest| {
+            let is_newest = newest.as_ref() == Some(&chunk.snapshot);
+            is_newest.then(|| store.read_chunk(chunk.offset, max_bytes)).transpose()
+        });
+        let Some(part) = self.unless_fatal(read)?.flatten() else { return Ok(None) };
+        self.last_sent = Some(Instant::now());
+        Ok(Some((message.class(), encode_chunk(message, part, max_bytes, &mut Writer::default()))))
+    }
+
+    fn receive(
+        &mut self,
+        chunk: Chunk,
+        bytes: &[u8],
+        service: &mut impl Service,
+        applied: LogIndex,
+    ) -> Result<Option<Report>, NodeError> {
+        let store = self.store.as_deref_mut().ok_or(NodeError::NoSnapshotStore)?;
+        let snapshot = chunk.snapshot.clone();
+        let received = receive(store, chunk, bytes);
+        if received == Ok(snapshot.len) {
+            let newest = restore(service, applied, store).map_err(NodeError::Snapshots)?;
+            (self.newest, self.error) = (newest, None);
+            self.restart_count();
+            return Ok(self.report_newest());
+        }
+        // After an error, zero makes the transfer begin again. But zero bytes would be all of an empty snapshot.
+        let stored = self.unless_fatal(received)?.unwrap_or(0);
+        Ok((snapshot.len > 0).then_some((snapshot, stored)))
+    }
+
+    /// A new snapshot makes a peer that is receiving the last one start again. So only bytes count then, and four times as many are allowed.
+    fn is_due(&self, options: &Options) -> bool {
+        let most_bytes = options.snapshot_after_bytes.max(self.newest.as_ref().map_or(0, |it| it.len));
+        if self.last_sent.is_some_and(|at| at.elapsed() < SENDING) {
+            self.bytes_since >= most_bytes.saturating_mul(4)
+        } else {
+            self.entries_since >= options.snapshot_after_entries || self.bytes_since >= most_bytes
+        }
+    }
+
+    /// After an error, the log stays as it is, and the node tries again when the next snapshot is due.
+    fn take(&mut self, snapshot: SnapshotMeta, service: &impl Service) -> Option<Report> {
+        self.restart_count();
+        let store = self.store.as_deref_mut()?;
+        match service.snapshot().and_then(|frozen| save(store, snapshot, frozen)) {
+            Ok(saved) => {
+                (self.newest, self.error) = (Some(saved), None);
+                self.report_newest()
+            }
+            Err(error) => {
+                tracing::warn!(%error, "no snapshot was taken");
+                self.error = Some(error);
+                None
+            }
+        }
+    }
+
+    fn restart_count(&mut self) {
+        (self.last_applied, self.entries_since, self.bytes_since) = (None, 0, 0);
+    }
+
+    fn report_newest(&self) -> Option<Report> {
+        self.newest.clone().map(|snapshot| (snapshot.clone(), snapshot.len))
+    }
+
+    /// A store that has failed permanently ends the node. Any other error concerns a single transfer.
+    fn unless_fatal<T>(&mut self, result: Result<T, StoreError>) -> Result<Option<T>, NodeError> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(error @ StoreError::Fatal(_)) => Err(NodeError::Snapshots(error)),
+            Err(error) => {
+                tracing::warn!(%error, "dropped a chunk of a snapshot");
+                self.error = Some(error);
+                Ok(None)
+            }
+        }
+    }
+}
+
+/// Checks that the log reaches at least as far as the service. Otherwise new entries would never be applied.
+pub(super) fn check_end(applied: LogIndex, log: &LogSummary) -> Result<(), NodeError> {
+    let log = log.last().index;
+    if log < applied { Err(NodeError::LogBehind { applied, log }) } else { Ok(()) }
+}

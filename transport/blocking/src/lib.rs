@@ -1,0 +1,16 @@
+#![doc = include_str!("../README.md")]
+
+mod driver;
+mod error;
+mod node;
+mod options;
+mod shared;
+mod status;
+mod sync;
+mod tcp;
+
+pub use error::{CallError, ConnectionError, NodeError, Refusal};
+pub use node::{Node, NodeBuilder};
+pub use options::Options;
+pub use status::Status;
+pub use tcp::{ConnectionErrors, PlaintextTcp};
