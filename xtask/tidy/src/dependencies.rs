@@ -23,6 +23,7 @@ const ADAPTERS: &[&str] = &[
     "transport/tcp",
     "transport/udp",
     "transport/node",
+    "transport/blocking",
     "transport/mux",
 ];
 
