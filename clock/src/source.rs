@@ -4,6 +4,8 @@
 //! `boot_ns`, `raw_ns` and `Stopwatch::now` **exist only on Linux**, because the standard library promises nothing about
 //! slewing and suspend. Elsewhere, pass your own readings to [`Stopwatch::new`].
 //!
+//! On `wasm32-unknown-unknown`, they need the feature `js`. Without it, the wall clock shows the greatest time, and a hybrid clock returns an error.
+//!
 //! Linux has several clocks, and each is wrong for some purpose:
 //!
 //! | Linux clock | here | can be set | slewed | includes suspend | tick |

@@ -49,6 +49,8 @@ pub mod machine;
 mod monotonic;
 #[cfg(feature = "generators")]
 pub mod node;
+#[cfg(feature = "std")]
+mod platform;
 #[cfg(any(feature = "std", feature = "generators"))]
 mod process;
 pub mod random;

@@ -8,6 +8,8 @@ use core::time::Duration;
 
 use crate::ksuid::Ksuid;
 use crate::monotonic::{Last, Limits, Refusal, Tick};
+#[cfg(all(target_family = "wasm", target_os = "unknown"))]
+use crate::platform::now;
 use crate::random::{Random, RandomError, SystemRandom};
 use crate::ulid::Ulid;
 use crate::uuid::Uuid;
@@ -28,7 +30,8 @@ impl Uuid {
     /// ```
     ///
     /// # Panics
-    /// If the operating system has no random bits. [`try_now_v7`](Self::try_now_v7) returns an error instead.
+    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// [`try_now_v7`](Self::try_now_v7) returns an error instead.
     #[inline]
     pub fn now_v7() -> Self {
         or_panic(Self::try_now_v7())
@@ -37,11 +40,11 @@ impl Uuid {
     /// Like [`now_v7`](Self::now_v7), but never panics.
     ///
     /// # Errors
-    /// [`RandomError::System`].
+    /// [`RandomError::System`], [`RandomError::Unsupported`].
     #[inline]
     pub fn try_now_v7() -> Result<Self, RandomError> {
         let random = SystemRandom.next_u64()?;
-        Ok(Self::v7_at_position(advance(&UUIDS, Tick::of_ms(now()))?, random))
+        Ok(Self::v7_at_position(advance(&UUIDS, Tick::of_ms(now()?))?, random))
     }
 
     /// Makes an id of version 4, with 122 random bits.
@@ -52,7 +55,8 @@ impl Uuid {
     /// ```
     ///
     /// # Panics
-    /// If the operating system has no random bits. [`try_new_v4`](Self::try_new_v4) returns an error instead.
+    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// [`try_new_v4`](Self::try_new_v4) returns an error instead.
     #[inline]
     pub fn new_v4() -> Self {
         or_panic(Self::try_new_v4())
@@ -61,7 +65,7 @@ impl Uuid {
     /// Like [`new_v4`](Self::new_v4), but never panics.
     ///
     /// # Errors
-    /// [`RandomError::System`].
+    /// [`RandomError::System`], [`RandomError::Unsupported`].
     #[inline]
     pub fn try_new_v4() -> Result<Self, RandomError> {
         Self::v4(&SystemRandom)
@@ -80,7 +84,8 @@ impl Ulid {
     /// ```
     ///
     /// # Panics
-    /// If the operating system has no random bits. [`try_new`](Self::try_new) returns an error instead.
+    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// [`try_new`](Self::try_new) returns an error instead.
     #[inline]
     pub fn new() -> Self {
         or_panic(Self::try_new())
@@ -89,11 +94,11 @@ impl Ulid {
     /// Like [`new`](Self::new), but never panics.
     ///
     /// # Errors
-    /// [`RandomError::System`].
+    /// [`RandomError::System`], [`RandomError::Unsupported`].
     #[inline]
     pub fn try_new() -> Result<Self, RandomError> {
         let random = SystemRandom.next_u64()?;
-        Ok(Self::at_position(advance(&ULIDS, Tick::of_ms(now()))?, random))
+        Ok(Self::at_position(advance(&ULIDS, Tick::of_ms(now()?))?, random))
     }
 }
 
@@ -109,7 +114,8 @@ impl Ksuid {
     /// ```
     ///
     /// # Panics
-    /// If the operating system has no random bits. [`try_new`](Self::try_new) returns an error instead.
+    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// [`try_new`](Self::try_new) returns an error instead.
     #[inline]
     pub fn new() -> Self {
         or_panic(Self::try_new())
@@ -118,24 +124,25 @@ impl Ksuid {
     /// Like [`new`](Self::new), but never panics.
     ///
     /// # Errors
-    /// [`RandomError::System`].
+    /// [`RandomError::System`], [`RandomError::Unsupported`].
     #[inline]
     pub fn try_new() -> Result<Self, RandomError> {
         let random = SystemRandom.next_u128()?;
-        let position = advance(&KSUIDS, ksuid_tick(now()))?;
+        let position = advance(&KSUIDS, ksuid_tick(now()?))?;
         Ok(Self::from_parts((position >> 32) as u32, u128::from(position) << 96 | random >> 32))
     }
 }
 
 #[inline]
-#[expect(clippy::expect_used, reason = "documented, and no input can cause it")]
+#[expect(clippy::panic, reason = "documented, and no input can cause it")]
 fn or_panic<T>(id: Result<T, RandomError>) -> T {
-    id.expect("the operating system has no random bits")
+    id.unwrap_or_else(|error| panic!("{error}"))
 }
 
+#[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
 #[inline]
-fn now() -> Duration {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
+fn now() -> Result<Duration, RandomError> {
+    Ok(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default())
 }
 
 #[inline]

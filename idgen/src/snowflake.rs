@@ -29,7 +29,7 @@ impl<L: Layout> Generator<L> {
     /// * an environment variable that contains either: `"$NODE_ID"` or, in a StatefulSet, `"$HOSTNAME"`.
     ///
     /// # Errors
-    /// [`BuildError::Node`], [`BuildError::EpochAhead`].
+    /// [`BuildError::Node`], [`BuildError::EpochAhead`], [`BuildError::NoClock`].
     pub fn new(node: impl Display) -> Result<Self, BuildError> {
         let text = node.to_string();
         let read = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into());

@@ -324,6 +324,9 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
 
     #[inline]
     fn packed(wall_ns: u64) -> Result<u64, HybridError> {
+        if cfg!(all(target_family = "wasm", target_os = "unknown")) && wall_ns == u64::MAX {
+            return Err(HybridError::NoClock);
+        }
         L::ticks_of_ns(wall_ns).map(|ticks| ticks << L::LOGICAL_BITS).ok_or(HybridError::Exhausted)
     }
 

@@ -48,6 +48,9 @@ pub enum HybridError {
         /// Its direction.
         direction: Direction,
     },
+    /// The target is `wasm32-unknown-unknown`, which has a clock only with the feature `js`.
+    #[error("WebAssembly has a clock only with the feature `js` of synod-clock")]
+    NoClock,
 }
 
 /// The direction of a jump.

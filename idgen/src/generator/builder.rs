@@ -115,6 +115,9 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
             return Err(BuildError::SameNode { node });
         }
         let now = wall.wall();
+        if cfg!(all(target_family = "wasm", target_os = "unknown")) && now == Duration::MAX {
+            return Err(BuildError::NoClock);
+        }
         let epoch = L::time_of(0);
         if now < epoch {
             return Err(BuildError::EpochAhead { ahead: epoch - now, layout: L::NAME });

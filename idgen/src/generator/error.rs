@@ -97,6 +97,8 @@ pub enum BuildError {
     },
     /// There are spare nodes without [`Backward::Spill`](super::Backward::Spill), or the other way round.
     Spares,
+    /// The target is `wasm32-unknown-unknown`, which has a clock only with the feature `js`.
+    NoClock,
 }
 
 impl fmt::Display for BuildError {
@@ -109,6 +111,7 @@ impl fmt::Display for BuildError {
             Self::EndsSoon { left, layout } => write!(f, "only {left:?} are left of the time of {layout}"),
             Self::SameNode { node } => write!(f, "node {node} is used twice"),
             Self::Spares => f.write_str("spare nodes and the policy `Spill` need each other"),
+            Self::NoClock => f.write_str("WebAssembly has a clock only with the feature `js` of synod-idgen"),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::wall::TimeSource;
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// The last part of a wait, during which a thread polls.
-#[cfg(feature = "std")]
+#[cfg(all(feature = "std", not(all(target_family = "wasm", target_os = "unknown"))))]
 const SPIN: Duration = Duration::from_micros(120);
 
 /// Each sleep of a task lasts at least this fraction of what it has waited so far. If the clock stops just before a
@@ -57,7 +57,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// Normally that takes at most a tick if the ids of a tick are used up ([`Exhausted`](super::Exhausted)), and at
     /// most the time span of the policy if the clock stepped back ([`Backward`](super::Backward)). If the clock does
     /// not advance, or other threads take all ids of each tick, the call gives up after at most twice the expected
-    /// wait plus one second.
+    /// wait plus one second. On `wasm32-unknown-unknown`, a thread can't sleep, so it polls for all that time.
     ///
     /// # Errors
     /// Any [`GeneratorError`] except `Length` and `NotYet`.
@@ -112,7 +112,7 @@ fn patience(wait: Duration) -> Duration {
 }
 
 /// Tries after each sleep, until it is no longer too early.
-#[cfg(feature = "std")]
+#[cfg(all(feature = "std", not(all(target_family = "wasm", target_os = "unknown"))))]
 #[cold]
 pub(super) fn until<T>(
     first: Duration,
@@ -141,6 +141,30 @@ pub(super) fn until<T>(
             return Err(GeneratorError::Stalled { waited });
         }
     }
+}
+
+/// Polls, because this target can't sleep. Its monotonic clock may be missing, or stand still until the program yields, so polls are counted too.
+#[cfg(all(feature = "std", all(target_family = "wasm", target_os = "unknown")))]
+#[cold]
+pub(super) fn until<T>(
+    first: Duration,
+    mut attempt: impl FnMut() -> Result<T, GeneratorError>,
+) -> Result<T, GeneratorError> {
+    /// Enough for the 100 ms to which a browser may round its clocks.
+    const MOST_POLLS_PER_READING: u32 = 1 << 22;
+    let clock = crate::wall::System;
+    let begun = clock.monotonic();
+    let (mut waited, mut polls) = (Duration::ZERO, 0);
+    while waited <= patience(first) && polls < MOST_POLLS_PER_READING {
+        match attempt() {
+            Err(GeneratorError::NotYet { .. }) => {}
+            other => return other,
+        }
+        let elapsed = clock.monotonic().since(begun);
+        polls = if elapsed == waited { polls + 1 } else { 0 };
+        waited = elapsed;
+    }
+    Err(GeneratorError::Stalled { waited })
 }
 
 /// The same for a task. The time it has waited is the sum of its sleeps. Each may take longer than asked for, but

@@ -1,5 +1,8 @@
 //! The clocks of the operating system. On Linux, we choose among several. Elsewhere, we use those of the standard library, except
-//! for the monotonic clock of macOS.
+//! for the monotonic clock of macOS, and for WebAssembly.
+
+#[cfg(all(target_family = "wasm", target_os = "unknown"))]
+mod wasm;
 
 use core::time::Duration;
 
@@ -8,6 +11,9 @@ use super::{Instant, TimeSource};
 /// The system's clocks, on every operating system. All values of this type show the same time.
 ///
 /// On Linux, macOS and Windows, the monotonic clock includes the time in which the computer was suspended. Elsewhere, it may stand still then.
+///
+/// On `wasm32-unknown-unknown`, the feature `js` reads `Date.now` and `performance.now`, whose origin differs between workers. Without the feature, there
+/// is no clock: the wall clock shows [`Duration::MAX`], which generators and hybrid clocks refuse, and the monotonic clock stands still.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct System;
 
@@ -87,7 +93,7 @@ mod linux {
 }
 
 /// Implements the trait with the standard library, as far as its clocks count the time asleep.
-#[cfg(any(test, not(target_os = "linux")))]
+#[cfg(any(test, not(any(target_os = "linux", all(target_family = "wasm", target_os = "unknown")))))]
 macro_rules! portable {
     ($($source:ty),*) => {
         static CLOCK: std::sync::LazyLock<super::SystemTime> = std::sync::LazyLock::new(Default::default);
@@ -105,7 +111,7 @@ macro_rules! portable {
     };
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(any(target_os = "linux", all(target_family = "wasm", target_os = "unknown"))))]
 portable!(System, Coarse);
 
 /// On Apple's systems, `CLOCK_MONOTONIC` counts the time asleep. The standard library reads `CLOCK_UPTIME_RAW`, which doesn't.
