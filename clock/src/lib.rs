@@ -41,6 +41,18 @@
 //! | `interval::Interval` | `{"earliest":"-1","latest":"5"}` |
 //! | `smear::Smeared` | `{"time":"3","part":0,"parts":1}` |
 //! | `drift::Observation`, `drift::Report` | `{"at":"0","offset_ns":"-5","error_ns":"500"}`, `{"last":{…},"observations":3,"drift_ppb":"80000","drift_error_ppb":"0","level":"good"}` |
+//!
+//! The feature `schemars` implements `JsonSchema` for `UnixTime`, `TaiTime`, `Timestamp`, `NodeTimestamp`, `LamportStamp` and `Interval`.
+//!
+//! ## Databases
+//!
+//! With the feature `sqlx` or `rusqlite`, these types are query parameters and column values. `sqlx-postgres` adds arrays. Each column sorts like its values.
+//!
+//! | type | PostgreSQL | SQLite | content |
+//! |---|---|---|---|
+//! | `UnixTime`, `smear::TaiTime` | `bigint` | `INTEGER` | nanoseconds; `timestamptz` would round them to microseconds |
+//! | `hybrid::Timestamp` | `bytea` | `BLOB` | `to_bytes`; as a `bigint`, the default resolution would turn negative in 2041 |
+//! | `hybrid::NodeTimestamp<u64>` | `bytea` | `BLOB` | `to_bytes` |
 #![cfg_attr(not(feature = "std"), no_std)]
 
 extern crate alloc;
@@ -48,6 +60,8 @@ extern crate alloc;
 pub mod bloom;
 #[doc(hidden)]
 pub mod causality;
+#[cfg(any(feature = "sqlx", feature = "rusqlite"))]
+mod columns;
 #[allow(deprecated, reason = "old names refer to each other")]
 mod compat;
 pub mod drift;
@@ -61,6 +75,8 @@ pub mod lamport;
 pub mod ntp;
 #[cfg(feature = "serde")]
 mod number;
+#[cfg(feature = "schemars")]
+mod schema;
 #[cfg(feature = "smear")]
 pub mod smear;
 #[cfg(feature = "std")]

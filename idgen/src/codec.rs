@@ -5,6 +5,8 @@
 //! text. Decoding is strict: it rejects text with a wrong length, other characters, or a number that is too large.
 //! Nothing is allocated, since [`Text`] is on the stack.
 //!
+//! Text sorts in ASCII order. For [`Base58`] and [`Base62`], which use both cases, a database needs a binary collation such as PostgreSQL's `"C"`.
+//!
 //! | type | characters, in order | `u64` | `u128` | upper and lower case |
 //! |---|---|---|---|---|
 //! | [`Crockford`] | `0-9A-Z` without `ILOU` | 13 | 26 | yes |

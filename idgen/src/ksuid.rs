@@ -3,11 +3,14 @@
 //! ```text
 //!  0ujtsYcgvSTl8PAuAdqWYSMnLOv      27 characters in base 62
 //!  32 bits         128 bits
-//!  time, seconds   payload          sorts by time, as text and as bytes
+//!  time, seconds   payload          sorts by time, as bytes and as ASCII text
 //! ```
 //!
 //! Seconds count from 2014-05-13 16:53:20 UTC and end in 2150. The format gives ids of the same second no order.
 //! [`Ksuid::new`] adds one, with a counter at the start of the payload.
+//!
+//! In a database, store the bytes, as the features `sqlx` and `rusqlite` do. The text sorts only in a binary collation, such as PostgreSQL's
+//! `COLLATE "C"`. An English collation puts `a` before `B`, so almost all ids are out of order.
 //!
 //! ```
 //! use synod_idgen::ksuid::Ksuid;
@@ -59,7 +62,7 @@ impl From<RandomError> for KsuidError {
     }
 }
 
-/// 32 bits for seconds and 128 random bits. Sorts like its bytes and its text.
+/// 32 bits for seconds and 128 random bits. Sorts like its bytes, and like its text in a binary collation such as PostgreSQL's `"C"`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ksuid {
     seconds: u32,

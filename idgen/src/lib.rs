@@ -30,6 +30,8 @@ extern crate alloc;
 mod binary;
 mod bits;
 pub mod codec;
+#[cfg(any(feature = "sqlx", feature = "rusqlite"))]
+mod columns;
 #[allow(deprecated, reason = "old names refer to each other")]
 mod compat;
 #[cfg(feature = "generators")]
@@ -54,6 +56,8 @@ mod platform;
 #[cfg(any(feature = "std", feature = "generators"))]
 mod process;
 pub mod random;
+#[cfg(feature = "schemars")]
+mod schema;
 #[cfg(feature = "generators")]
 pub mod sequence;
 #[cfg(all(feature = "std", not(synod_loom)))]

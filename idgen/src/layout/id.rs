@@ -10,8 +10,8 @@ use crate::node::NodeId;
 
 /// A 64-bit id. Its layout says what the bits mean. Ids sort by time first.
 ///
-/// - **SQL.** Layouts of up to 63 bits fit a `BIGINT`: use [`as_i64`](Self::as_i64) and `TryFrom<i64>`,
-///   `#[sqlx(try_from = "i64")]`, or diesel's `serialize_as` and `deserialize_as`. For a range query, the least id since some
+/// - **SQL.** The features `sqlx` and `rusqlite` store an id as a `BIGINT`. With other drivers, use [`as_i64`](Self::as_i64) and `TryFrom<i64>`,
+///   for example in diesel's `serialize_as` and `deserialize_as`. For a range query, the least id since some
 ///   moment is `Position::<L>::at(since_1970).id(NodeId::new(0)?)`.
 /// - **serde.** JSON contains a string, because JavaScript rounds beyond 53 bits; numbers are accepted only below 2⁵³. Binary
 ///   formats contain a tuple of one number.
