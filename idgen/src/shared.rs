@@ -134,9 +134,9 @@ impl Ksuid {
 }
 
 #[inline]
-#[expect(clippy::panic, reason = "documented, and no input can cause it")]
+#[expect(clippy::expect_used, reason = "documented, and no input can cause it")]
 fn or_panic<T>(id: Result<T, RandomError>) -> T {
-    id.unwrap_or_else(|error| panic!("{error}"))
+    id.expect("the system has no random bits, or this is WebAssembly without the feature `js` of synod-idgen")
 }
 
 #[cfg(not(all(target_family = "wasm", target_os = "unknown")))]

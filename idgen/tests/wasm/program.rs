@@ -9,6 +9,8 @@ use synod_idgen::layout::Twitter;
 use synod_idgen::random::RandomError;
 use synod_idgen::wall::{System, from_fn};
 use synod_idgen::{Generator, Ksuid, NodeId, Snowflake, Ulid, Uuid, ulid::UlidGenerator, uuid::V7Generator};
+#[cfg(feature = "js")]
+use wasm_bindgen::prelude::wasm_bindgen;
 
 /// A generator whose clock has stopped must give up, although it can't sleep.
 fn waiting_ends() {
@@ -19,19 +21,22 @@ fn waiting_ends() {
 }
 
 #[cfg(feature = "js")]
-mod js {
-    use std::collections::BTreeSet;
-
-    use synod_clock::source::{monotonic_ns, realtime};
-    use wasm_bindgen::prelude::wasm_bindgen;
-
-    use super::*;
-
+fn main() {
     #[wasm_bindgen]
     extern "C" {
         #[wasm_bindgen(js_namespace = console)]
         fn error(text: &str);
     }
+    std::panic::set_hook(Box::new(|panic| error(&panic.to_string())));
+}
+
+#[cfg(feature = "js")]
+mod js {
+    use std::collections::BTreeSet;
+
+    use synod_clock::source::{monotonic_ns, realtime};
+
+    use super::*;
 
     /// More values than fit a Snowflake's millisecond, or a block of random bits.
     fn increase<T: Ord>(make: impl Fn() -> T) -> bool {
@@ -40,7 +45,6 @@ mod js {
 
     #[wasm_bindgen]
     pub fn with_clock_and_random_bits(now_ms: f64) {
-        std::panic::set_hook(Box::new(|panic| error(&panic.to_string())));
         let started = monotonic_ns();
         let (snowflake, clock) = (Snowflake::new(7).unwrap(), HybridClock::system());
         let times = [
@@ -79,8 +83,7 @@ mod js {
 }
 
 #[cfg(not(feature = "js"))]
-#[unsafe(no_mangle)]
-extern "C" fn without_a_host() {
+fn main() {
     use synod_idgen::generator::BuildError;
 
     let errors =

@@ -5,7 +5,7 @@ import * as program from "./js/program.js";
 const read = (name) => new WebAssembly.Module(readFileSync(new URL(name, import.meta.url)));
 
 // Without the feature, a module imports nothing.
-new WebAssembly.Instance(read("plain.wasm"), {}).exports.without_a_host();
+new WebAssembly.Instance(read("plain.wasm"), {}).exports.main();
 console.log("without the feature js: errors, and no panic");
 
 program.initSync({ module: read("js/program_bg.wasm") });
