@@ -12,14 +12,15 @@
    - `Refuted`: `Gossip::hear_about_self`
    - `Gossip`, `Arrive`: `Gossip::learn`, for each member in a message
    - `Detect`, `Mistake`: `Gossip::accuse`, after direct and indirect probes have failed
+   - `IsAcknowledged`: `Gossip::on_ack`
    - `Declare`: `Gossip::judge`
    - `Forget`: `Table::forget_one`
    - `Restart`, `RestartWiped`: a start with a higher incarnation, or with a lower one because the clock was set back
 
    Differences from the code:
 
-   - Any member may gossip to any other, and a suspicion may end at any moment. There are no packets, time, metadata, keys
-     or other clusters.
+   - Any member may gossip to any other, and a suspicion may end at any moment. There are no packets, time, metadata
+     or other clusters. `SwimValues` has the keys.
    - If a trusted member is reported dead, the code first suspects it for a period.
    - The module forgets a dead member only when nothing says that it is alive. The code forgets the longest dead once the
      dead outnumber the living, so it can return until it is probed again. *)
@@ -111,8 +112,13 @@ Doubt(n, x) ==
     /\ Learn(n, x, IF Fault = "others-raise" THEN <<known[n][x][1], known[n][x][2] + 1, Suspect>>
                    ELSE In(known[n][x], Suspect))
 
+(* Any other running member may have taken over the address of a stopped one, and then answers the probes that are sent there.
+   Only an answer from the target of the probe counts. *)
+Answering(n, x) == IF up[x] THEN {x} ELSE {m \in Members \ {n} : up[m]}
+IsAcknowledged(n, x) == \E m \in Answering(n, x) : m = x \/ Fault = "any-ack"
+
 (* Direct and indirect probes fail. *)
-Detect(n, x) == ~up[x] /\ Doubt(n, x) /\ UNCHANGED <<up, late, spent>>
+Detect(n, x) == ~IsAcknowledged(n, x) /\ Doubt(n, x) /\ UNCHANGED <<up, late, spent>>
 Mistake(n, x) == up[x] /\ Doubt(n, x) /\ Spend("mistakes", Mistakes) /\ UNCHANGED <<up, late>>
 
 (* Nobody has refuted the suspicion in time. *)
