@@ -108,12 +108,7 @@ impl Execution {
             let mut out = Writer::default();
             sent.message.encode(&mut out);
             let bytes = out.take();
-            let may_be_long = matches!(sent.message.name(), "Digest" | "Delta");
-            assert!(
-                may_be_long || bytes.len() <= self.options.message_bytes,
-                "{} bytes: {sent:?}",
-                bytes.len()
-            );
+            assert!(bytes.len() <= self.options.message_bytes, "{} bytes: {sent:?}", bytes.len());
             assert_eq!(Packet::decode(&mut Reader::new(bytes)).as_ref(), Ok(&sent.message));
         }
         let me = self.node.member(ME).expect("a node knows itself");

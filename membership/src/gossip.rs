@@ -14,7 +14,9 @@
 //! The protocol is SWIM (Das, Gupta, Motivala, 2002) with Lifeguard (Dadgar, Phillips, Currey, 2018): a node that gets few answers
 //! first doubts itself.
 //!
-//! [`Gossip`] is a [`Machine`](synod_transport::machine::Machine), so a driver has to connect it to a network.
+//! [`Gossip`] is a [`Machine`](synod_transport::machine::Machine), so a driver has to connect it to a network. The crate `synod-gossip` does that for UDP.
+//! A driver of your own must send each node's id along with its messages, and pass that id as the sender. An address doesn't identify
+//! a node, because another process may have taken it over.
 
 mod contact;
 mod learning;
@@ -25,9 +27,11 @@ mod probing;
 mod spread;
 mod state;
 mod step;
+mod sync;
 mod table;
 mod telling;
 mod value;
+mod writes;
 
 pub use member::{MAX_METADATA, Member, State, Version};
 pub use message::Packet;

@@ -96,7 +96,7 @@ synod_plant::faults! {
 
     /// Takes over any number of values.
     AnyNumberOfValues = "any-number-of-values" breaks "all nodes keep the same values if there are too many"
-        edit("gossip::telling::set_value", "self.values.len() > MAX_KEYS", "false");
+        edit("gossip::writes::set_value", "self.values.len() > MAX_KEYS", "false");
 
     /// Never begins the next period.
     EndlessPeriod = "endless-period" breaks "even the longest period ends"
@@ -109,6 +109,63 @@ synod_plant::faults! {
     /// Runs out of versions.
     LastVersion = "last-version" breaks "a node can object to the highest version"
         edit("gossip::learning::hear_about_self", "version.change == u32::MAX", "false");
+
+    // Restarts.
+
+    /// Takes an answer from any process for one from the target.
+    AnyAck = "any-ack" breaks "a new id at the address of a crashed member doesn't keep it alive"
+        edit("gossip::probing::on_ack", "probe.target == from", "true");
+
+    /// Uses the same id for the ping and for the helpers.
+    OneProbeId = "one-probe-id" breaks "a late answer from a reused address isn't taken for a helper's"
+        edit("gossip::probing::check_probe", "self.new_probe_id()", "probe.id");
+
+    /// Stops as soon as anybody has answered its goodbye.
+    GoodbyeToAnybody = "goodbye-to-anybody" breaks "an answer from a reused address doesn't confirm a goodbye"
+        edit("gossip::probing::on_ack", "self.told_goodbye.contains(&from)", "true");
+
+    /// Gives a write its version before it has heard the old value.
+    WriteAtOnce = "write-at-once" breaks "a write after a restart replaces the value of another member"
+        edit("gossip::writes::write", "self.writes.is_synced", "true");
+
+    /// Lets a value of its earlier process replace its own.
+    BelieveEarlierProcess = "believe-earlier-process"
+        breaks "a write after a restart replaces the member's own value whenever that turns up"
+        edit("gossip::writes::write_to_repeat", "heard.set_by == self.options.id", "false");
+
+    /// Holds back writes for the longest time, although it has synced.
+    NeverSynced = "never-synced" breaks "a write of a lone node spreads at once, and later writes replace it"
+        edit("gossip::writes::release_if_synced", "*values == self.values_fingerprint", "false");
+
+    /// Waits for a sync for ever.
+    HoldForever = "hold-forever" breaks "a write isn't held back for ever"
+        edit("gossip::writes::release_if_synced", "now.since(since) >= self.options.period * SYNC_PERIODS", "false");
+
+    /// Leaves with the writes that it has held back.
+    LeaveWithWrites = "leave-with-writes" breaks "a node that leaves passes on its writes"
+        edit("gossip::state::command", "self.release_writes();", "");
+
+    /// Believes that equal versions have equal metadata.
+    SameVersionSameMetadata = "same-version-same-metadata" breaks "new metadata win although the incarnation is the same"
+        edit("gossip::table::contradicts", "it.metadata != said.metadata", "false");
+
+    // Datagrams.
+
+    /// Answers a digest with one message.
+    OneDelta = "one-delta" breaks "a newcomer gets many values in datagrams"
+        edit("gossip::sync::with_room", "bytes > self.left", "false");
+
+    /// Sends the values in the same order each time.
+    SameOrder = "same-order" breaks "a newcomer gets all values although the end of each burst is lost"
+        edit("gossip::sync::send_delta", "self.rng.below(self.values.len() as u64)", "0_u64");
+
+    /// Sends its digest in one message.
+    OneDigest = "one-digest" breaks "nodes compare many members in datagrams"
+        edit("gossip::sync::send_digest", "rest.len() > most", "false");
+
+    /// Takes each page for a whole digest.
+    IgnoreBounds = "ignore-bounds" breaks "a page of a digest is answered only for its own range"
+        edit("gossip::sync::covered", "before == last", "false");
 
     // Gossip.
 

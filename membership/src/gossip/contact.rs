@@ -1,17 +1,13 @@
-//! Finds the group, finds lost members again, and compares what nodes know.
+//! Finds the group, finds lost members again, and notices when nodes know different things.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use synod_transport::ids::{NodeId, Tag};
 use synod_transport::time::Instant;
 
-use super::member::Rank;
-use super::message::{Body, Packet};
+use super::message::Body;
 use super::state::{Gossip, News, Out, Phase};
 
-/// The most bytes of news in a message that answers a digest.
-const DELTA_BYTES: usize = 60_000;
 /// The number of members that hear waiting news directly, five times per period.
 const NEWS_RECEIVERS: usize = 2;
 /// The number of members that hear a goodbye directly.
@@ -84,70 +80,6 @@ impl Gossip {
         }
     }
 
-    fn send_digest(&mut self, to: NodeId, effects: &mut Out) {
-        let known = self.table.iter().map(|it| (it.id, it.rank())).collect();
-        self.send(to, Body::Digest { known, values: self.values_fingerprint }, effects);
-    }
-
-    /// Sends what the other node lacks, and asks for what this one lacks.
-    pub(super) fn on_digest(&self, from: NodeId, known: &[(NodeId, Rank)], values: u64, effects: &mut Out) {
-        let theirs: BTreeMap<NodeId, Rank> = known.iter().copied().collect();
-        let newer = self.table.iter().filter(|it| {
-            let known = theirs.get(&it.id);
-            known.map_or(it.state.is_live(), |rank| it.rank() > *rank)
-        });
-        let wanted = theirs.iter().filter(|(id, rank)| {
-            let known = self.table.get(**id);
-            known.map_or(rank.1.is_live(), |it| it.rank() < **rank)
-        });
-        let wanted: Vec<NodeId> = wanted.map(|(id, _)| *id).collect();
-        let newer: Vec<NodeId> = newer.map(|it| it.id).collect();
-        let values_differ = values != self.values_fingerprint;
-        if !wanted.is_empty() || !newer.is_empty() || values_differ {
-            self.send_delta(
-                from,
-                &newer,
-                values_differ,
-                Body::Delta { wanted, wants_values: values_differ },
-                effects,
-            );
-        }
-    }
-
-    pub(super) fn on_delta(&self, from: NodeId, wanted: &[NodeId], wants_values: bool, effects: &mut Out) {
-        if !wanted.is_empty() || wants_values {
-            let answer = Body::Delta { wanted: Vec::new(), wants_values: false };
-            self.send_delta(from, wanted, wants_values, answer, effects);
-        }
-    }
-
-    /// Sends everything about these members, in several messages if necessary.
-    fn send_delta(&self, to: NodeId, ids: &[NodeId], with_values: bool, first: Body, effects: &mut Out) {
-        let mut packet = Packet {
-            cluster: self.options.cluster,
-            fingerprint: self.fingerprint(),
-            body: first,
-            members: Vec::new(),
-            values: if with_values { self.values.values().cloned().collect() } else { Vec::new() },
-        };
-        let mut bytes = 0;
-        for rumor in ids.iter().filter_map(|id| self.rumor(*id)) {
-            bytes += rumor.encoded_len();
-            if bytes > DELTA_BYTES {
-                let next = Packet {
-                    body: Body::Delta { wanted: Vec::new(), wants_values: false },
-                    members: Vec::new(),
-                    values: Vec::new(),
-                    ..packet
-                };
-                effects.send(to, core::mem::replace(&mut packet, next));
-                bytes = rumor.encoded_len();
-            }
-            packet.members.push(rumor);
-        }
-        effects.send(to, packet);
-    }
-
     /// Tells some members directly that this node leaves.
     pub(super) fn say_goodbye(&mut self, now: Instant, tag: Tag, effects: &mut Out) {
         let probe = self.new_probe_id();
@@ -156,9 +88,10 @@ impl Gossip {
         if others.is_empty() {
             self.finish_leaving(effects);
         }
-        for other in others {
-            self.send(other, Body::Ping { probe }, effects);
+        for other in &others {
+            self.send(*other, Body::Ping { probe }, effects);
         }
+        self.told_goodbye = others;
     }
 
     pub(super) fn finish_leaving(&mut self, effects: &mut Out) {

@@ -76,7 +76,9 @@ impl Gossip {
         let mine = me.version;
         let is_rival =
             said.version.incarnation > mine.incarnation || said.version == mine && said.address != me.address;
-        if self.phase != Phase::Running || !is_rival && said.rank() <= me.rank() {
+        if self.phase != Phase::Running
+            || !is_rival && said.rank() <= me.rank() && !self.table.contradicts(said)
+        {
             if said.state != State::Alive {
                 // The objection has not reached everybody.
                 self.own_news = self.own_news.max(1);

@@ -9,6 +9,9 @@ use synod_transport::wire::{Reader, WireError, Writer};
 use super::member::{Member, RANK_BYTES, Rank, State, decode_rank, encode_rank};
 use super::value::Entry;
 
+/// The length of one line of a digest.
+pub(super) const LINE_BYTES: usize = 8 + RANK_BYTES;
+
 /// A message. Each also carries news about members and values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Packet {
@@ -33,7 +36,7 @@ pub(super) enum Body {
     PingFor { probe: u32, target: NodeId },
     /// "It has not answered me yet." Shows that the helper itself can be reached.
     Nack { probe: u32 },
-    /// What the sender knows, as one line per member. The receiver sends what is newer, and asks for what is older.
+    /// A page of what the sender knows, with one line per member. The receiver sends what is newer, and asks for what is older.
     Digest { known: Vec<(NodeId, Rank)>, values: u64 },
     /// The answer to a digest. Its news are what the other node lacks.
     Delta { wanted: Vec<NodeId>, wants_values: bool },
@@ -53,8 +56,8 @@ impl Rumor {
 }
 
 impl Packet {
-    /// The number of bytes of a message that carries no news, except for digests and deltas.
-    pub(super) const HEAD_BYTES: usize = 16 + 8 + 1 + 12 + 2 + 2;
+    /// The number of bytes of a message without its body and its news.
+    pub(super) const HEAD_BYTES: usize = 16 + 8 + 2 + 2;
 
     /// The most news in one message.
     const MAX_NEWS: u16 = u16::MAX;
@@ -121,6 +124,17 @@ impl Message for Packet {
 }
 
 impl Body {
+    /// The number of bytes that [`Body::encode`] writes.
+    pub(super) fn encoded_len(&self) -> usize {
+        1 + match self {
+            Self::News => 0,
+            Self::Ping { .. } | Self::Ack { .. } | Self::Nack { .. } => 4,
+            Self::PingFor { .. } => 4 + 8,
+            Self::Digest { known, .. } => 8 + 4 + known.len() * LINE_BYTES,
+            Self::Delta { wanted, .. } => 1 + 4 + wanted.len() * 8,
+        }
+    }
+
     fn encode(&self, out: &mut Writer) {
         match self {
             Self::News => out.u8(6),
@@ -169,7 +183,7 @@ impl Body {
             3 => Self::Nack { probe: from.u32()? },
             4 => {
                 let values = from.u64()?;
-                let count = count(from, 8 + RANK_BYTES)?;
+                let count = count(from, LINE_BYTES)?;
                 let known = (0..count).map(|_| Ok((from.node()?, decode_rank(from)?)));
                 Self::Digest { known: known.collect::<Result<_, _>>()?, values }
             }

@@ -25,8 +25,8 @@ pub struct Options {
     pub metadata: Bytes,
     /// Each node tests one other member per period, which is between a millisecond and an hour. Default 1 s.
     pub period: Duration,
-    /// The longest message in bytes, except when nodes compare all they know. At least 1200, so that all news fit. Default 1350, which
-    /// fits into a packet of every common network.
+    /// The longest message in bytes, of any kind. Values below 1200 count as 1200, so that all news fit, and values above 65,507 as 65,507.
+    /// Default 1350, which fits into a packet of every common network.
     pub message_bytes: usize,
     /// The most live members. More are ignored. Default 10 000.
     pub max_members: usize,

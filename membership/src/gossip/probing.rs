@@ -24,7 +24,7 @@ impl Gossip {
         let Some(target) = self.next_target() else { return };
         let id = self.new_probe_id();
         let deadline = now.plus(self.answer_time());
-        self.probe = Some(Probe { id, target, deadline, helpers: None, nacks: 0 });
+        self.probe = Some(Probe { id, target, indirect_id: None, deadline, helpers: None, nacks: 0 });
         self.send(target, Body::Ping { probe: id }, effects);
     }
 
@@ -58,9 +58,10 @@ impl Gossip {
                 let helpers = self.some_others(HELPERS, probe.target);
                 probe.helpers = Some(u32::try_from(helpers.len()).unwrap_or(u32::MAX));
                 probe.deadline = now.plus(self.answer_time());
+                let id = *probe.indirect_id.insert(self.new_probe_id());
                 self.probe = Some(probe);
                 for helper in helpers {
-                    self.send(helper, Body::PingFor { probe: probe.id, target: probe.target }, effects);
+                    self.send(helper, Body::PingFor { probe: id, target: probe.target }, effects);
                 }
             }
             Some(helpers) => {
@@ -79,15 +80,22 @@ impl Gossip {
     }
 
     /// An answer to this node's own test, or to one that it does for another node.
+    ///
+    /// Another process may have taken over the target's address, and may be a helper too. So only the target can answer a ping, and the request to
+    /// the helpers has an id of its own.
     pub(super) fn on_ack(&mut self, from: NodeId, id: u32, effects: &mut Out) {
-        if self.probe.is_some_and(|probe| probe.id == id) {
+        let is_answered =
+            |probe: Probe| probe.id == id && probe.target == from || probe.indirect_id == Some(id);
+        if self.probe.is_some_and(is_answered) {
             self.probe = None;
             self.set_health(self.health.saturating_sub(1), effects);
         } else if let Some(at) = self.relays.iter().position(|it| it.id == id && it.target == from) {
             let relay = self.relays.swap_remove(at);
             self.send(relay.asked_by, Body::Ack { probe: relay.their_id }, effects);
         }
-        if matches!(self.phase, Phase::Leaving { probe, .. } if probe == id) {
+        if matches!(self.phase, Phase::Leaving { probe, .. } if probe == id)
+            && self.told_goodbye.contains(&from)
+        {
             self.finish_leaving(effects);
         }
     }
@@ -120,7 +128,7 @@ impl Gossip {
     }
 
     pub(super) fn on_nack(&mut self, id: u32) {
-        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.id == id) {
+        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.indirect_id == Some(id)) {
             probe.nacks += 1;
         }
     }

@@ -15,7 +15,8 @@ use super::message::Packet;
 use super::options::Options;
 use super::spread::Spread;
 use super::table::{Change, Table};
-use super::value::{Entry, MAX_KEY, MAX_KEYS, MAX_VALUE};
+use super::value::{Entry, MAX_KEY, MAX_VALUE};
+use super::writes::Writes;
 use crate::detector::Accusations;
 
 /// What an application asks of its node.
@@ -23,7 +24,9 @@ use crate::detector::Accusations;
 pub enum Command {
     /// Changes what this node says about itself.
     SetMetadata(Bytes),
-    /// Sets a value that all nodes will know.
+    /// Sets a value that all nodes will know. After a start, this node sees the value at once, but passes it on only when it has heard
+    /// the key's previous value or has synced with another node, and at the latest ten periods after the first message. So the write replaces
+    /// what the group knew before.
     Set {
         /// The key.
         key: Bytes,
@@ -78,6 +81,8 @@ pub(super) enum Phase {
 pub(super) struct Probe {
     pub(super) id: u32,
     pub(super) target: NodeId,
+    /// The id with which helpers answer, once they were asked.
+    pub(super) indirect_id: Option<u32>,
     pub(super) deadline: Instant,
     /// How many others were asked to help; `None` before that.
     pub(super) helpers: Option<u32>,
@@ -107,6 +112,7 @@ pub struct Gossip {
     pub(super) table: Table,
     pub(super) values: BTreeMap<Bytes, Entry>,
     pub(super) values_fingerprint: u64,
+    pub(super) writes: Writes,
     /// How many more messages will say something new about this node itself.
     pub(super) own_news: u32,
     pub(super) news: Spread<NodeId>,
@@ -115,6 +121,8 @@ pub struct Gossip {
     pub(super) round: Vec<NodeId>,
     pub(super) probe: Option<Probe>,
     pub(super) last_probe_id: u32,
+    /// The members that can confirm this node's goodbye.
+    pub(super) told_goodbye: Vec<NodeId>,
     pub(super) relays: Vec<Relay>,
     pub(super) suspicions: BTreeMap<NodeId, Accusations>,
     pub(super) health: u32,
@@ -154,12 +162,14 @@ impl Gossip {
             table: Table::new(me, options.max_members),
             values: BTreeMap::new(),
             values_fingerprint: 0,
+            writes: Writes::default(),
             own_news: Self::sends(1),
             news: Spread::new(),
             value_news: Spread::new(),
             round: Vec::new(),
             probe: None,
             last_probe_id: u32::try_from(rng.below(1 << 31)).unwrap_or(0),
+            told_goodbye: Vec::new(),
             relays: Vec::new(),
             suspicions: BTreeMap::new(),
             health: 0,
@@ -187,7 +197,9 @@ impl Gossip {
 
     /// All values, sorted by key.
     pub fn values(&self) -> impl Iterator<Item = &Entry> {
-        self.values.values()
+        let mut all: Vec<&Entry> = self.values.values().chain(self.writes.held.values()).collect();
+        all.sort_by_key(|entry| &entry.key);
+        all.into_iter()
     }
 
     /// The health of this node, from 0 (good) to 8.
@@ -236,12 +248,11 @@ impl Gossip {
                 News::Rejected("the key or the value is too long")
             }
             Command::Set { key, value } => {
-                let old = self.values.get(&key);
-                let has_room = old.is_some() || self.values.len() < MAX_KEYS;
-                let version = old.map_or(0, |old| old.version).saturating_add(1);
-                let is_set =
-                    has_room && self.set_value(Entry { key, value, version, set_by: self.options.id });
-                if is_set { News::Done } else { News::Rejected("there are too many keys") }
+                if self.write(key, value) {
+                    News::Done
+                } else {
+                    News::Rejected("there are too many keys")
+                }
             }
             Command::Test(id)
                 if id != self.options.id && self.table.get(id).is_some_and(|it| it.state.is_live()) =>
@@ -254,6 +265,7 @@ impl Gossip {
             Command::Test(_) => News::Rejected("the member is not alive"),
             Command::Forget(_) => News::Rejected("the member is unknown or not dead"),
             Command::Leave => {
+                self.release_writes();
                 self.announce(|me| me.state = State::Left);
                 News::Done
             }

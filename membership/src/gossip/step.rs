@@ -83,13 +83,15 @@ impl Gossip {
         // A node that sends many news at once is usually the last to hear them.
         let sent = if matches!(body, Body::Delta { .. }) { u32::MAX - 1 } else { 0 };
         for rumor in members {
+            if rumor.member.id == from && from != self.options.id && self.table.contradicts(&rumor.member) {
+                self.tell(from, &[from], false, effects);
+            }
             self.learn(now, rumor, sent, effects);
         }
         for entry in values {
-            if self.set_value(entry.clone()) {
-                effects.report(None, News::Value(entry));
-            }
+            self.learn_value(entry, effects);
         }
+        self.release_if_synced(now, fingerprint, &body);
         match body {
             Body::News => {}
             Body::Ping { probe } => {
@@ -104,7 +106,7 @@ impl Gossip {
             Body::PingFor { probe, target } => self.on_ping_for(now, from, probe, target, effects),
             Body::Nack { probe } => self.on_nack(probe),
             Body::Digest { known, values } => self.on_digest(from, &known, values, effects),
-            Body::Delta { wanted, wants_values } => self.on_delta(from, &wanted, wants_values, effects),
+            Body::Delta { wanted, wants_values } => self.tell(from, &wanted, wants_values, effects),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Everything that a node knows about the members, itself included.
 
+use core::ops::RangeInclusive;
 use std::collections::{BTreeMap, VecDeque};
 
 use synod_transport::ids::NodeId;
@@ -64,6 +65,15 @@ impl Table {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
+    }
+
+    pub(super) fn range(&self, ids: RangeInclusive<NodeId>) -> impl Iterator<Item = &Member> {
+        self.members.range(*ids.start()..).map(|(_, it)| it).take_while(move |it| it.id <= *ids.end())
+    }
+
+    /// Whether other metadata are known for the same version. That happens if a member restarts with the same incarnation.
+    pub(super) fn contradicts(&self, said: &Member) -> bool {
+        self.get(said.id).is_some_and(|it| it.version == said.version && it.metadata != said.metadata)
     }
 
     /// The number of members that are alive or suspected.

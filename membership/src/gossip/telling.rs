@@ -8,7 +8,6 @@ use super::member::{Member, State};
 use super::message::{Body, Packet, Rumor};
 use super::state::{Gossip, Out};
 use super::table::Table;
-use super::value::{Entry, MAX_KEYS};
 use crate::detector::Accusations;
 
 impl Gossip {
@@ -18,19 +17,19 @@ impl Gossip {
 
     /// Sends a message with as many news as fit.
     pub(super) fn send(&mut self, to: NodeId, body: Body, effects: &mut Out) {
-        let mut packet = Packet {
-            cluster: self.options.cluster,
-            fingerprint: self.fingerprint(),
-            body,
-            members: Vec::new(),
-            values: Vec::new(),
-        };
+        let mut packet = self.packet(body);
         self.add_news(to, &mut packet);
         effects.send(to, packet);
     }
 
+    /// A message without news.
+    pub(super) fn packet(&self, body: Body) -> Packet {
+        let (cluster, fingerprint) = (self.options.cluster, self.fingerprint());
+        Packet { cluster, fingerprint, body, members: Vec::new(), values: Vec::new() }
+    }
+
     fn add_news(&mut self, to: NodeId, packet: &mut Packet) {
-        let mut room = self.options.message_bytes.saturating_sub(Packet::HEAD_BYTES);
+        let mut room = self.room(&packet.body);
         let mut add = |rumor: Rumor| {
             let fits = rumor.encoded_len() <= room;
             if fits {
@@ -79,25 +78,6 @@ impl Gossip {
         change(&mut me);
         self.table.merge(me);
         self.own_news = Self::sends(self.table.live());
-    }
-
-    /// Sets a value, unless a newer one is known. If there are too many keys, the last one is dropped, so that all nodes keep the
-    /// same ones.
-    pub(super) fn set_value(&mut self, entry: Entry) -> bool {
-        let key = entry.key.clone();
-        let old = self.values.get(&key);
-        if old.is_some_and(|old| !entry.replaces(old)) {
-            return false;
-        }
-        self.values_fingerprint ^= old.map_or(0, Entry::fingerprint) ^ entry.fingerprint();
-        self.value_news.add(key.clone(), 0);
-        self.values.insert(key.clone(), entry);
-        while self.values.len() > MAX_KEYS {
-            let Some((last, dropped)) = self.values.pop_last() else { break };
-            self.values_fingerprint ^= dropped.fingerprint();
-            self.value_news.remove(&last);
-        }
-        self.values.contains_key(&key)
     }
 }
 

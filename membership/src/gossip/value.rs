@@ -13,8 +13,8 @@ pub const MAX_VALUE: usize = 512;
 /// The most keys. If several nodes add the last ones at the same time, those that sort last are lost.
 pub const MAX_KEYS: usize = 256;
 
-/// A key and its value. If two nodes set it at the same time, the one with the higher id wins. To keep both, let each node
-/// use a key of its own.
+/// A key and its value. If two nodes set it at the same time, one of the two values wins everywhere. To keep both, let each node
+/// use a key of its own. Keys can't be deleted; set an empty value instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The key.

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Gossip, News, Options, Packet, State};
 use synod_transport::ids::{ClusterId, Incarnation, NodeId, Tag};
 use synod_transport::machine::{Effects, Event, Input, Machine as _, Message as _};
@@ -29,6 +30,13 @@ pub(crate) struct Group {
     /// Links that lose everything, in one direction.
     cut: BTreeSet<(u64, u64)>,
     paused: BTreeSet<u64>,
+    /// The node that has taken over the address of a crashed one, and how much later the messages for the old id reach it.
+    pub(crate) heirs: BTreeMap<u64, (u64, Duration)>,
+    /// Longer messages get lost, and are counted in `oversized`.
+    pub(crate) datagram_bytes: Option<usize>,
+    pub(crate) oversized: u64,
+    /// Of the messages that a node sends in one step, only this many arrive.
+    pub(crate) burst: usize,
     /// Loses, delays and repeats messages at random.
     pub(crate) trouble: Option<Rng>,
     /// Tests that got lost.
@@ -48,6 +56,10 @@ impl Group {
             now: Instant::from_millis(1),
             cut: BTreeSet::new(),
             paused: BTreeSet::new(),
+            heirs: BTreeMap::new(),
+            datagram_bytes: None,
+            oversized: 0,
+            burst: usize::MAX,
             trouble: None,
             lost_pings: 0,
             news: Vec::new(),
@@ -147,6 +159,13 @@ impl Group {
         self.step(to, Input::message(NodeId::new(from), packet(ClusterId(7), said)));
     }
 
+    /// Delivers a message with this encoded body, and without news.
+    pub(crate) fn deliver(&mut self, from: u64, to: u64, body: &[u8]) {
+        let bytes = [&7_u128.to_le_bytes()[..], &[0; 8], body, &[0; 4]].concat();
+        let packet = Packet::decode(&mut Reader::new(bytes.into())).expect("valid");
+        self.step(to, Input::message(NodeId::new(from), packet));
+    }
+
     pub(crate) fn node(&self, id: u64) -> &Gossip {
         &self.nodes[&id]
     }
@@ -195,12 +214,16 @@ impl Group {
         let mut effects = Effects::default();
         node.step(self.now, input, &mut effects).expect("no broken invariant");
         self.wake_at.insert(id, effects.wake_at);
-        for message in effects.send {
+        for message in effects.send.into_iter().take(self.burst) {
             let to = message.to.get();
-            if !self.cut.contains(&(id, to)) {
+            let (to, detour) = self.heirs.get(&to).copied().unwrap_or((to, Duration::ZERO));
+            if self.datagram_bytes.is_some_and(|most| encoded(&message.message).len() > most) {
+                self.oversized += 1;
+            } else if !self.cut.contains(&(id, to)) {
                 for delay in self.delays() {
                     self.sent += 1;
-                    self.wires.insert((self.now.plus(delay), self.sent), (id, to, message.message.clone()));
+                    let arrival = self.now.plus(delay + detour);
+                    self.wires.insert((arrival, self.sent), (id, to, message.message.clone()));
                 }
             } else if message.message.name() == "Ping" {
                 self.lost_pings += 1;
@@ -227,6 +250,12 @@ impl Group {
             _ => vec![delay],
         }
     }
+}
+
+pub(crate) fn encoded(packet: &Packet) -> Bytes {
+    let mut out = Writer::default();
+    packet.encode(&mut out);
+    out.take()
 }
 
 /// A message that contains nothing but these statements.

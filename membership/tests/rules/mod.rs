@@ -5,9 +5,11 @@
 
 mod autopilot;
 pub(crate) mod configuration;
+mod datagrams;
 mod gossip;
 pub(crate) mod group;
 pub(crate) mod quorum;
+mod restarts;
 mod robustness;
 
 /// A rule's name and its check.
@@ -15,7 +17,7 @@ pub(crate) type Rule = (&'static str, fn() -> Result<(), String>);
 
 /// All rules.
 pub(crate) fn rules() -> impl Iterator<Item = Rule> {
-    let gossip = gossip::RULES.into_iter();
+    let gossip = gossip::RULES.into_iter().chain(restarts::RULES).chain(datagrams::RULES);
     gossip.chain(quorum::RULES).chain(configuration::RULES).chain(autopilot::RULES).chain(robustness::RULES)
 }
 
