@@ -27,7 +27,7 @@ pub(crate) async fn resolve_all(network: &dyn Network, name: &str) -> io::Result
 }
 
 /// The first address of `host:port`, according to the system.
-#[cfg(any(feature = "membership", feature = "registers"))]
+#[cfg(feature = "registers")]
 pub(crate) async fn resolve(name: &str) -> io::Result<SocketAddr> {
     let found = resolve_all(&synod_tcp::Tcp::default(), name).await?;
     found.first().copied().ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -39,7 +39,6 @@ pub(crate) fn is_same_family(own: SocketAddr, other: SocketAddr) -> bool {
 }
 
 /// For released functions that take any `ToSocketAddrs`, which can't be sent to another thread. Only a host name blocks.
-#[cfg(feature = "raft")]
 pub(crate) fn resolve_blocking(address: impl ToSocketAddrs) -> io::Result<SocketAddr> {
     address.to_socket_addrs()?.next().ok_or_else(|| io::ErrorKind::NotFound.into())
 }

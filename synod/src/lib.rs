@@ -4,7 +4,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The layers, from the bottom up. Each imports only earlier ones: see `ARCHITECTURE.md`.
-#[cfg(any(feature = "membership", feature = "raft"))]
+#[cfg(feature = "raft")]
 mod address;
 
 #[cfg(feature = "raft")]
@@ -51,6 +51,8 @@ pub use standalone::members::{Event, JoinError, MemberOptions, Members, MembersE
 pub use standalone::registers::{NodesError, Registers, RegistersError};
 #[cfg(feature = "clock")]
 pub use synod_clock as clock;
+#[cfg(feature = "membership")]
+pub use synod_gossip::{Keys, Unauthenticated};
 #[cfg(feature = "idgen")]
 pub use synod_idgen as idgen;
 #[cfg(any(feature = "membership", feature = "raft"))]
@@ -60,8 +62,6 @@ pub use synod_paxos as paxos;
 #[cfg(feature = "tls")]
 pub use synod_tcp::{Authority, Credentials, Issued, Tls, TlsError, TlsMode};
 pub use synod_transport as transport;
-#[cfg(feature = "membership")]
-pub use synod_udp::{Keys, Unauthenticated};
 #[cfg(feature = "raft")]
 pub use {
     api::builder::NodeBuilder,

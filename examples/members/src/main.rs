@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Parser;
-use synod::membership::gossip::{Member, State};
-use synod::{Event, Keys, MemberOptions, Members};
+use synod_gossip::{Event, Keys, Member, MemberOptions, Members, State};
 
 /// Shows which members of a group are running.
 #[derive(Parser)]

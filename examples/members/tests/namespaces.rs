@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 mod lab;
+mod readme;
 
 use std::io::Write;
 use std::time::Duration;

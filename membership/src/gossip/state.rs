@@ -16,7 +16,6 @@ use super::options::Options;
 use super::spread::Spread;
 use super::table::{Change, Table};
 use super::value::{Entry, MAX_KEY, MAX_VALUE};
-use super::writes::Writes;
 use crate::detector::Accusations;
 
 /// What an application asks of its node.
@@ -97,6 +96,17 @@ pub(super) struct Relay {
     pub(super) asked_by: NodeId,
     pub(super) their_id: u32,
     pub(super) deadline: Instant,
+}
+
+/// What this process has written.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Writes {
+    /// The latest value that it gave each key. Invariant: each key is in `Gossip::values`.
+    pub(super) latest: BTreeMap<Bytes, Bytes>,
+    /// Writes that only this node sees. Invariant: empty once `is_synced`, and no key is in `Gossip::values`.
+    pub(super) held: BTreeMap<Bytes, Entry>,
+    pub(super) first_contact: Option<Instant>,
+    pub(super) is_synced: bool,
 }
 
 /// One node of a group whose members test each other and spread the news.

@@ -8,8 +8,6 @@
 //! - A value with this node's id that this process didn't write is from an earlier process, and therefore older. If it would win, the
 //!   node repeats its own write with a higher version.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use synod_transport::time::Instant;
 
@@ -19,17 +17,6 @@ use super::value::{Entry, MAX_KEYS};
 
 /// For how many periods after the first message a node waits for a sync. On a lossy network, a busy group may never look the same twice.
 const SYNC_PERIODS: u32 = 10;
-
-/// What this process has written.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Writes {
-    /// The latest value that it gave each key. Invariant: each key is in `Gossip::values`.
-    latest: BTreeMap<Bytes, Bytes>,
-    /// Writes that only this node sees. Invariant: empty once `is_synced`, and no key is in `Gossip::values`.
-    pub(super) held: BTreeMap<Bytes, Entry>,
-    first_contact: Option<Instant>,
-    is_synced: bool,
-}
 
 impl Gossip {
     /// Returns false if there is no room for the key.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_gossip::internal::{run_on_tcp, subscribe};
 use synod_membership::gossip::Options;
 use synod_tcp::{Progress, TcpTransport};
 
@@ -29,11 +30,11 @@ pub(crate) async fn start(node: &Launched, metadata: Bytes) -> Result<Members, S
         options.seeds.push(other);
     }
     node.lifecycle.spawn(stay_introduced(peers.clone(), group.election_timeout));
-    let members = Members::run(options, network, Box::new(peers.clone()), node.environment.is_simulated());
+    let members = run_on_tcp(options, network, peers.clone(), node.environment.is_simulated());
 
     // Gossip can't tell anybody of a new address if all nodes have moved.
     node.lifecycle.spawn(async move { group.changes.follow_members(&peers, |_| ()).await });
-    let (own, shutdown) = (members.subscribe(), node.lifecycle.shutdown.clone());
+    let (own, shutdown) = (subscribe(&members), node.lifecycle.shutdown.clone());
     node.lifecycle.spawn_graceful(async move {
         shutdown.cancelled().await;
         own.leave().await;

@@ -95,7 +95,7 @@ impl<A: App> Node<Replica<A>> {
     /// on, and dropping it changes nothing.
     #[cfg(feature = "membership")]
     pub fn gossip(&self) -> Option<Members> {
-        self.running.gossip.as_deref().map(Members::subscribe)
+        self.running.gossip.as_deref().map(synod_gossip::internal::subscribe)
     }
 
     /// Looks at the application on this node. A linearizable read reflects every command that was acknowledged before. While there is no

@@ -7,8 +7,8 @@ use synod_tcp::split_addresses;
 use synod_transport::ids::ClusterId;
 use synod_udp::{Keys, Unauthenticated};
 
-use super::error::JoinError;
 use crate::address::canonical;
+use crate::error::JoinError;
 
 /// Options of [`Members`](crate::Members). Start with [`MemberOptions::new`] and change fields.
 #[derive(Clone, Debug)]

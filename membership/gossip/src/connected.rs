@@ -39,7 +39,6 @@ macro_rules! address_book {
 }
 
 address_book!(synod_udp::Peers);
-#[cfg(feature = "raft")]
 address_book!(synod_tcp::Peers);
 
 /// The protocol, connected to the network's address book and to the application.
@@ -64,6 +63,12 @@ impl Connected {
             view.members.extend(me.map(|me| (me.id, me.clone())));
             view.values = self.gossip.values().map(|entry| (entry.key.clone(), entry.clone())).collect();
         });
+    }
+
+    /// A message can give a write of this node another version, which isn't news.
+    fn is_shown(&self) -> bool {
+        let versions = self.gossip.values().map(|entry| entry.version);
+        versions.eq(self.view.borrow().values.values().map(|entry| entry.version))
     }
 
     fn reach(&self, id: NodeId, address: SocketAddr) {
@@ -116,7 +121,7 @@ impl Machine for Connected {
                 self.show(news);
             }
         }
-        if is_command {
+        if is_command || !self.is_shown() {
             self.show_own();
         }
         Ok(())

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use synod_tcp::Tcp;
 use synod_transport::ids::NodeId;
 use synod_udp::{Peers, UdpError};
 use tokio::task::JoinSet;
@@ -14,7 +13,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 /// How many records of one name are used at the same time.
 const MAX_ALIASES: usize = 8;
 
-pub(super) struct Seeds {
+pub(crate) struct Seeds {
     own: SocketAddr,
     seeds: Vec<Seed>,
     /// How often the names were looked up.
@@ -30,7 +29,7 @@ struct Seed {
 
 impl Seeds {
     /// Names that are unknown are tried again later.
-    pub(super) async fn look_up(names: Vec<String>, own: SocketAddr) -> Self {
+    pub(crate) async fn look_up(names: Vec<String>, own: SocketAddr) -> Self {
         let seeds = names.into_iter().map(|name| Seed { name, records: Vec::new(), aliases: Vec::new() });
         let mut seeds = Self { own, seeds: seeds.collect(), turn: 0 };
         seeds.refresh().await;
@@ -41,12 +40,12 @@ impl Seeds {
         seeds
     }
 
-    pub(super) fn aliases(&self) -> Vec<NodeId> {
+    pub(crate) fn aliases(&self) -> Vec<NodeId> {
         self.seeds.iter().flat_map(|seed| seed.aliases.clone()).collect()
     }
 
     /// Fails if no record of some name may be used.
-    pub(super) fn apply(&mut self, peers: &Peers) -> Result<(), UdpError> {
+    pub(crate) fn apply(&mut self, peers: &Peers) -> Result<(), UdpError> {
         self.turn += 1;
         let set = |Seed { records, aliases, .. }: &Seed| {
             let records = records.iter().cycle().skip((self.turn - 1) * aliases.len() % records.len().max(1));
@@ -55,7 +54,7 @@ impl Seeds {
         self.seeds.iter().filter_map(set).fold(Ok(()), Result::and)
     }
 
-    pub(super) async fn follow(mut self, peers: Peers) {
+    pub(crate) async fn follow(mut self, peers: Peers) {
         loop {
             tokio::time::sleep(LOOKUP_INTERVAL).await;
             self.refresh().await;
@@ -67,7 +66,7 @@ impl Seeds {
 
     /// Looks up all names at once, so that slow lookups don't add up.
     async fn refresh(&mut self) {
-        let look_up = async |(at, name): (usize, String)| (at, resolve_all(&Tcp::default(), &name).await);
+        let look_up = async |(at, name): (usize, String)| (at, resolve_all(&name).await);
         let lookups: JoinSet<_> =
             self.seeds.iter().map(|it| it.name.clone()).enumerate().map(look_up).collect();
         for (at, found) in lookups.join_all().await {

@@ -1,0 +1,12 @@
+//! The program at the top of the READMEs of `synod-membership` and `synod-gossip`.
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let args: Vec<String> = std::env::args().collect();
+    let [_, id, listen, seeds] = &args[..] else { return Err("usage: ID HOST:PORT SEED,SEED".into()) };
+    let mut members = synod_gossip::Members::join(id.parse()?, listen, [seeds]).await?;
+    while members.next().await.is_some() {
+        println!("{:?}", members.list().iter().map(|it| (it.id, it.state)).collect::<Vec<_>>());
+    }
+    Ok(())
+}
