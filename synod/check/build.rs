@@ -11,7 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .write("planted.rs")?;
     println!(r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "tls"))"#);
     let copy = std::path::Path::new(&std::env::var("OUT_DIR")?).join("planted");
-    std::fs::copy("../src/services/locks/recipes.md", copy.join("services/locks/recipes.md"))?;
+    std::fs::copy("../src/locks/recipes.md", copy.join("locks/recipes.md"))?;
     let memory = copy.join("storage/memory.rs");
     std::fs::write(&memory, std::fs::read_to_string(&memory)? + include_str!("src/replicas.rs.in"))?;
     let environment = copy.join("base/environment.rs");

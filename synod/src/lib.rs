@@ -11,6 +11,9 @@ mod address;
 mod base;
 
 #[cfg(feature = "raft")]
+mod locks;
+
+#[cfg(feature = "raft")]
 mod net;
 
 #[cfg(feature = "raft")]
@@ -44,7 +47,7 @@ pub use api::http;
 #[cfg(feature = "sim")]
 pub use api::sim;
 #[cfg(all(feature = "idgen", feature = "raft"))]
-pub use services::locks::{MachineIds, Snowflakes};
+pub use locks::{MachineIds, Snowflakes};
 #[cfg(feature = "membership")]
 pub use standalone::members::{Event, JoinError, MemberOptions, Members, MembersError};
 #[cfg(feature = "registers")]
@@ -77,8 +80,9 @@ pub use {
     base::options::{DiskOptions, NodeOptions},
     base::protocol::{Protocol, UnknownProtocol},
     cluster::entry::Start,
+    locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, Locks},
     services::admin::{Admin, AdminError},
-    services::locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, LockTable, Locks},
+    services::locks::LockTable,
     services::registers::{ChangeError, RegisterClient},
     storage::directory::Recovered,
     storage::record::Place,

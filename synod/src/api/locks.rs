@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use super::compat::Opening;
 use super::node::Node;
-use crate::services::locks::{LockTable, Locks};
+use crate::locks::Locks;
+use crate::services::locks::LockTable;
 
 impl Locks {
     /// Prepares a node of a cluster that has only locks. A node with an application has them too: see [`Node::locks`].

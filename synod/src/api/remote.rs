@@ -7,11 +7,11 @@ use synod_service::{App, Client};
 use synod_tcp::{Network, Tcp};
 
 use crate::base::environment::Environment;
+use crate::locks::Locks;
 use crate::net::memory::environment_of;
 use crate::net::rpc::{Link, Router};
 use crate::services::admin::Admin;
 use crate::services::groups::client::Groups;
-use crate::services::locks::Locks;
 use crate::services::registers::RegisterClient;
 
 /// A cluster in other processes. It offers the same clients as a [`Node`](crate::Node), and all of them share one connection to each node.

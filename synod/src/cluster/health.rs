@@ -10,10 +10,10 @@ use tokio::time::timeout;
 
 use super::readiness::Readiness;
 use super::running::RunningNode;
+use crate::locks::LockPage;
 use crate::net::rpc::{NodeStatus, Request, Response, Rpc};
 use crate::replica::erased::AppType;
 use crate::replica::metrics::lag;
-use crate::services::locks::LockPage;
 use crate::services::redundancy::survey::Redundancy;
 use crate::services::shared_log::SharedLog;
 

@@ -8,8 +8,19 @@ const RULE: &str = "layers";
 const SOURCES: &str = "synod/src/";
 
 /// From the bottom up.
-const LAYERS: &[&str] =
-    &["address", "base", "net", "storage", "replica", "services", "standalone", "cluster", "api", "testing"];
+const LAYERS: &[&str] = &[
+    "address",
+    "base",
+    "locks",
+    "net",
+    "storage",
+    "replica",
+    "services",
+    "standalone",
+    "cluster",
+    "api",
+    "testing",
+];
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for file in &tree.rust {

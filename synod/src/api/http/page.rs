@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter, Write as _};
 use synod_lease::table::Mode;
 
 use crate::cluster::health::{MemberReport, Report};
-use crate::services::locks::LockPage;
+use crate::locks::LockPage;
 use crate::services::redundancy::survey::{GroupAtRisk, Redundancy};
 
 const STYLE: &str = include_str!("page.css");

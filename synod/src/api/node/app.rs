@@ -8,11 +8,11 @@ use synod_service::{App, CallError, Client, Diverged, Fence, Query, Replica, Wat
 use super::Node;
 use crate::api::builder::NodeBuilder;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
+use crate::locks::Locks;
+#[cfg(feature = "idgen")]
+use crate::locks::{LockError, Snowflakes};
 use crate::replica::erased::AnyService;
 use crate::services::groups::client::Groups;
-use crate::services::locks::Locks;
-#[cfg(feature = "idgen")]
-use crate::services::locks::{LockError, Snowflakes};
 use crate::services::registers::RegisterClient;
 #[cfg(feature = "membership")]
 use crate::standalone::members::Members;

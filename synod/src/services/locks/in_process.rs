@@ -15,11 +15,12 @@ use synod_wal::{FileStateStore, WalError};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::grants::{Answer, Grants};
-use super::list::{LockPage, page};
-use super::table::{LockHolder, SavedValues, holders};
 use crate::base::clock::read;
 use crate::base::environment::Environment;
+use crate::locks::grants::{Answer, Grants};
+use crate::locks::holders::{LockHolder, holders};
+use crate::locks::list::{LockPage, page};
+use crate::locks::saved::SavedValues;
 
 /// This process grants locks to itself.
 pub(super) struct InProcess {
@@ -78,7 +79,7 @@ impl InProcess {
 
 #[async_trait]
 impl Grants for InProcess {
-    async fn ask(&self, operation: Operation) -> Answer {
+    async fn ask(&self, _name: &str, operation: Operation) -> Answer {
         let passes_on = !matches!(operation, Operation::Acquire(_) | Operation::Renew(_));
         loop {
             let operation = operation.clone();
@@ -100,9 +101,9 @@ impl Grants for InProcess {
         }
     }
 
-    async fn wait(&self, id: Id) -> Answer {
+    async fn wait(&self, name: &str, id: Id) -> Answer {
         let passed_on = self.passed_on.notified();
-        let answer = self.ask(Operation::Renew(id)).await;
+        let answer = self.ask(name, Operation::Renew(id)).await;
         let Ok(Ok(Claim { token: None, term, .. })) = answer else { return answer };
         let next =
             self.with(|state, now| Some(state.local.poll(now).ok()??.since(now))).await.unwrap_or_default();
@@ -127,7 +128,7 @@ impl Grants for InProcess {
         self.with(list).await.map_err(|error| error.to_string())
     }
 
-    async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer {
+    async fn save(&self, _name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer {
         self.with(move |state, _| {
             let mut values = state.values.clone();
             let done = values.save(state.local.table(), id, number, value);

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use synod_service::CowMap;
 use synod_transport::ids::ClusterId;
 
-use super::table::{LockTable, RESERVED};
+use super::table::LockTable;
+use crate::locks::holders::RESERVED;
 use crate::storage::recovery::is_recovered;
 
 /// The register with the cluster and its highest token. No client can reach the registers of a group, and release d5204a4 keeps them in snapshots.

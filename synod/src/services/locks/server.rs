@@ -14,12 +14,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::list::page;
 use super::measure::{Asked, measure};
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
-use super::suspension::{self, Suspension, is_exempt};
-use super::table::{LockCommand, LockReply, LockTable, RESERVED, holders};
+use super::suspension::{self, Suspension};
+use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::environment::Environment;
+use crate::locks::holders::{LockHolder, RESERVED, holders, is_exempt};
+use crate::locks::list::page;
 use crate::net::rpc::Response;
 use crate::services::shared_log::SharedLog;
 
@@ -123,7 +124,7 @@ impl LockServer {
         (0..ids.len()).map(|at| ready.remove(&at).flatten()).collect()
     }
 
-    async fn await_holders(&self, name: String, known: Vec<super::LockHolder>) -> Result<(), Response> {
+    async fn await_holders(&self, name: String, known: Vec<LockHolder>) -> Result<(), Response> {
         let wanted = Arc::new((name, known));
         loop {
             let wanted = Arc::clone(&wanted);

@@ -19,15 +19,14 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::request::LockRequest;
-use super::table::{LockCommand, LockReply, LockTable, RESERVED};
+use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::environment::Environment;
+use crate::locks::holders::{RESERVED, is_exempt};
 use crate::net::rpc::Response;
 use crate::services::admin::{Admin, AdminError};
 use crate::services::shared_log::SharedLog;
 use crate::storage::recovery::is_recovered;
 
-/// Begins the random suffix of an exempt owner. Other suffixes are hexadecimal.
-pub(super) const EXEMPT: char = 'n';
 pub(super) const WHY: &str = "the cluster was restored or recovered, and leases of the lost one may still be running; \
     an operator can limit this wait with `synodctl resume-locks` or `Admin::resume_locks`";
 
@@ -144,8 +143,4 @@ impl Suspension {
     fn cluster(&self) -> Vec<u8> {
         self.log.group.place.cluster.0.to_be_bytes().to_vec()
     }
-}
-
-pub(super) fn is_exempt(owner: &str) -> bool {
-    owner.rsplit_once('#').is_some_and(|(_, suffix)| suffix.starts_with(EXEMPT))
 }

@@ -85,7 +85,7 @@ fn check_metrics(out: &Path, node: SocketAddr) -> Result<()> {
     ensure!(lint.status.success(), "{}", String::from_utf8_lossy(&lint.stderr));
     let root = workspace_root()?;
     let pages = fs::read_to_string(root.join("docs/operations.md"))?
-        + &fs::read_to_string(root.join("synod/src/services/locks/recipes.md"))?;
+        + &fs::read_to_string(root.join("synod/src/locks/recipes.md"))?;
     for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
         ensure!(pages.contains(&format!("`{name}`")), "{name} isn't documented");
     }

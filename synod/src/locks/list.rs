@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use synod_lease::table::{Mode, Table};
 
-use super::table::{RESERVED, display_name};
+use super::holders::{RESERVED, display_name};
 
 /// The highest limit of a page. It bounds the response, and the time for which a listing delays commands.
 const MAX_PAGE: usize = 1000;
@@ -32,7 +32,7 @@ pub struct LockInfo {
     pub mode: Mode,
 }
 
-pub(super) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage {
+pub(crate) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage {
     let mut locks = Vec::<LockInfo>::new();
     for name in table.names(after).filter(|name| *name != RESERVED) {
         if locks.len() >= limit.clamp(1, MAX_PAGE) {
@@ -48,11 +48,4 @@ pub(super) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage
         }));
     }
     LockPage { locks, next: None }
-}
-
-#[cfg(feature = "http")]
-impl super::table::LockTable {
-    pub(crate) fn first_page(&self, limit: usize) -> LockPage {
-        page(&self.table, None, limit)
-    }
 }

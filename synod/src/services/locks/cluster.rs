@@ -1,4 +1,4 @@
-//! Who grants locks, and how a client reaches a cluster that does.
+//! How a client reaches a cluster that grants locks.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -10,68 +10,17 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::error::LockError;
-use super::list::LockPage;
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
-use super::table::{LockCommand, LockHolder, LockReply, LockTable};
+use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
+use crate::locks::grants::{Answer, Grants, POLL, Unanswered};
+use crate::locks::{LockHolder, LockPage};
 use crate::net::rpc::{Link, Response, Rpc, until_final};
 
-/// How often to look at something that nobody reports.
-pub(super) const POLL: Duration = Duration::from_millis(50);
 /// How many requests may wait for the next message.
 const QUEUE: usize = 1024;
 /// How many messages can wait for locks at the same time.
 const WAITING: usize = 8;
-
-/// The answer to an operation.
-pub(super) type Answer = Result<Result<Claim, Refused>, Unanswered>;
-
-/// Why there is no answer. It's safe to ask again.
-#[derive(Clone, Debug)]
-pub(super) struct Unanswered {
-    pub(super) why: String,
-    /// Whether that would be in vain.
-    pub(super) is_final: bool,
-}
-
-impl From<String> for Unanswered {
-    fn from(why: String) -> Self {
-        Self { why, is_final: false }
-    }
-}
-
-/// Asks again until there is an answer, or nobody has answered for ten seconds.
-pub(super) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Result<Claim, LockError> {
-    let mut retry = Retry::within(DEFAULT_TIMEOUT);
-    loop {
-        match ask().await {
-            Ok(answer) => return Ok(answer?),
-            Err(failure) if !failure.is_final && retry.pause().await => {}
-            Err(failure) => return Err(LockError::Unavailable(failure.why)),
-        }
-    }
-}
-
-#[async_trait]
-pub(super) trait Grants: Send + Sync {
-    /// Executes an operation.
-    async fn ask(&self, operation: Operation) -> Answer;
-    /// Renews a claim. If it still waits, the answer can take half a second.
-    async fn wait(&self, id: Id) -> Answer;
-    /// Who has a lock.
-    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String>;
-    /// A page of the held locks.
-    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String>;
-    /// Returns when a lock may have other holders than these.
-    async fn await_holders(&self, _name: &str, _known: &[LockHolder]) {
-        sleep(POLL).await;
-    }
-    /// Leaves a value for the next holders.
-    async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer;
-    /// What was saved for a lock.
-    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String>;
-}
 
 /// The leader of a cluster grants locks.
 pub(super) struct Cluster {
@@ -114,7 +63,7 @@ impl Cluster {
 
 #[async_trait]
 impl Grants for Cluster {
-    async fn ask(&self, operation: Operation) -> Answer {
+    async fn ask(&self, _name: &str, operation: Operation) -> Answer {
         // The service would refuse the whole message.
         if let Err(refused) = operation.check() {
             return Ok(Err(refused));
@@ -122,7 +71,7 @@ impl Grants for Cluster {
         self.operations.ask(operation).await?.ok_or_else(unknown)
     }
 
-    async fn wait(&self, id: Id) -> Answer {
+    async fn wait(&self, _name: &str, id: Id) -> Answer {
         let waits = Claim { id, token: None, term: Duration::ZERO };
         Ok(self.waiting.ask(id).await?.unwrap_or(Ok(waits)))
     }
@@ -148,7 +97,7 @@ impl Grants for Cluster {
         }
     }
 
-    async fn save(&self, id: Id, number: u64, value: Vec<u8>) -> Answer {
+    async fn save(&self, _name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer {
         let answer = exchange(&*self.rpc, &LockRequest::Save(id, number, value)).await?.pop().flatten();
         answer.ok_or_else(unknown)
     }

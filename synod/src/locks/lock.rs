@@ -51,7 +51,7 @@ impl Lock {
     /// If the lock was lost or revoked, or nobody answers.
     pub async fn renew(&self) -> Result<(), LockError> {
         let sent = self.held.lease.sent();
-        let claim = self.note(retry(|| self.grants.ask(Operation::Renew(self.id))).await)?;
+        let claim = self.note(retry(|| self.grants.ask(&self.name, Operation::Renew(self.id))).await)?;
         self.held.lease.renewed(sent, claim.term);
         if self.left().is_zero() { Err(LockError::Lost) } else { Ok(()) }
     }
@@ -63,7 +63,7 @@ impl Lock {
     /// If the lock was lost, a limit is reached, or nobody answers. Only the current holder can do this.
     pub async fn save(&self, value: &[u8]) -> Result<(), LockError> {
         let number = self.saves.fetch_add(1, Ordering::Relaxed);
-        self.note(retry(|| self.grants.save(self.id, number, value.to_vec())).await).map(drop)
+        self.note(retry(|| self.grants.save(&self.name, self.id, number, value.to_vec())).await).map(drop)
     }
 
     /// What was saved last, by this holder or an earlier one.
@@ -81,7 +81,7 @@ impl Lock {
     pub async fn attach(&self, key: &str, value: Option<&[u8]>) -> Result<(), LockError> {
         let (id, key, value) = (self.id, key.to_owned(), value.map(<[u8]>::to_vec));
         let attach = Operation::Attach { id, key, value };
-        self.note(retry(|| self.grants.ask(attach.clone())).await).map(drop)
+        self.note(retry(|| self.grants.ask(&self.name, attach.clone())).await).map(drop)
     }
 
     /// Tells all clones of [`Held`] what an answer says about the lease.

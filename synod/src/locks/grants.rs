@@ -1,0 +1,68 @@
+//! What the client of locks needs from whoever grants them.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_lease::table::{Claim, Id, Operation, Refused};
+use tokio::time::sleep;
+
+use super::error::LockError;
+use super::holders::LockHolder;
+use super::list::LockPage;
+use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
+
+/// How often to look at something that nobody reports.
+pub(crate) const POLL: Duration = Duration::from_millis(50);
+
+/// The answer to an operation.
+pub(crate) type Answer = Result<Result<Claim, Refused>, Unanswered>;
+
+/// Why there is no answer. It's safe to ask again.
+#[derive(Clone, Debug)]
+pub(crate) struct Unanswered {
+    pub(crate) why: String,
+    /// Whether that would be in vain.
+    pub(crate) is_final: bool,
+}
+
+impl From<String> for Unanswered {
+    fn from(why: String) -> Self {
+        Self { why, is_final: false }
+    }
+}
+
+/// Asks again until there is an answer, or nobody has answered for ten seconds.
+pub(crate) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Result<Claim, LockError> {
+    let mut retry = Retry::within(DEFAULT_TIMEOUT);
+    loop {
+        match ask().await {
+            Ok(answer) => return Ok(answer?),
+            Err(failure) if !failure.is_final && retry.pause().await => {}
+            Err(failure) => return Err(LockError::Unavailable(failure.why)),
+        }
+    }
+}
+
+#[async_trait]
+pub(crate) trait Grants: Send + Sync {
+    /// Executes an operation on the lock with this name.
+    async fn ask(&self, name: &str, operation: Operation) -> Answer;
+    /// Renews a claim. If it still waits, the answer can take half a second.
+    async fn wait(&self, name: &str, id: Id) -> Answer;
+    /// Keeps a holder from renewing its lease.
+    async fn revoke(&self, holder: &LockHolder) -> Answer {
+        self.ask("", Operation::Revoke(holder.id)).await
+    }
+    /// Who has a lock.
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String>;
+    /// A page of the held locks.
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String>;
+    /// Returns when a lock may have other holders than these.
+    async fn await_holders(&self, _name: &str, _known: &[LockHolder]) {
+        sleep(POLL).await;
+    }
+    /// Leaves a value for the next holders.
+    async fn save(&self, name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer;
+    /// What was saved for a lock.
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String>;
+}

@@ -1,0 +1,62 @@
+//! Who has a lock, and what its owner says about it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use synod_lease::table::{Id, Mode, Table};
+use synod_service::Fence;
+
+/// The lock that stands for the suspension of a restored cluster. No client of a cluster can claim it, and no list shows it.
+pub(crate) const RESERVED: &str = "\0synod/suspension";
+/// Begins the random suffix of an owner for whom a second holder would do no harm. Other suffixes are hexadecimal.
+pub(super) const EXEMPT: char = 'n';
+
+/// Somebody who has a lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LockHolder {
+    /// Its name; see [`Locks::named`](crate::Locks::named). Empty if the holder has disappeared and the lock stays closed for a while.
+    pub name: String,
+    /// The owner of its claim, which contains the name.
+    pub(super) owner: String,
+    /// Its fencing token.
+    pub token: u64,
+    /// Whether others can have the lock too.
+    pub mode: Mode,
+    /// What it has attached to the lock.
+    pub items: BTreeMap<String, Vec<u8>>,
+    pub(super) id: Id,
+    /// The name of the lock, if `id` is unique only together with it.
+    #[serde(skip)]
+    pub(super) lock: Option<String>,
+}
+
+/// The owner is random, so no claim in another cluster matches.
+pub(super) fn fence(id: Id, token: u64, owner: &str) -> Fence {
+    Fence::from_bytes(postcard::to_stdvec(&(id, token, owner)).unwrap_or_default())
+}
+
+pub(crate) fn holders(table: &Table, name: &str) -> Vec<LockHolder> {
+    let holder = |(id, entry): (Id, &synod_lease::table::Entry)| {
+        let owner = entry.owner();
+        Some(LockHolder {
+            name: display_name(owner).to_owned(),
+            owner: owner.to_owned(),
+            token: entry.token()?,
+            mode: entry.mode(),
+            items: entry.items().map(|(key, value)| (key.to_owned(), value.to_vec())).collect(),
+            id,
+            lock: None,
+        })
+    };
+    table.claims(name).filter_map(holder).collect()
+}
+
+/// An owner without its random suffix.
+pub(super) fn display_name(owner: &str) -> &str {
+    owner.rsplit_once('#').map_or(owner, |(name, _)| name)
+}
+
+pub(crate) fn is_exempt(owner: &str) -> bool {
+    owner.rsplit_once('#').is_some_and(|(_, suffix)| suffix.starts_with(EXEMPT))
+}
