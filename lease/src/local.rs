@@ -4,6 +4,10 @@
 //! knows who held a lock. So it grants nothing until a lease that was renewed just before the restart would be over. The longest term
 //! counts, so limit the terms that you accept from others. Only two numbers are stored for that, and they are written rarely.
 //!
+//! **A store belongs to one instance.** A [`StateStore`] has no compare-and-swap, so it can't arbitrate between several. An instance reads
+//! its record before each operation, and stops with [`LocalError::Superseded`] once another one has written it. That catches the mistake,
+//! except when two instances write at the same moment. For locks in a shared database, see [`cas`](crate::cas).
+//!
 //! The store gets two records: `synod-lease` with these numbers, and `synod-lease-version` with its format version.
 
 use core::time::Duration;
@@ -58,12 +62,14 @@ pub struct Local<S: StateStore> {
     /// The last operation.
     index: u64,
     stored: Record,
+    /// What the store may have instead, because the last write has failed. It may not be durable.
+    in_doubt: Option<Record>,
     /// Whether the store has the record of the version.
     has_version: bool,
 }
 
 /// What survives a restart.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Record {
     /// No operation had this number or a higher one.
     next: u64,
@@ -101,6 +107,9 @@ pub enum LocalError {
         /// The version of this program.
         supported: u32,
     },
+    /// Another instance has written the record, so this one grants and renews nothing any more.
+    #[error("another instance uses the same store; for locks in a shared database, use `synod::Locks::on`")]
+    Superseded,
 }
 
 impl<S: StateStore> Local<S> {
@@ -110,8 +119,8 @@ impl<S: StateStore> Local<S> {
     /// If the store fails, or its record can't be read or has a newer format.
     pub fn open(store: S, now: Instant) -> Result<Self, LocalError> {
         let has_version = check_version(&store)?;
-        let stored = store.get(RECORD)?.map(Record::decode).transpose()?.unwrap_or_default();
-        Ok(Self {
+        let stored = Record::read(&store)?;
+        let mut local = Self {
             store,
             table: Table::default(),
             grantor: Grantor::new(0, now),
@@ -119,8 +128,14 @@ impl<S: StateStore> Local<S> {
             opens: (!stored.longest.is_zero()).then(|| now.plus(stored.longest)),
             index: stored.next,
             stored,
+            in_doubt: None,
             has_version,
-        })
+        };
+        if local.opens.is_some() {
+            // If the earlier instance still runs, this write ends its renewals. Otherwise the wait would prove nothing.
+            local.write(Record { next: stored.next.saturating_add(1), ..stored })?;
+        }
+        Ok(local)
     }
 
     /// Executes an operation.
@@ -135,10 +150,11 @@ impl<S: StateStore> Local<S> {
                 return Err(LocalError::Restarted { left: opens.since(now) });
             }
             self.opens = None;
-            if !matches!(self.table.turn(wanted)?, Turn::Again(_)) {
-                let lasts = wanted.term.saturating_add(wanted.rest);
-                longest = if self.table.is_empty() { lasts } else { longest.max(lasts) };
-            }
+            let lasts = match self.table.turn(wanted)? {
+                Turn::Again(id) => self.table.renewable(id)?.closed_for(wanted),
+                Turn::Now { .. } | Turn::Later => wanted.term.saturating_add(wanted.rest),
+            };
+            longest = if self.table.is_empty() { lasts } else { longest.max(lasts) };
         }
         let index = self.next_index(longest)?;
         let claim = self.table.apply(index, operation, &mut self.changed)?;
@@ -165,6 +181,7 @@ impl<S: StateStore> Local<S> {
     /// # Errors
     /// If the store fails. The next call continues.
     pub fn poll(&mut self, now: Instant) -> Result<Option<Instant>, LocalError> {
+        self.check_store()?;
         while self.grantor.next_poll(&self.table).is_some_and(|next| next <= now) {
             let index = self.next_index(self.stored.longest)?;
             if let Some(upkeep) = self.grantor.poll(now, &self.table) {
@@ -184,28 +201,47 @@ impl<S: StateStore> Local<S> {
         self.grantor.started(now, &self.table, &mut self.changed);
     }
 
+    /// Fails unless the store has what this instance has read or written last.
+    fn check_store(&self) -> Result<(), LocalError> {
+        let found = Record::read(&self.store)?;
+        if found != self.stored && Some(found) != self.in_doubt {
+            return Err(LocalError::Superseded);
+        }
+        Ok(())
+    }
+
     /// The number of the next operation, after which no lease lasts longer than this.
     fn next_index(&mut self, longest: Duration) -> Result<u64, StoreError> {
         let index = self.index.saturating_add(1);
-        if index >= self.stored.next || longest != self.stored.longest {
+        if index >= self.stored.next || longest != self.stored.longest || self.in_doubt.is_some() {
             let next = self.stored.next.max(index.saturating_add(BLOCK));
             let record = Record { next, longest };
             if !self.has_version {
                 self.store.set(VERSION_RECORD, &VERSION.to_le_bytes())?;
                 self.has_version = true;
             }
-            self.store.set(RECORD, &record.encode())?;
-            self.stored = record;
+            self.write(record)?;
         }
         self.index = index;
         Ok(index)
+    }
+
+    fn write(&mut self, record: Record) -> Result<(), StoreError> {
+        let written = self.store.set(RECORD, &record.encode());
+        match written {
+            Ok(()) => (self.stored, self.in_doubt) = (record, None),
+            // A failed write leaves either the earlier value or this one.
+            Err(_) if Record::read(&self.store).is_ok_and(|found| found != record) => {}
+            Err(_) => self.in_doubt = Some(record),
+        }
+        written
     }
 }
 
 /// If nobody has a lock, the next process doesn't have to wait.
 impl<S: StateStore> Drop for Local<S> {
     fn drop(&mut self) {
-        if self.table.is_empty() && self.opens.is_none() {
+        if self.table.is_empty() && self.opens.is_none() && self.check_store().is_ok() {
             // If this fails, it only has to wait.
             let _ = self.next_index(Duration::ZERO);
         }
@@ -222,6 +258,10 @@ fn check_version(store: &impl StateStore) -> Result<bool, LocalError> {
 }
 
 impl Record {
+    fn read(store: &impl StateStore) -> Result<Self, LocalError> {
+        Ok(store.get(RECORD)?.map(Self::decode).transpose()?.unwrap_or_default())
+    }
+
     fn encode(self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u64(self.next);

@@ -122,6 +122,11 @@ impl Entry {
         self.items.iter().map(|(key, value)| (&**key, &**value))
     }
 
+    /// How long the lock stays closed after the last renewal, if this claim is granted and asked for again like this.
+    pub(crate) fn closed_for(&self, wanted: &Acquire) -> Duration {
+        self.term.max(wanted.term).saturating_add(self.rest.max(wanted.rest))
+    }
+
     /// An upper bound of the time that was left at the last operation on this claim.
     pub(crate) fn left(&self) -> Duration {
         self.left
@@ -298,7 +303,14 @@ impl Table {
 
     fn acquire(&mut self, index: u64, wanted: &Acquire, changed: &mut Vec<u32>) -> Result<Claim, Refused> {
         let token = match self.turn(wanted)? {
-            Turn::Again(id) => return self.apply(index, &Operation::Renew(id), changed),
+            Turn::Again(id) => {
+                self.renewable(id)?;
+                // The holder may rely on the earlier term, and this request may be a late copy of an even earlier one.
+                let entry = self.find_mut(id)?;
+                entry.term = entry.term.max(wanted.term);
+                entry.rest = entry.rest.max(wanted.rest);
+                return self.apply(index, &Operation::Renew(id), changed);
+            }
             Turn::Now { shared } => Some(shared.unwrap_or(index)),
             Turn::Later => None,
         };

@@ -66,7 +66,7 @@ pub struct Acquire {
     /// Whether to join the queue if somebody else has the lock. The answer comes at once, without a token. Repeat the request, or renew
     /// the claim, until there is one. Claims are granted in the order in which they were made.
     pub wait: bool,
-    /// How long the lease lasts after each renewal. A repeated request doesn't change it.
+    /// How long the lease lasts after each renewal. A repeated request can lengthen it, and the rest too, but never shortens them.
     pub term: Duration,
     /// How long the lock stays closed after a lease has ended without being released. This gives the holder's last requests time to
     /// arrive. You don't need it if a [`Gate`](crate::fence::Gate) checks them.

@@ -12,7 +12,9 @@ use synod_transport::time::Instant;
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 6] = [
+pub(super) const RULES: [Rule; 8] = [
+    ("of two instances with one store, only one grants", shared_store),
+    ("a restarted process waits for a lengthened lease", lengthened),
     ("a refused request doesn't delay the next process", refused),
     ("a lease ends one term after the last renewal", worked_example),
     ("a restarted process waits for the leases of the previous one", restart),
@@ -106,11 +108,32 @@ fn refused() -> Result<(), String> {
     acquire(&mut locks, 0, "A").unwrap();
     let month = Duration::from_secs(30 * 24 * 3600);
     for wanted in
-        [Acquire::new("a", "B", month), Acquire::new("b", "B", 2 * month), Acquire::new("a", "A", month)]
+        [Acquire::new("a", "B", month), Acquire::new("b", "B", 2 * month), Acquire::new("a", "A", 2 * month)]
     {
-        drop(locks.apply(at(1), &Operation::Acquire(wanted)));
+        require(locks.apply(at(1), &Operation::Acquire(wanted)).is_err(), || "granted".into())?;
     }
     require(acquire(&mut open(&disk, 0), 10, "C").is_ok(), || "waits for a lease that never was".into())
+}
+
+fn shared_store() -> Result<(), String> {
+    let disk = Disk::default();
+    let (mut first, mut second) = (open(&disk, 0), open(&disk, 0));
+    let claim = acquire(&mut first, 0, "A").unwrap();
+    equal(acquire(&mut second, 0, "B"), Err(LocalError::Superseded))?;
+    drop(second);
+    let mut third = open(&disk, 1);
+    equal(first.renew(at(5), claim.id), Err(LocalError::Superseded))?;
+    equal(acquire(&mut third, 5, "C"), Err(LocalError::Restarted { left: Duration::from_secs(6) }))?;
+    require(acquire(&mut third, 11, "C").is_ok_and(|it| it.token > claim.token), || "no takeover".into())
+}
+
+fn lengthened() -> Result<(), String> {
+    let disk = Disk::default();
+    let mut locks = open(&disk, 0);
+    acquire(&mut locks, 0, "A").unwrap();
+    locks.apply(at(1), &Operation::Acquire(Acquire::new("a", "A", 12 * TERM))).unwrap();
+    require(acquire(&mut locks, 120, "B").is_err(), || "lost before its term".into())?;
+    equal(acquire(&mut open(&disk, 0), 20, "B"), Err(LocalError::Restarted { left: 10 * TERM }))
 }
 
 fn tokens_after_restarts() -> Result<(), String> {

@@ -11,7 +11,8 @@ use synod_transport::rng::Rng;
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 11] = [
+pub(super) const RULES: [Rule; 12] = [
+    ("asking again lengthens a lease, and never shortens it", lengthen),
     ("who shares a lock can't get it alone", upgrade),
     ("a gate admits all who share a lock", shared_token),
     ("a gate rejects earlier holders", gate),
@@ -67,6 +68,16 @@ fn retry() -> Result<(), String> {
     equal(it.acquire("A"), Ok(claim))?;
     let waiting = it.wait("B", Mode::Exclusive);
     equal(it.wait("B", Mode::Exclusive), waiting)
+}
+
+fn lengthen() -> Result<(), String> {
+    let mut it = Numbered::default();
+    let claim = it.acquire("A").unwrap();
+    let (term, rest) = (Duration::from_secs(120), Duration::from_secs(5));
+    let longer = Operation::Acquire(Acquire { rest, ..Acquire::new("a", "A", term) });
+    equal(it.apply(&longer), Ok(Claim { term, ..claim }))?;
+    equal(it.acquire("A"), Ok(Claim { term, ..claim }))?;
+    equal(it.acquire("B"), Err(Refused::Held { by: "A".into(), within: term + rest }))
 }
 
 fn refusal() -> Result<(), String> {
