@@ -30,7 +30,7 @@ impl Reading {
         self.raw.since(earlier.raw).max(self.uptime.since(earlier.uptime))
     }
 
-    fn slowest_since(self, earlier: Self) -> Duration {
+    pub(crate) fn slowest_since(self, earlier: Self) -> Duration {
         self.raw.since(earlier.raw).min(self.uptime.since(earlier.uptime))
     }
 }

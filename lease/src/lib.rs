@@ -1,5 +1,8 @@
-#![doc = include_str!("../README.md")]
+// The first program of the README needs a database, so `synod/databases` runs them all.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+#![cfg_attr(doctest, doc = "See the README.")]
 
+pub mod cas;
 mod clock;
 pub mod fence;
 pub mod grantor;

@@ -7,6 +7,10 @@ synod_plant::faults! {
     ForgetRequests = "forget-requests" breaks "a retry returns the same token"
         edit("table::turn", "*entry.owner == *wanted.owner", "false");
 
+    /// Says yes to a longer term, but keeps the first one.
+    KeepTerm = "keep-term" breaks "asking again lengthens a lease, and never shortens it"
+        edit("table::acquire", "entry.term.max(wanted.term)", "entry.term");
+
     /// Says only how long the term is, although the lock rests afterwards.
     ForgetRest = "forget-rest" breaks "a refusal names the holder"
         edit("table::turn", "entry.term.saturating_add(entry.rest)", "entry.term");
@@ -149,7 +153,53 @@ synod_plant::faults! {
 
     /// Counts an operation before its number is stored.
     GrantFirst = "grant-first" breaks "renewals write nothing, and a failed write grants nothing"
-        edit("local::next_index", "self.store.set(RECORD, &record.encode())?;", "drop(self.store.set(RECORD, &record.encode()));");
+        edit("local::next_index", "self.write(record)?;", "drop(self.write(record));");
+
+    /// Grants locks although another instance does.
+    ShareStore = "share-store" breaks "of two instances with one store, only one grants"
+        edit("local::check_store", "found != self.stored", "false");
+
+    /// Waits for the leases of an instance that still renews them.
+    QuietTakeover = "quiet-takeover" breaks "of two instances with one store, only one grants"
+        edit("local::open", "local.opens.is_some()", "false");
+
+    /// Stores only the term with which a lock was first acquired.
+    StoreFirstTerm = "store-first-term" breaks "a restarted process waits for a lengthened lease"
+        edit("table::closed_for", "self.term.max(wanted.term)", "self.term");
+
+    // Locks in a store with compare-and-swap.
+
+    /// Ends a lease that was renewed since the client first saw it.
+    MissRenewal = "miss-renewal" breaks "a store that loses writes never has two holders"
+        edit("cas::observe", "entry.renewed() == seen.0", "entry.renewed() >= seen.0");
+
+    /// Grants locks at once after the store has lost writes.
+    NoQuarantine = "no-quarantine" breaks "a store that loses writes never has two holders"
+        edit("cas::admit", "!self.is_open(wanted, now)", "false");
+
+    /// Continues the tokens of the record that is left.
+    NoFloor = "no-floor" breaks "a store that loses writes never has two holders"
+        edit("cas::next_index", "now.epoch.max(first)", "Duration::ZERO");
+
+    /// Renews a claim that a lost write has ended.
+    ReviveClaim = "revive-claim" breaks "only a valid holder keeps its claim in a new epoch"
+        edit("cas::check", "!is_valid", "false");
+
+    /// Gives a newcomer the token of a claim that a lost write has ended.
+    ShareDoubtful = "share-doubtful" breaks "only a valid holder keeps its claim in a new epoch"
+        edit("cas::admit", "record.is_doubtful(id)", "false");
+
+    /// Keeps the queue of an earlier epoch.
+    KeepQueue = "keep-queue" breaks "only a valid holder keeps its claim in a new epoch"
+        edit("cas::enter_epoch", "entry.token().is_none()", "false");
+
+    /// Takes a lost renewal for none.
+    KeepTimers = "keep-timers" breaks "a new epoch restarts the wait for a lease"
+        edit("cas::observe", "self.seen.clear();", "");
+
+    /// Refuses a lock whose holder crashed long ago.
+    RefuseForever = "refuse-forever" breaks "the store's clock ends no lease, but makes a request wait for its end"
+        edit("cas::admit", "record.seems_over(id, now)", "false");
 
     // All of it together.
 

@@ -30,6 +30,7 @@
 //! - A lock is lost in every election (consul 912): `locks_in_a_cluster_survive_its_leader`.
 //! - One lease with too many keys blocks all operations (kubernetes 96836): everything has a limit.
 
+mod cas;
 mod grantor;
 mod holder;
 mod local;
@@ -43,7 +44,7 @@ pub(crate) type Rule = (&'static str, fn() -> Result<(), String>);
 /// All rules.
 pub(crate) fn rules() -> impl Iterator<Item = Rule> {
     let rules = table::RULES.into_iter().chain(grantor::RULES).chain(holder::RULES);
-    rules.chain(wheel::RULES).chain(local::RULES).chain(simulation::RULES)
+    rules.chain(wheel::RULES).chain(local::RULES).chain(cas::RULES).chain(simulation::RULES)
 }
 
 /// Fails with a message unless a condition holds.

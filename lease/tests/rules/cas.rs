@@ -1,0 +1,217 @@
+//! Locks in a store with compare-and-swap.
+
+use std::time::Duration;
+
+use synod_lease::cas::{CasError, Moment, Observer, Record};
+use synod_lease::fence::Gate;
+use synod_lease::holder::{Holder, Options, Reading};
+use synod_lease::table::{Acquire, Claim, Id, Mode, Operation, Refused};
+use synod_transport::rng::Rng;
+use synod_transport::time::Instant;
+
+use super::{Rule, equal, require};
+
+pub(super) const RULES: [Rule; 4] = [
+    ("the store's clock ends no lease, but makes a request wait for its end", wall_clock),
+    ("only a valid holder keeps its claim in a new epoch", survivors),
+    ("a new epoch restarts the wait for a lease", lost_renewal),
+    ("a store that loses writes never has two holders", simulation),
+];
+
+const TERM: Duration = Duration::from_secs(10);
+const NOT_YET: Result<Claim, CasError> = Err(CasError::NotYet);
+const ENDED: Result<Claim, CasError> = Err(CasError::Refused(Refused::Ended));
+
+struct Store {
+    record: Record,
+    epoch: Duration,
+    /// The wall clock at time zero.
+    origin: Duration,
+    millis: u64,
+}
+
+/// A compare-and-swap that is under way.
+struct Swap {
+    old: (Record, Duration),
+    new: Record,
+    sent: Reading,
+    answer: Result<Claim, CasError>,
+}
+
+impl Store {
+    fn new() -> Self {
+        Self { record: Record::default(), epoch: Duration::ZERO, origin: 1000 * TERM, millis: 0 }
+    }
+
+    fn at(&mut self, seconds: u64) -> &mut Self {
+        self.millis = 1000 * seconds;
+        self
+    }
+
+    fn now(&self) -> Moment {
+        let wall = self.origin + Duration::from_millis(self.millis);
+        Moment::new(self.epoch, wall, Instant::from_millis(self.millis).into())
+    }
+
+    fn restart_with(&mut self, record: &Record) {
+        (self.record, self.epoch) = (record.clone(), self.now().store);
+    }
+
+    fn read(&self, client: &mut Observer, operation: &Operation) -> Swap {
+        let mut new = self.record.clone();
+        client.observe(&mut new, self.now());
+        let answer = client.apply(&mut new, operation, self.now());
+        Swap { old: (self.record.clone(), self.epoch), new, sent: self.now().client, answer }
+    }
+
+    fn swap(&mut self, swap: &Swap) -> bool {
+        let matches = swap.old.0 == self.record && swap.old.1 == self.epoch;
+        if matches {
+            self.record = swap.new.clone();
+        }
+        matches
+    }
+
+    fn execute(&mut self, client: &mut Observer, operation: &Operation) -> Result<Claim, CasError> {
+        let swap = self.read(client, operation);
+        self.swap(&swap);
+        swap.answer.inspect(|claim| client.stored(swap.sent, *claim))
+    }
+}
+
+fn acquire(owner: &str, mode: Mode, wait: bool) -> Operation {
+    Operation::Acquire(Acquire { mode, wait, ..Acquire::new("a", owner, TERM) })
+}
+
+fn try_lock(owner: &str) -> Operation {
+    acquire(owner, Mode::Exclusive, false)
+}
+
+fn is_held(answer: Result<Claim, CasError>) -> Result<(), String> {
+    require(matches!(answer, Err(CasError::Refused(Refused::Held { .. }))), || format!("{answer:?}"))
+}
+
+fn wall_clock() -> Result<(), String> {
+    let (mut store, [mut a, mut b, mut c]) = (Store::new(), <[Observer; 3]>::default());
+    let resting = Acquire { rest: TERM, ..Acquire::new("a", "A", TERM) };
+    let claim = store.execute(&mut a, &Operation::Acquire(resting)).unwrap();
+    store.origin += 100 * TERM;
+    equal(store.at(1).execute(&mut b, &try_lock("B")), NOT_YET)?;
+    equal(store.at(3).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))?;
+    is_held(store.at(4).execute(&mut b, &try_lock("B")))?;
+    // A has crashed long ago. C waits for its term, and then for its rest.
+    for now in [500, 509, 510, 511, 520] {
+        equal(store.at(now).execute(&mut c, &try_lock("C")), NOT_YET)?;
+    }
+    require(store.at(521).execute(&mut c, &try_lock("C")).is_ok(), || "not free".into())
+}
+
+fn survivors() -> Result<(), String> {
+    let (mut store, [mut a, mut b, mut c, mut d]) = (Store::new(), <[Observer; 4]>::default());
+    let paused = store.execute(&mut a, &acquire("A", Mode::Shared, false)).unwrap();
+    let valid = store.at(9).execute(&mut b, &acquire("B", Mode::Shared, false)).unwrap();
+    let waiting = store.execute(&mut c, &acquire("C", Mode::Exclusive, true)).unwrap();
+    let record = store.record.clone();
+    store.at(11).restart_with(&record);
+    equal(store.at(12).execute(&mut b, &Operation::Renew(valid.id)), Ok(valid))?;
+    equal(store.execute(&mut a, &Operation::Renew(paused.id)), ENDED)?;
+    equal(store.execute(&mut c, &Operation::Renew(waiting.id)), ENDED)?;
+    equal(store.at(21).execute(&mut d, &acquire("D", Mode::Shared, false)), NOT_YET)?;
+    require(store.at(31).execute(&mut d, &try_lock("D")).is_ok(), || "not free".into())
+}
+
+fn lost_renewal() -> Result<(), String> {
+    let (mut store, [mut a, mut b]) = (Store::new(), <[Observer; 2]>::default());
+    let claim = store.execute(&mut a, &try_lock("A")).unwrap();
+    is_held(store.execute(&mut b, &try_lock("B")))?;
+    let record = store.record.clone();
+    store.at(8).execute(&mut a, &Operation::Renew(claim.id)).unwrap();
+    store.at(9).restart_with(&record);
+    equal(store.at(11).execute(&mut b, &try_lock("B")), NOT_YET)?;
+    equal(store.at(12).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))
+}
+
+/// Asks for the lock, renews it for a while, and releases it.
+#[derive(Default)]
+struct Worker {
+    observer: Observer,
+    attempt: u64,
+    id: Option<Id>,
+    lease: Option<(u64, Holder)>,
+    swap: Option<Swap>,
+    paused_until: u64,
+}
+
+impl Worker {
+    fn step(&mut self, number: usize, store: &mut Store, rng: &mut Rng) {
+        let Some(swap) = self.swap.take() else {
+            let operation = match self.id {
+                None => acquire(&format!("{number}/{}", self.attempt), Mode::Exclusive, number > 0),
+                Some(id) if rng.below(12) == 0 => {
+                    self.give_up();
+                    store.swap(&store.read(&mut self.observer, &Operation::Release(id)));
+                    return;
+                }
+                Some(id) => Operation::Renew(id),
+            };
+            self.swap = Some(store.read(&mut self.observer, &operation));
+            return;
+        };
+        // A tenth of the answers get lost.
+        if !store.swap(&swap) || rng.below(10) == 0 {
+            return;
+        }
+        match swap.answer {
+            Ok(claim) => {
+                self.observer.stored(swap.sent, claim);
+                self.id = Some(claim.id);
+                // This revives a lost lease, as a grant that arrives late does.
+                self.lease =
+                    claim.token.map(|token| (token, Holder::new(swap.sent, TERM, Options::default())));
+            }
+            Err(CasError::Refused(Refused::Ended)) => self.give_up(),
+            Err(_) => {}
+        }
+    }
+
+    fn give_up(&mut self) {
+        (self.id, self.lease, self.attempt) = (None, None, self.attempt + 1);
+    }
+}
+
+/// Workers are paused at any point, and the store goes back to an earlier record. A gate must admit every valid holder.
+fn simulation() -> Result<(), String> {
+    let (mut grants, mut restarts) = (0, 0);
+    for seed in 0..40 {
+        let (mut rng, mut store, mut workers) = (Rng::new(seed), Store::new(), <[Worker; 3]>::default());
+        let (mut kept, mut gate, mut last) = (Record::default(), Gate::default(), (0, 0));
+        for _ in 0..600 {
+            store.millis += rng.between(1, 1000);
+            match rng.below(100) {
+                0 => {
+                    store.restart_with(&kept);
+                    restarts += 1;
+                }
+                1..5 => kept = store.record.clone(),
+                _ => {}
+            }
+            for (number, worker) in workers.iter_mut().enumerate() {
+                if rng.below(60) == 0 {
+                    worker.paused_until = store.millis + rng.below(25_000);
+                } else if worker.paused_until <= store.millis {
+                    worker.step(number, &mut store, &mut rng);
+                }
+            }
+            let leases = workers.iter().enumerate().filter_map(|(at, it)| Some((at, it.lease.as_ref()?)));
+            let valid: Vec<_> = leases.filter(|(_, it)| !it.1.left(store.now().client).is_zero()).collect();
+            require(valid.len() <= 1, || format!("seed {seed}: two holders at {} ms", store.millis))?;
+            for (number, (token, _)) in valid {
+                gate.admit(*token).map_err(|stale| format!("seed {seed}: {stale}"))?;
+                require(*token != last.1 || number == last.0, || format!("seed {seed}: {token} again"))?;
+                grants += u32::from(*token != last.1);
+                last = (number, *token);
+            }
+        }
+    }
+    require(grants > 300 && restarts > 100, || format!("only {grants} grants and {restarts} restarts"))
+}
