@@ -9,7 +9,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         edits.into_iter().map(|it| synod_plant::Edit { fault: fault::FIRST + it.fault, ..it }).collect();
     synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits }
         .write("planted.rs")?;
-    println!(r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "tls"))"#);
+    println!(
+        r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "lock-store", "postgres", "redis", "tls"))"#
+    );
     let copy = std::path::Path::new(&std::env::var("OUT_DIR")?).join("planted");
     std::fs::copy("../src/locks/recipes.md", copy.join("locks/recipes.md"))?;
     let memory = copy.join("storage/memory.rs");

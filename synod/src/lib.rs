@@ -7,10 +7,12 @@
 #[cfg(feature = "raft")]
 mod address;
 
-#[cfg(feature = "raft")]
+#[cfg(any(feature = "lock-store", feature = "raft"))]
+#[cfg_attr(not(feature = "raft"), allow(dead_code, reason = "nodes use the rest"))]
 mod base;
 
-#[cfg(feature = "raft")]
+#[cfg(any(feature = "lock-store", feature = "raft"))]
+#[cfg_attr(not(feature = "raft"), allow(dead_code, reason = "nodes use the rest"))]
 mod locks;
 
 #[cfg(feature = "raft")]
@@ -46,7 +48,9 @@ pub use api::fuzzing;
 pub use api::http;
 #[cfg(feature = "sim")]
 pub use api::sim;
-#[cfg(all(feature = "idgen", feature = "raft"))]
+#[cfg(feature = "lock-store")]
+pub use locks::store as lock_store;
+#[cfg(all(feature = "idgen", any(feature = "lock-store", feature = "raft")))]
 pub use locks::{MachineIds, Snowflakes};
 #[cfg(feature = "membership")]
 pub use standalone::members::{Event, JoinError, MemberOptions, Members, MembersError};
@@ -80,7 +84,6 @@ pub use {
     base::options::{DiskOptions, NodeOptions},
     base::protocol::{Protocol, UnknownProtocol},
     cluster::entry::Start,
-    locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, Locks},
     services::admin::{Admin, AdminError},
     services::locks::LockTable,
     services::registers::{ChangeError, RegisterClient},
@@ -88,7 +91,6 @@ pub use {
     storage::record::Place,
     storage::recovery::RecoveryOptions,
     storage::{MemoryStorage, Storage, StoreContext},
-    synod_lease as lease,
     synod_node::{Consistency, Handle, ProposeError, ReadError, Service, Status},
     synod_raft as raft,
     synod_service::{
@@ -96,6 +98,11 @@ pub use {
         Queries, Query, Replica, State, TimerId, Watch, WatchError,
     },
     synod_tcp::{Listener, Network, Plaintext, Role, Stream, Tcp, parse_address},
+};
+#[cfg(any(feature = "lock-store", feature = "raft"))]
+pub use {
+    locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, Locks},
+    synod_lease as lease,
 };
 
 /// Tests the examples on these pages.

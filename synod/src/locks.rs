@@ -11,6 +11,8 @@ mod machine_ids;
 pub(crate) mod saved;
 #[cfg(feature = "idgen")]
 mod snowflakes;
+#[cfg(feature = "lock-store")]
+pub mod store;
 mod sync;
 mod watchdog;
 
@@ -46,7 +48,7 @@ use watchdog::{Alarm, Watchdog};
 /// How often a grant that arrives late is renewed before the caller gets it. If answers are always late, no renewal helps.
 const MAX_LATE_GRANTS: u32 = 3;
 
-/// Grants locks, in a cluster or in this process alone. Use it inside a tokio runtime.
+/// Grants locks, in a cluster, in a database or in this process alone. Use it inside a tokio runtime.
 ///
 /// Clones share their connection, but each has its own settings:
 ///
@@ -181,7 +183,7 @@ impl Locks {
         self.request(self.wanted(name)?).await
     }
 
-    /// Takes a lock if it's free.
+    /// Takes a lock if it's free. Without a cluster, this can wait for one TTL, to make sure that the lease of a crashed holder is over.
     ///
     /// # Errors
     /// [`Refused::Held`] if somebody has it. For other errors, see [`LockError`].

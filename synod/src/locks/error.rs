@@ -20,4 +20,7 @@ pub enum LockError {
     /// No id can be made, because this clock or that of an earlier holder is wrong, or the layout has no time left.
     #[error("no id can be made: {0}")]
     Ids(String),
+    /// A database refuses this client, or has settings that are unsafe for locks.
+    #[error("the database can't be used for locks: {0}")]
+    Unusable(String),
 }

@@ -1,7 +1,7 @@
 //! All held locks, page by page.
 
 use serde::{Deserialize, Serialize};
-use synod_lease::table::{Mode, Table};
+use synod_lease::table::{Entry, Mode, Table};
 
 use super::holders::{RESERVED, display_name};
 
@@ -33,19 +33,23 @@ pub struct LockInfo {
 }
 
 pub(crate) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage {
+    let names = table.names(after).filter(|name| *name != RESERVED);
+    let holders =
+        |name| table.claims(name).map(|(_, entry)| entry).take_while(|entry| entry.token().is_some());
+    page_of(names.flat_map(holders), limit)
+}
+
+/// The claims are ordered by the names of their locks.
+pub(super) fn page_of<'a>(claims: impl IntoIterator<Item = &'a Entry>, limit: usize) -> LockPage {
     let mut locks = Vec::<LockInfo>::new();
-    for name in table.names(after).filter(|name| *name != RESERVED) {
-        if locks.len() >= limit.clamp(1, MAX_PAGE) {
-            return LockPage { next: locks.last().map(|lock| lock.name.clone()), locks };
+    for entry in claims {
+        let Some(token) = entry.token() else { continue };
+        let last = locks.last().map(|lock| &lock.name);
+        if locks.len() >= limit.clamp(1, MAX_PAGE) && last.is_some_and(|last| last != entry.name()) {
+            return LockPage { next: last.cloned(), locks };
         }
-        locks.extend(table.claims(name).map_while(|(_, entry)| {
-            Some(LockInfo {
-                token: entry.token()?,
-                name: name.to_owned(),
-                owner: display_name(entry.owner()).to_owned(),
-                mode: entry.mode(),
-            })
-        }));
+        let (name, owner) = (entry.name().to_owned(), display_name(entry.owner()).to_owned());
+        locks.push(LockInfo { name, owner, token, mode: entry.mode() });
     }
     LockPage { locks, next: None }
 }

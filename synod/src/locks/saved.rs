@@ -29,6 +29,16 @@ impl SavedValues {
         self.0.get(name).map(|saved| saved.by)
     }
 
+    /// Drops the deleted values that no late request can bring back, because their author has lost the lock.
+    #[cfg(feature = "lock-store")]
+    pub(super) fn forget_deleted(&mut self, table: &Table) {
+        let deleted =
+            self.0.iter().filter(|(_, saved)| saved.value.is_empty() && table.get(saved.by).is_none());
+        for name in deleted.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.0.remove(&name);
+        }
+    }
+
     /// Saves a value, or deletes it if it's empty. Only somebody who has the lock can do this.
     pub(crate) fn save(
         &mut self,

@@ -1,0 +1,41 @@
+//! Locks on real servers, which the tests start themselves. Run them with `.ci/databases`.
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+
+mod faults;
+mod judge;
+mod memory;
+mod proxy;
+mod recipes;
+mod server;
+mod settings;
+
+/// Makes two tests of each of these functions, which take the kind of server.
+macro_rules! on_both {
+    ($($module:ident::$test:ident),* $(,)?) => {$(
+        mod $test {
+            use crate::server::Kind;
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn postgres() {
+                crate::judge::soon(crate::$module::$test(Kind::Postgres)).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn redis() {
+                crate::judge::soon(crate::$module::$test(Kind::Redis)).await;
+            }
+        }
+    )*};
+}
+
+on_both! {
+    recipes::the_store_conforms,
+    recipes::locks_work_as_on_a_node,
+    recipes::snowflakes_stay_unique,
+    faults::a_paused_holder_is_fenced,
+    faults::a_holder_that_is_cut_off_stops_first,
+    faults::a_holder_outlasts_a_durable_restart,
+    faults::lost_writes_cause_no_second_holder,
+    faults::contenders_take_turns_through_all_faults,
+}

@@ -1,0 +1,127 @@
+//! A store in memory, for the stored format, its limit, and faults that the conformance suite must find.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synod::lease::table::{MAX_ITEM, MAX_ITEMS, Refused};
+use synod::lock_store::{LockStore, Stored, conformance};
+use synod::{LockError, Locks};
+
+const NOW: Duration = Duration::from_secs(1_800_000_000);
+const LONG: Duration = Duration::from_secs(600);
+/// The key of the lock "a".
+const KEY: u8 = 0x30;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Overwrites,
+    IgnoresEpoch,
+    IsNotAtomic,
+    LosesSilently,
+    StoresText,
+}
+
+#[derive(Clone, Default)]
+struct Memory {
+    state: Arc<Mutex<(BTreeMap<u8, Vec<u8>>, Duration)>>,
+    fault: Option<Fault>,
+}
+
+#[async_trait::async_trait]
+impl LockStore for Memory {
+    async fn read(&self, key: u8) -> Result<Stored, LockError> {
+        let (values, epoch) = &*self.state.lock().unwrap();
+        Ok(Stored::new(values.get(&key).cloned(), *epoch, NOW))
+    }
+
+    async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
+        let (current, has) = (self.read(key).await?, |fault| self.fault == Some(fault));
+        let matches = (current.value == read.value || has(Fault::Overwrites))
+            && (current.epoch == read.epoch || has(Fault::IgnoresEpoch));
+        if has(Fault::IsNotAtomic) {
+            tokio::task::yield_now().await;
+        }
+        if matches {
+            let value = if has(Fault::StoresText) {
+                String::from_utf8_lossy(value).as_bytes().into()
+            } else {
+                value.into()
+            };
+            self.state.lock().unwrap().0.insert(key, value);
+        }
+        Ok(matches)
+    }
+}
+
+async fn check(fault: Option<Fault>) -> Result<(), String> {
+    let store = Memory { fault, ..Memory::default() };
+    let epoch = if fault == Some(Fault::LosesSilently) { Duration::ZERO } else { NOW };
+    conformance([&store, &store], async { *store.state.lock().unwrap() = (BTreeMap::new(), epoch) }).await
+}
+
+#[tokio::test]
+async fn the_conformance_suite_finds_each_fault() {
+    assert_eq!(check(None).await, Ok(()));
+    for (fault, rule) in [
+        (Fault::Overwrites, "if the value has changed"),
+        (Fault::IgnoresEpoch, "if the epoch differs"),
+        (Fault::IsNotAtomic, "exactly one succeeds"),
+        (Fault::LosesSilently, "only if a new epoch begins"),
+        (Fault::StoresText, "the bytes of the last swap"),
+    ] {
+        let broken = check(Some(fault)).await.unwrap_err();
+        assert!(broken.ends_with(rule), "{fault:?}: {broken}");
+    }
+}
+
+#[tokio::test]
+async fn version_1_is_read_and_any_damage_is_refused() {
+    let (store, fixture) = (Memory::default(), include_bytes!("fixtures/version-1.bin"));
+    store.state.lock().unwrap().0.insert(KEY, fixture.into());
+    let locks = Locks::on(store.clone()).with_term(LONG).shared();
+    let holder = locks.holders("a").await.unwrap().remove(0);
+    assert_eq!(
+        (&*holder.name, holder.token, &*holder.items["zone"]),
+        ("A", 1_799_999_940_000_001, &b"b"[..])
+    );
+    let lock = locks.try_lock("a").await.unwrap();
+    assert_eq!((lock.token(), lock.saved().await), (holder.token, Ok(Some(b"page 7".into()))));
+    for at in 0..fixture.len() {
+        let mut damaged = fixture.to_vec();
+        damaged[at] ^= 2;
+        store.state.lock().unwrap().0.insert(KEY, damaged.clone());
+        assert!(locks.try_lock("a").await.unwrap_err().to_string().contains("can't be read"), "byte {at}");
+        assert_eq!(store.state.lock().unwrap().0[&KEY], damaged);
+    }
+}
+
+#[tokio::test]
+async fn a_full_value_refuses_additions_but_not_renewals() {
+    let (locks, mut held) = (Locks::on(Memory::default()).with_term(LONG).shared(), Vec::new());
+    let refused = 'full: loop {
+        held.push(locks.lock("a").await.unwrap());
+        for item in 0..MAX_ITEMS / 2 {
+            if let Err(refused) = held.last().unwrap().attach(&item.to_string(), Some(&[0; MAX_ITEM])).await {
+                break 'full refused;
+            }
+        }
+    };
+    assert!(matches!(refused, LockError::Refused(Refused::Limit { limit: 262_144, .. })), "{refused}");
+    held[0].renew().await.unwrap();
+    held.remove(0).release().await;
+    held[0].save(&[0; MAX_ITEM]).await.unwrap();
+}
+
+#[tokio::test]
+async fn released_locks_and_deleted_values_leave_no_trace() {
+    let store = Memory::default();
+    let locks = Locks::on(store.clone()).with_term(LONG);
+    for order in 0..1000 {
+        let lock = locks.lock(&format!("order/{order}")).await.unwrap();
+        lock.save(b"begun").await.unwrap();
+        lock.save(b"").await.unwrap();
+        lock.release().await;
+    }
+    assert!(store.state.lock().unwrap().0.values().all(|value| value.len() < 30));
+}

@@ -1,0 +1,193 @@
+//! A database server of one test, on loopback.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use synod::lock_store::{LockStore, Postgres, Redis};
+use synod::{LockError, Locks};
+use tempfile::TempDir;
+
+use crate::judge::until;
+
+/// PostgreSQL refuses to run as root.
+const NOBODY: u32 = 65534;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Postgres,
+    Redis,
+}
+
+impl Kind {
+    pub(crate) fn url(self, address: SocketAddr) -> String {
+        match self {
+            Self::Postgres => format!("postgres://synod@{address}/postgres"),
+            Self::Redis => format!("redis://{address}"),
+        }
+    }
+
+    pub(crate) async fn store(self, address: SocketAddr) -> Result<Box<dyn LockStore>, LockError> {
+        Ok(match self {
+            Self::Postgres => Box::new(Postgres::connect(&self.url(address)).await?),
+            Self::Redis => Box::new(Redis::connect(&self.url(address)).await?),
+        })
+    }
+
+    /// A client that shares nothing with others, like another process.
+    pub(crate) async fn locks(self, address: SocketAddr, ttl: Duration) -> Locks {
+        let locks = match self {
+            Self::Postgres => Locks::on(Postgres::connect(&self.url(address)).await.unwrap()),
+            Self::Redis => Locks::on(Redis::connect(&self.url(address)).await.unwrap()),
+        };
+        locks.with_term(ttl).if_stuck(|_| {})
+    }
+}
+
+pub(crate) struct Server {
+    pub(crate) kind: Kind,
+    pub(crate) address: SocketAddr,
+    /// Further arguments of the next start.
+    pub(crate) settings: Vec<String>,
+    folder: TempDir,
+    process: Option<Child>,
+}
+
+impl Server {
+    /// Redis has no persistence, unless the settings say so.
+    pub(crate) async fn new(kind: Kind, settings: &[&str]) -> Self {
+        let mut server = Self::stopped(kind, settings);
+        if kind == Kind::Postgres {
+            server.run(
+                "initdb",
+                &["--no-sync", "--no-locale", "--auth=trust", "--username=synod", "--pgdata=data"],
+            );
+        }
+        server.start().await;
+        server
+    }
+
+    /// A server that has been up for an hour, so it grants locks at once.
+    pub(crate) async fn old(kind: Kind, settings: &[&str]) -> Self {
+        let server = Self::new(kind, settings).await;
+        kind.store(server.address).await.unwrap();
+        server
+            .execute(
+                "update synod_lock_epochs set began = began - 3600000000",
+                "HINCRBY synod:locks epoch -3600000000",
+            )
+            .await;
+        server
+    }
+
+    /// A replica that has all writes so far.
+    pub(crate) async fn replica(&self) -> Self {
+        let (port, mut replica) = (self.address.port().to_string(), Self::stopped(self.kind, &[]));
+        if self.kind == Kind::Postgres {
+            let from = format!("--dbname={}", self.kind.url(self.address));
+            replica.run(
+                "pg_basebackup",
+                &[&from, "--pgdata=data", "--no-sync", "--checkpoint=fast", "--write-recovery-conf"],
+            );
+        } else {
+            replica.settings = ["--replicaof", "127.0.0.1", &port].map(str::to_owned).into();
+        }
+        replica.start().await;
+        if self.kind == Kind::Redis {
+            until(async || {
+                replica.redis("INFO replication").is_ok_and(|it| it.contains("master_link_status:up"))
+            })
+            .await;
+        }
+        replica
+    }
+
+    fn stopped(kind: Kind, settings: &[&str]) -> Self {
+        let (folder, settings) =
+            (TempDir::new().unwrap(), settings.iter().map(|it| (*it).to_owned()).collect());
+        if folder.path().metadata().unwrap().uid() == 0 && kind == Kind::Postgres {
+            chown(folder.path(), Some(NOBODY), Some(NOBODY)).unwrap();
+        }
+        Self { kind, address: synod_ports::reserve().unwrap(), settings, folder, process: None }
+    }
+
+    pub(crate) async fn start(&mut self) {
+        let port = self.address.port().to_string();
+        let (program, arguments) = match self.kind {
+            Kind::Postgres => ("postgres", ["-D", "data", "-h", "127.0.0.1", "-k", "", "-p", &port]),
+            Kind::Redis => (
+                "redis-server",
+                ["--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync", "no", "--port", &port],
+            ),
+        };
+        let log = self.folder.path().join("log");
+        let (mut command, output) = (self.command(program), File::create(&log).unwrap());
+        command.args(arguments).args(&self.settings).stdout(output.try_clone().unwrap()).stderr(output);
+        let process = self.process.insert(command.spawn().unwrap());
+        until(async || {
+            let log = fs::read_to_string(&log).unwrap();
+            assert!(process.try_wait().unwrap().is_none(), "{log}");
+            log.contains("eady to accept")
+        })
+        .await;
+    }
+
+    /// Stops the server without letting it write anything.
+    pub(crate) fn crash(&mut self) {
+        let Some(mut process) = self.process.take() else { return };
+        match self.kind {
+            Kind::Postgres => self.run("pg_ctl", &["stop", "--pgdata=data", "--mode=immediate"]),
+            Kind::Redis => process.kill().unwrap(),
+        }
+        process.wait().unwrap();
+    }
+
+    pub(crate) async fn restart(&mut self) {
+        self.crash();
+        self.start().await;
+    }
+
+    pub(crate) async fn promote(&self) {
+        self.execute("select pg_promote()", "REPLICAOF NO ONE").await;
+    }
+
+    /// Executes whichever of the two this server understands.
+    pub(crate) async fn execute(&self, sql: &str, command: &str) {
+        if self.kind == Kind::Redis {
+            self.redis(command).unwrap();
+            return;
+        }
+        let url = self.kind.url(self.address);
+        let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
+        tokio::spawn(connection);
+        client.batch_execute(sql).await.unwrap();
+    }
+
+    fn redis(&self, command: &str) -> redis::RedisResult<String> {
+        let mut connection = redis::Client::open(self.kind.url(self.address))?.get_connection()?;
+        redis::Cmd::new().arg(Vec::from_iter(command.split(' '))).query(&mut connection)
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let (mut command, folder) = (Command::new(program), self.folder.path());
+        if folder.metadata().unwrap().uid() == NOBODY {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        command.current_dir(folder).env("LC_ALL", "C");
+        command
+    }
+
+    fn run(&self, program: &str, arguments: &[&str]) {
+        let output = self.command(program).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{program}: {output:?}");
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.crash();
+    }
+}

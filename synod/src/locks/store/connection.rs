@@ -1,0 +1,87 @@
+//! One connection that all calls share, and that is replaced after a failure.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::Mutex;
+
+use crate::locks::error::LockError;
+
+type Connect<C> = dyn Fn() -> BoxFuture<'static, Result<C, LockError>> + Send + Sync;
+
+pub(super) struct Reconnecting<C> {
+    connect: Box<Connect<C>>,
+    current: Mutex<Option<Arc<Connection<C>>>>,
+}
+
+struct Connection<C> {
+    client: C,
+    is_broken: AtomicBool,
+}
+
+/// A call on the connection. If it is dropped without having [succeeded](Self::succeeded), the next call gets a new connection. That
+/// includes a cancelled call, which is the only sign of a connection whose packets disappear.
+pub(super) struct Call<C> {
+    connection: Arc<Connection<C>>,
+    has_succeeded: bool,
+}
+
+impl<C> Reconnecting<C> {
+    pub(super) fn new(connect: Box<Connect<C>>) -> Self {
+        Self { connect, current: Mutex::new(None) }
+    }
+
+    pub(super) async fn call(&self) -> Result<Call<C>, LockError> {
+        let mut current = self.current.lock().await;
+        let connection = match current.take().filter(|it| !it.is_broken.load(Ordering::Relaxed)) {
+            Some(connection) => connection,
+            None => {
+                Arc::new(Connection { client: (self.connect)().await?, is_broken: AtomicBool::new(false) })
+            }
+        };
+        *current = Some(Arc::clone(&connection));
+        Ok(Call { connection, has_succeeded: false })
+    }
+}
+
+impl<C> Call<C> {
+    pub(super) fn client(&self) -> &C {
+        &self.connection.client
+    }
+
+    pub(super) fn succeeded(mut self) {
+        self.has_succeeded = true;
+    }
+}
+
+impl<C> Drop for Call<C> {
+    fn drop(&mut self) {
+        self.connection.is_broken.fetch_or(!self.has_succeeded, Ordering::Relaxed);
+    }
+}
+
+/// A failure with all its causes.
+pub(super) fn describe(server: &str, error: &dyn Error) -> String {
+    let causes = std::iter::successors(Some(error), |error| (*error).source());
+    let mut text = server.to_owned();
+    for cause in causes.map(ToString::to_string) {
+        if !text.ends_with(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+/// A time that a server has returned.
+pub(super) fn from_micros(micros: i64) -> Result<Duration, LockError> {
+    let before_1970 = |_| LockError::Unusable("the database's clock is before 1970".to_owned());
+    u64::try_from(micros).map(Duration::from_micros).map_err(before_1970)
+}
+
+/// A time that [`from_micros`] has returned. Any other one matches no epoch.
+pub(super) fn to_micros(time: Duration) -> i64 {
+    i64::try_from(time.as_micros()).unwrap_or(-1)
+}
