@@ -77,12 +77,12 @@ impl<H: ConfigurationHistory> Raft<H> {
             if self.config.check_quorum && self.disks.is_stalled(self.now, indexes, &self.config) {
                 return self.become_follower(self.term(), None, effects);
             }
-            leader.followers.check_timeouts(&self.replica, &self.config);
             if self.config.check_quorum {
                 leader.start_round(true, self.now);
             }
             self.end_late_transfer(effects);
             self.send_heartbeats(effects);
+            self.repeat_lost(effects);
             self.continue_change(effects);
             self.replicate(effects);
             // The members that a round of reads waits for may have been removed, so no answer would end it.
@@ -90,6 +90,13 @@ impl<H: ConfigurationHistory> Raft<H> {
                 self.confirm_reads(effects);
             }
         }
+    }
+
+    fn repeat_lost(&mut self, effects: &mut EffectsOf<H>) {
+        let State::Leader(leader) = &mut self.state else { return };
+        let (term, commit) = (self.ballot.term, self.replica.commit);
+        let send = |to, part| effects.send(to, message(term, part, commit));
+        leader.followers.repeat_lost(leader.round, &self.replica, &self.config, send);
     }
 
     pub(crate) fn send_heartbeats(&self, effects: &mut EffectsOf<H>) {

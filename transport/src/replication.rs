@@ -8,6 +8,7 @@ mod arrival;
 mod config;
 mod disks;
 mod failover;
+mod loss;
 mod progress;
 #[doc(hidden)]
 pub mod replica;
@@ -33,7 +34,7 @@ pub use progress::{Flow, Progress};
 pub use term_log::TermLog;
 pub use writes::Writes;
 #[doc(hidden)]
-pub use {disks::DiskLatency, failover::Failover, retransmission::Retransmission};
+pub use {disks::DiskLatency, failover::Failover, loss::LossDetector, retransmission::Retransmission};
 
 /// The most entries that a message may claim to carry.
 pub const MAX_ENTRIES: u32 = 1 << 20;

@@ -120,8 +120,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.step_down(None, effects);
         self.heard_at = None;
         let retry_at = self.now.plus(self.config.heartbeat_interval);
-        let (promises, fetch) = (BTreeMap::new(), Default::default());
-        self.state = State::Preparing(Preparing { promises, source: None, agreed, retry_at, fetch });
+        let (promises, fetch, loss) = (BTreeMap::new(), Default::default(), Default::default());
+        self.state = State::Preparing(Preparing { promises, source: None, agreed, retry_at, fetch, loss });
         self.ask_for_promises(effects);
         Ok(())
     }
@@ -219,9 +219,15 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let State::Preparing(preparing) = &mut self.state else { return };
         preparing.retry_at = self.now.plus(self.config.heartbeat_interval);
         let (source, (timer, bytes)) = (preparing.source, &mut preparing.fetch);
-        let is_lost = timer.tick(source.map(|_| *bytes), self.config.heartbeat_interval);
+        let (unanswered, interval) = (source.map(|_| *bytes), self.config.heartbeat_interval);
+        let stored = self.replica.receiving.as_ref().map_or(0, |(_, stored)| *stored);
+        let fetched = (source.map_or(0, |source| source.after.index.get()), stored);
+        let mut is_lost = preparing.loss.tick(self.now.as_nanos(), fetched, unanswered, interval);
         if is_lost {
+            timer.copied();
+        } else if timer.tick(unanswered, interval) {
             timer.repeated(true);
+            is_lost = true;
         }
         self.ask_for_promises(effects);
         if source.is_some_and(|source| self.replica.log.last() >= source.end) {
@@ -229,7 +235,6 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
         if let Some(source) = source {
             if is_lost {
-                let stored = self.replica.receiving.as_ref().map_or(0, |(_, stored)| *stored);
                 effects.send(source.id, self.message(Kind::Fetch, stored, source.after));
             }
             for (_, peer) in self.peers() {

@@ -58,6 +58,7 @@ where
             }
             State::Preparing(preparing) => {
                 (preparing.retry_at, preparing.fetch) = (Instant::ZERO, Default::default());
+                preparing.loss = Default::default();
             }
             _ => {}
         }

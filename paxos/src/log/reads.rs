@@ -68,6 +68,11 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                 peer.heartbeat_answered(self.now, number, &self.config);
             }
         }
+        if let State::Preparing(preparing) = &mut self.state {
+            if preparing.source.is_some_and(|source| source.id == from) && number <= self.now.as_nanos() {
+                preparing.loss.heartbeat_answered(number);
+            }
+        }
         // Numbers of questions are random, so they can be higher than those of heartbeats.
         let last = if let State::Leading(leader) = &self.state { leader.round } else { 0 };
         let Some(round) = &mut self.reads.round else { return };

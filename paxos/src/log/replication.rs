@@ -105,7 +105,6 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     pub(super) fn on_leader_wake(&mut self, effects: &mut EffectsOf<H>) {
         let State::Leading(leader) = &mut self.state else { return };
         leader.heartbeat_at = self.now.plus(self.config.heartbeat_interval);
-        leader.followers.check_timeouts(&self.replica, &self.config);
         let timeout = self.config.election_timeout;
         let is_new = self.now.since(leader.since) < timeout;
         let indexes = [self.replica.log.last().index, self.replica.commit, self.replica.writes.persisted];
@@ -116,8 +115,16 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
         self.end_late_transfer(effects);
         self.send_heartbeats(effects);
+        self.repeat_lost(effects);
         self.continue_change(effects);
         self.replicate(effects);
+    }
+
+    fn repeat_lost(&mut self, effects: &mut EffectsOf<H>) {
+        let State::Leading(leader) = &mut self.state else { return };
+        let (ballot, decided) = (self.promised, self.replica.commit);
+        let send = |to, part| effects.send(to, accept(ballot, part, decided));
+        leader.followers.repeat_lost(leader.round, &self.replica, &self.config, send);
     }
 
     /// On a leader: the peers that have answered a heartbeat which was sent less than this long ago.

@@ -10,8 +10,8 @@ use synod_transport::quorum::{
 };
 use synod_transport::replication::replica::{Followers, Replica};
 use synod_transport::replication::{
-    Arrival, Config, ConfigError, DiskLatency, Failover, News, ReplicatedLog, RestoreError, Retransmission,
-    TermLog,
+    Arrival, Config, ConfigError, DiskLatency, Failover, LossDetector, News, ReplicatedLog, RestoreError,
+    Retransmission, TermLog,
 };
 use synod_transport::rng::Rng;
 use synod_transport::store::{HardState, LogSummary};
@@ -75,6 +75,8 @@ pub(super) struct Preparing {
     pub(super) retry_at: Instant,
     /// When to ask the source again, and how long its last answer was.
     pub(super) fetch: (Retransmission, u64),
+    /// Whether the source answers heartbeats, but not the request for its log.
+    pub(super) loss: LossDetector,
 }
 
 /// The log that the next leader adopts.

@@ -4,7 +4,8 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::config::Config;
-use super::retransmission::Retransmission;
+use super::loss::{LossDetector, SHORT_BYTES};
+use super::retransmission::{MESSAGE_BYTES, Retransmission};
 use super::term_log::TermLog;
 use super::window::Window;
 use crate::ids::LogIndex;
@@ -34,8 +35,8 @@ const CALM: u32 = 32;
 
 /// How many bytes are repeated for a peer that doesn't even answer heartbeats. They pile up in the network's queue.
 const UNHEARD_BYTES: u64 = 32 << 10;
-/// About how long a message is without its entries.
-const MESSAGE_BYTES: u64 = 64;
+/// How long a part of a snapshot is assumed to be, until the peer has stored one.
+const FIRST_CHUNK_BYTES: u64 = 32 << 10;
 
 /// Invariants: `matched < next`, and `in_flight` is empty unless streaming.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -57,6 +58,11 @@ pub struct Progress {
     /// How many bytes were repeated since the peer was last heard.
     unheard: u64,
     bytes: Window,
+    loss: LossDetector,
+    /// The entry before the latest copy in a stream, if the peer may lack that entry.
+    copied_after: Option<LogIndex>,
+    /// The length of the last part of a snapshot that the peer has stored. Only the driver knows that of the next one.
+    chunk_bytes: Option<u64>,
 }
 
 impl Progress {
@@ -72,6 +78,9 @@ impl Progress {
             timer: Retransmission::default(),
             unheard: 0,
             bytes: Window::default(),
+            loss: LossDetector::default(),
+            copied_after: None,
+            chunk_bytes: None,
         }
     }
 
@@ -149,7 +158,10 @@ impl Progress {
         match self.flow {
             Flow::Probe { waiting } => waiting && refused.next() == self.next,
             // The first message follows an entry that the peer has.
-            Flow::Stream => self.in_flight.iter().rev().skip(1).any(|last| *last == refused),
+            Flow::Stream => {
+                self.in_flight.iter().rev().skip(1).any(|last| *last == refused)
+                    || self.copied_after == Some(refused) && self.in_flight.back() > Some(&refused)
+            }
             Flow::Snapshot { .. } => false,
         }
     }
@@ -162,6 +174,7 @@ impl Progress {
         self.next = next;
         self.flow = Flow::Probe { waiting: false };
         self.in_flight.clear();
+        self.copied_after = None;
         self.timer.restart();
     }
 
@@ -177,6 +190,7 @@ impl Progress {
     pub fn snapshot_stored(&mut self, bytes: u64) -> bool {
         match &mut self.flow {
             Flow::Snapshot { stored, waiting } if *stored != bytes => {
+                self.chunk_bytes = bytes.checked_sub(*stored).or(self.chunk_bytes);
                 (*stored, *waiting) = (bytes, false);
                 self.timer.answered();
                 self.unheard = 0;
@@ -189,6 +203,7 @@ impl Progress {
     /// The peer has answered this round of heartbeats. With check-quorum, its number is the time at which it began.
     pub fn heartbeat_answered(&mut self, now: Instant, round: u64, config: &Config) {
         self.unheard = 0;
+        self.loss.heartbeat_answered(round);
         // Reads start rounds too. With more than one sample per interval, a growing queue would soon look normal.
         let interval = |round: u64| u128::from(round) / config.heartbeat_interval.as_nanos().max(1);
         if config.check_quorum && interval(round) > interval(self.round) {
@@ -203,12 +218,71 @@ impl Progress {
         self.round = self.round.max(round);
     }
 
+    /// Called at every heartbeat, with its round and the length of the latest snapshot. Returns whether the peer's answers to heartbeats show
+    /// that the oldest message is lost. Then call [`copy`](Self::copy) instead of [`check_timeout`](Self::check_timeout).
+    #[doc(hidden)]
+    pub fn detect_loss(
+        &mut self,
+        log: &TermLog,
+        matched: LogIndex,
+        (round, snapshot_len): (u64, u64),
+        config: &Config,
+    ) -> bool {
+        let oldest = self.oldest_unanswered(matched).map(|(after, last)| log.bytes_between(after, last));
+        let (position, bytes) = match self.flow {
+            Flow::Probe { .. } => (self.next.since(matched.next()), oldest),
+            Flow::Stream => {
+                (0, oldest.map(|it| it.max(self.bytes_after(self.copy_after(log, matched, config), log))))
+            }
+            Flow::Snapshot { stored, .. } => {
+                let chunk =
+                    self.chunk_bytes.unwrap_or(FIRST_CHUNK_BYTES).min(snapshot_len.saturating_sub(stored));
+                (stored, oldest.map(|_| chunk))
+            }
+        };
+        self.loss.tick(round, (matched.get(), position), bytes, config.heartbeat_interval)
+    }
+
+    /// Lets a lost probe or part of a snapshot be sent again. For a stream, returns after which index the caller must repeat how many entries.
+    ///
+    /// The stream itself goes on, because the acknowledgement may only be late. If the peer really lacks earlier entries, it refuses the copy.
+    #[doc(hidden)]
+    pub fn copy(&mut self, log: &TermLog, matched: LogIndex, config: &Config) -> Option<(LogIndex, u32)> {
+        self.timer.copied();
+        let after = self.copy_after(log, matched, config);
+        match &mut self.flow {
+            Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => *waiting = false,
+            Flow::Stream if after < log.base().index => self.probe_from(matched.next()),
+            Flow::Stream => {
+                self.copied_after = Some(after).filter(|after| *after > matched);
+                return u32::try_from(self.next.previous().since(after)).ok().map(|count| (after, count));
+            }
+        }
+        None
+    }
+
+    /// A copy in a stream contains all entries in flight if those are few, and otherwise only the last one.
+    fn copy_after(&self, log: &TermLog, matched: LogIndex, config: &Config) -> LogIndex {
+        let sent = self.next.previous();
+        let is_short = sent.since(matched) <= config.max_batch.into()
+            && self.bytes_after(matched, log) <= SHORT_BYTES.min(config.max_batch_bytes);
+        if is_short { matched } else { sent.previous() }
+    }
+
+    /// The length of the entries after this index that were sent.
+    fn bytes_after(&self, after: LogIndex, log: &TermLog) -> u64 {
+        log.bytes_between(after, self.next.previous())
+    }
+
     /// Called at every heartbeat. If the peer has acknowledged nothing for longer than usual, the oldest message counts as lost. Then the leader
     /// sends again: a stream from the last match, anything else as before. After 32 KiB, it waits until the peer
     /// [answers](Self::heartbeat_answered) a heartbeat.
     pub fn check_timeout(&mut self, log: &TermLog, matched: LogIndex, config: &Config) {
         let unanswered = self.oldest_unanswered(matched).map(|(after, last)| log.bytes_between(after, last));
-        if self.timer.tick(unanswered, config.heartbeat_interval) && self.unheard < UNHEARD_BYTES {
+        let has_expired = self.timer.tick(unanswered, config.heartbeat_interval);
+        // A copy will follow, which doesn't shrink the windows.
+        let is_detected = self.flow == Flow::Stream && self.loss.is_overtaken();
+        if has_expired && !is_detected && self.unheard < UNHEARD_BYTES {
             self.repeat(matched, self.unheard == 0 && self.round > 0);
             self.unheard += match self.flow {
                 Flow::Snapshot { .. } => UNHEARD_BYTES,
@@ -246,6 +320,7 @@ impl Progress {
     /// Forgets everything that depends on time.
     pub fn forget_heartbeat(&mut self) {
         (self.timer, self.unheard, self.bytes) = Default::default();
+        (self.loss, self.copied_after, self.chunk_bytes) = Default::default();
     }
 }
 
@@ -325,6 +400,40 @@ mod tests {
         assert_eq!((0..1000).filter(|_| is_sent(&mut peer)).count(), 5);
         peer.heartbeat_answered(Instant::ZERO, 0, &config);
         assert!(is_sent(&mut peer), "it is back");
+    }
+
+    /// Ten entries of this length are in flight in one message, and the peer answers only heartbeats. Returns the first copy.
+    fn overtaken(entry_bytes: u64) -> (Progress, Option<(LogIndex, u32)>) {
+        let (mut log, config) = (TermLog::default(), Config::new(crate::ids::NodeId::new(1)));
+        log.push(crate::ids::Term::new(1), 11);
+        log.add_bytes(11 * entry_bytes);
+        let mut peer = streaming(1);
+        peer.sent(at(11));
+        for round in 1..100 {
+            if peer.detect_loss(&log, at(1), (round, 0), &config) {
+                let copy = peer.copy(&log, at(1), &config);
+                return (peer, copy);
+            }
+            peer.check_timeout(&log, at(1), &config);
+            peer.heartbeat_answered(Instant::from_nanos(round), round, &config);
+        }
+        (peer, None)
+    }
+
+    #[test]
+    fn a_copy_of_few_bytes_has_all_entries_and_does_not_interrupt_the_stream() {
+        let (peer, copy) = overtaken(100);
+        assert_eq!(copy, Some((at(1), 10)));
+        assert_eq!((peer.flow, peer.next, peer.window), (Flow::Stream, at(12), WINDOW));
+    }
+
+    #[test]
+    fn of_many_bytes_only_the_last_entry_is_copied_and_its_refusal_counts() {
+        let (mut peer, copy) = overtaken(10_000);
+        assert_eq!((copy, peer.flow), (Some((at(10), 1)), Flow::Stream));
+        assert!(peer.is_refused(at(10)));
+        peer.acknowledged(at(11), WINDOW);
+        assert!(!peer.is_refused(at(10)), "the original has arrived after all");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! When an unanswered message counts as lost.
+//! When an unanswered message counts as lost, although no later heartbeat shows that.
 //!
 //! On a slow link, or in front of a slow disk, a repeated message only queues up behind the original. So the timeout follows the
 //! time that answers take, as in TCP: it doubles when it expires, and an answer to a repeated message is no sample (Karn's rule).
@@ -7,10 +7,13 @@ use core::mem::take;
 use core::time::Duration;
 
 /// The longest timeout, in heartbeat intervals.
-const LONGEST: u32 = 64;
+pub(super) const LONGEST: u32 = 64;
 
 /// A message gets the additional time that it would take at this rate, in bytes per second: 1 Mbit/s.
-const SLOWEST_LINK: u64 = 125_000;
+pub(super) const SLOWEST_LINK: u64 = 125_000;
+
+/// About how long a message is without its entries.
+pub(super) const MESSAGE_BYTES: u64 = 64;
 
 /// A retransmission timer that counts heartbeat intervals.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -67,6 +70,11 @@ impl Retransmission {
         if is_reachable {
             self.timeout = (2 * self.timeout).min(LONGEST);
         }
+    }
+
+    /// The message is sent again for another reason than this timer, which gets no tick at this heartbeat.
+    pub fn copied(&mut self) {
+        (self.waited, self.was_answered, self.is_repeated) = (1, false, true);
     }
 
     /// A heartbeat was answered after this time.

@@ -254,10 +254,24 @@ impl Followers {
         replica.commit.min(matched)
     }
 
-    /// Called at every heartbeat: what seems to be lost will be sent again.
-    pub fn check_timeouts<H>(&mut self, replica: &Replica<H>, config: &Config) {
-        for (progress, matched) in self.peers.iter_mut().zip(&self.matched) {
-            progress.check_timeout(&replica.log, *matched, config);
+    /// Called at every heartbeat, with its round. What seems to be lost is sent again, now or by the next [`replicate`](Self::replicate).
+    pub fn repeat_lost<H: ConfigurationHistory>(
+        &mut self,
+        round: u64,
+        replica: &Replica<H>,
+        config: &Config,
+        mut send: impl FnMut(NodeId, Part<H::Configuration>),
+    ) {
+        let (log, ids) = (&replica.log, replica.history.members().ids());
+        let snapshot_len = replica.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
+        for ((progress, matched), id) in self.peers.iter_mut().zip(&self.matched).zip(ids) {
+            if !progress.detect_loss(log, *matched, (round, snapshot_len), config) {
+                progress.check_timeout(log, *matched, config);
+            } else if let Some((after, count)) = progress.copy(log, *matched, config) {
+                if let Some(part) = replica.part_after(after, (count, config.max_batch_bytes), 0) {
+                    send(*id, part);
+                }
+            }
         }
     }
 
