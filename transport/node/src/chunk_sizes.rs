@@ -2,6 +2,9 @@
 //!
 //! A peer gets one part per round trip. A part that is too long for the link fills its queues and delays heartbeats, and a part that is
 //! repeated too early only waits behind the original. Only the driver knows the lengths, so it adapts both to each peer.
+//!
+//! The protocol asks again when the peer has answered a later heartbeat, so a repeated request is a sign of loss. A short part is then sent at once. A
+//! long one waits for a timeout, which doubles only when loss has become an unlikely explanation.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -16,6 +19,12 @@ const LEAST_BYTES: usize = 16 << 10;
 /// Parts grow while they take at most this much longer than the fastest one, and shrink otherwise. With a long round trip, up to twice that is
 /// allowed, because TCP spreads a part over a round trip.
 const QUEUEING: Duration = Duration::from_millis(125);
+
+/// A part that is no longer than this is sent whenever the protocol asks.
+const SHORT_BYTES: u64 = 4 << 10;
+
+/// How many repetitions don't double the timeout.
+const LIKELY_LOSSES: u32 = 2;
 
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(8);
@@ -32,10 +41,16 @@ struct Transfer {
     part: (Position, u64),
     /// When it was requested, and then when it was sent.
     at: Instant,
+    is_sent: bool,
     is_repeated: bool,
     bytes: usize,
     fastest: Duration,
+    /// The timeout without the backoff.
     timeout: Duration,
+    /// How often the timeout has expired since the backoff ended.
+    expired: u32,
+    /// Whether the backoff was ended by the answer to a repeated part, and no other part was answered in time since.
+    has_assumed_loss: bool,
 }
 
 impl ChunkSizes {
@@ -44,21 +59,26 @@ impl ChunkSizes {
         self.0.retain(|_, transfer| now < transfer.at.plus(IDLE));
         let part = (chunk.snapshot.at, chunk.offset);
         let Some(transfer) = self.0.get_mut(&to) else {
-            let (bytes, fastest, timeout) = (FIRST_BYTES.min(most), Duration::MAX, SHORTEST_TIMEOUT);
-            // A copy of the first part may still be queued from an earlier attempt.
-            self.0.insert(to, Transfer { part, at: now, is_repeated: true, bytes, fastest, timeout });
+            let bytes = FIRST_BYTES.min(most);
+            self.0.insert(to, Transfer::new(part, now, bytes));
             return Some(bytes);
         };
         let took = now.since(transfer.at);
         if part == transfer.part {
-            if took < transfer.timeout {
+            let len = chunk.snapshot.len.saturating_sub(chunk.offset).min(transfer.bytes as u64);
+            if took >= transfer.timeout_with_backoff() {
+                (transfer.expired, transfer.bytes) = (transfer.expired.saturating_add(1), transfer.bytes / 2);
+            } else if len > SHORT_BYTES || !transfer.is_sent {
                 return None;
             }
-            (transfer.timeout, transfer.bytes) =
-                ((2 * transfer.timeout).min(LONGEST_TIMEOUT), transfer.bytes / 2);
-        } else if part.0 == transfer.part.0 && part.1 > transfer.part.1 && !transfer.is_repeated {
-            transfer.acknowledged(took);
+        } else if part.0 == transfer.part.0 && part.1 > transfer.part.1 {
+            if transfer.is_repeated {
+                transfer.copy_acknowledged(took);
+            } else {
+                transfer.acknowledged(took);
+            }
         }
+        transfer.is_sent = false;
         (transfer.is_repeated, transfer.part, transfer.at) = (part == transfer.part, part, now);
         transfer.bytes = transfer.bytes.max(LEAST_BYTES).min(most);
         Some(transfer.bytes)
@@ -67,13 +87,42 @@ impl ChunkSizes {
     /// The part was read, and is passed to the network.
     pub(crate) fn sent(&mut self, to: NodeId, now: Instant) {
         if let Some(transfer) = self.0.get_mut(&to) {
-            transfer.at = now;
+            (transfer.at, transfer.is_sent) = (now, true);
         }
     }
 }
 
 impl Transfer {
+    fn new(part: (Position, u64), at: Instant, bytes: usize) -> Self {
+        Self {
+            part,
+            at,
+            is_sent: false,
+            // A copy of the first part may still be queued from an earlier attempt.
+            is_repeated: true,
+            bytes,
+            fastest: Duration::MAX,
+            timeout: SHORTEST_TIMEOUT,
+            expired: 0,
+            has_assumed_loss: false,
+        }
+    }
+
+    fn timeout_with_backoff(&self) -> Duration {
+        let factor = 2_u32.saturating_pow(self.expired.saturating_sub(LIKELY_LOSSES));
+        self.timeout.saturating_mul(factor).min(LONGEST_TIMEOUT)
+    }
+
+    /// A prompt answer probably belongs to the last copy, so the earlier ones were lost. But a slow peer could answer the original just after a copy
+    /// every time, so the backoff doesn't end twice in a row for this reason.
+    fn copy_acknowledged(&mut self, took: Duration) {
+        if self.expired > 0 && took <= self.timeout / 2 && !self.has_assumed_loss {
+            (self.expired, self.has_assumed_loss) = (0, true);
+        }
+    }
+
     fn acknowledged(&mut self, took: Duration) {
+        (self.expired, self.has_assumed_loss) = (0, false);
         self.fastest = self.fastest.min(took);
         self.timeout = took.saturating_mul(4).clamp(SHORTEST_TIMEOUT, LONGEST_TIMEOUT);
         if took - self.fastest <= self.fastest.clamp(QUEUEING, 2 * QUEUEING) {
@@ -89,14 +138,31 @@ impl Transfer {
 
 #[cfg(test)]
 mod tests {
+    use core::ops::Range;
+
+    use synod_transport::store::snapshot::SnapshotMeta;
+
     use super::*;
 
     const MOST: usize = 1 << 20;
 
+    fn first_part(len: u64) -> Chunk {
+        Chunk { snapshot: SnapshotMeta { len, ..SnapshotMeta::default() }, offset: 0 }
+    }
+
+    /// The protocol requests a part every 100 ms. Returns when it is sent.
+    fn request(sizes: &mut ChunkSizes, chunk: &Chunk, millis: Range<u64>) -> Vec<u64> {
+        let is_sent = |at: &u64| {
+            let (peer, now) = (NodeId::new(2), Instant::from_millis(*at));
+            sizes.admit(peer, chunk, now, MOST).inspect(|_| sizes.sent(peer, now)).is_some()
+        };
+        millis.step_by(100).filter(is_sent).collect()
+    }
+
     /// Sends 30 parts while the protocol repeats its request every 200 ms. Returns the last length, and how many parts were repeated.
     fn transfer(bytes_per_second: u64, round_trip_ms: u64) -> (usize, usize) {
         let (mut sizes, mut chunk, mut now, mut last, mut repeated) =
-            (ChunkSizes::default(), Chunk::default(), 0, 0, 0);
+            (ChunkSizes::default(), first_part(u64::MAX), 0, 0, 0);
         for _ in 0..30 {
             let mut admit = |at| sizes.admit(NodeId::new(2), &chunk, Instant::from_millis(at), MOST);
             last = admit(now).unwrap();
@@ -117,9 +183,28 @@ mod tests {
 
     #[test]
     fn a_lost_part_is_repeated_less_and_less_often() {
-        let mut sizes = ChunkSizes::default();
-        let mut admit = |at| sizes.admit(NodeId::new(2), &Chunk::default(), Instant::from_millis(at), MOST);
-        let sent: Vec<_> = (0..25_000).step_by(100).filter(|at| admit(*at).is_some()).collect();
-        assert_eq!(sent, [0, 500, 1500, 3500, 7500, 15_500, 23_500]);
+        let sent = request(&mut ChunkSizes::default(), &first_part(u64::MAX), 0..25_000);
+        assert_eq!(sent, [0, 500, 1000, 1500, 2500, 4500, 8500, 16_500, 24_500]);
+    }
+
+    #[test]
+    fn a_prompt_answer_to_a_copy_ends_the_backoff() {
+        let (mut sizes, mut chunk) = (ChunkSizes::default(), first_part(u64::MAX));
+        assert_eq!(request(&mut sizes, &chunk, 0..4600).last(), Some(&4500));
+        chunk.offset += 1;
+        assert_eq!(request(&mut sizes, &chunk, 4600..5200), [4600, 5100]);
+    }
+
+    #[test]
+    fn a_peer_that_answers_just_after_the_timeout_soon_gets_no_copies() {
+        assert_eq!(transfer(125_000_000, 700), (MOST, 4));
+    }
+
+    #[test]
+    fn a_short_part_is_repeated_on_request_unless_it_is_still_waiting_to_be_sent() {
+        let (mut sizes, chunk) = (ChunkSizes::default(), first_part(SHORT_BYTES));
+        assert_eq!(request(&mut sizes, &chunk, 0..300), [0, 100, 200]);
+        let mut admit = |at| sizes.admit(NodeId::new(2), &chunk, Instant::from_millis(at), MOST).is_some();
+        assert!(admit(300) && !admit(400));
     }
 }
