@@ -219,6 +219,10 @@ synod_plant::faults! {
     OldHeartbeats = "old-heartbeats" breaks "read freshness"
         edit("log::reads::on_alive", "(round.number..=last).contains(&number)", "number <= last");
 
+    /// A leader learns nothing from answers to heartbeats, and repeats messages only when its timer expires. Raft shares this code.
+    WaitForTimer = "wait-for-timer" breaks "timeliness"
+        edit("replica::followers::repeat_lost", "progress.detect_loss(log, *matched, (round, snapshot_len), config)", "false");
+
     /// A lease lasts as long as the election timeout, whatever the clocks do.
     LeaseIgnoresClocks = "lease-ignores-clocks" breaks "read freshness"
         edit("log::reads::has_lease", "2 * drift", "0 * drift");

@@ -6,6 +6,7 @@ use std::ops::Range;
 use synod_check::coverage::Coverage;
 use synod_membership::quorum::Flexible;
 use synod_raft_check::small_cluster::{Figure3, SAFETY};
+use synod_raft_check::unreliable::{self, Scenario, Times};
 use synod_raft_check::{LogState, View, churn, managed};
 use synod_sim::explorer::Explorer;
 use synod_sim::explorer::cluster::{Bounds, Cluster};
@@ -20,7 +21,7 @@ use synod_transport::replication::{Config, ReplicatedLog};
 use synod_transport::store::LogSummary;
 
 use crate::Fault;
-use crate::log::MultiPaxos;
+use crate::log::{Kind, Message, MultiPaxos};
 
 impl<H: ConfigurationHistory> LogState for MultiPaxos<H> {
     fn view(&self) -> View<'_> {
@@ -98,6 +99,30 @@ fn simulate_churn(seed: u64, coverage: &Coverage) -> Outcome {
         MultiPaxos::new(config, churn::history(seed, id)?, stored).map_err(|error| error.to_string())
     });
     churn::run(&mut churn::simulation_of(seed, start, None, coverage), invariants(coverage), coverage)
+}
+
+/// Measures a cluster on an [`unreliable`] network.
+///
+/// # Errors
+/// The first violation of an invariant. Use [`Times::check`] for the bounds.
+pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, String> {
+    let start: Factory<MultiPaxos<_>> = Box::new(move |id, _, own_seed, stored| {
+        let members =
+            Members::new((1..=scenario.nodes()).map(NodeId::new)).map_err(|error| error.to_string())?;
+        // These are majorities, in the type for which the simulator is already compiled.
+        let majority = members.len() / 2 + 1;
+        let quorums =
+            Flexible::threshold(0..members.len(), majority, majority).map_err(|error| error.to_string())?;
+        let fixed = Static::with_quorums(members, quorums).map_err(|error| error.to_string())?;
+        MultiPaxos::new(unreliable::config(id, own_seed), fixed, stored).map_err(|error| error.to_string())
+    });
+    let is_answer = |message: &Message| {
+        matches!(
+            message.kind,
+            Kind::Polled | Kind::Promise | Kind::Accepted | Kind::Missing | Kind::Stored | Kind::Alive
+        )
+    };
+    scenario.run(seed, start, is_answer, synod_raft_check::invariants())
 }
 
 /// Simulates all of these seeds, perhaps with a fault. Returns how often everything happened. Some events are counted once for each seed.

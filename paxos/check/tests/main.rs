@@ -13,6 +13,7 @@ mod paper;
 #[path = "../../tests/registers.rs"]
 mod registers_alone;
 
+use synod_raft_check::unreliable::Scenario;
 use synod_raft_check::{churn, leases};
 use synod_sim::linear;
 use synod_sim::options::{self as sim, DriverFault, Options, Rate};
@@ -70,6 +71,7 @@ fn test(fault: Fault) {
         | Fault::KeepReplacedMembers
         | Fault::ReadAcrossChanges
         | Fault::LearnerWaitsForever => the_scripts_produce_their_recorded_output,
+        Fault::WaitForTimer => commands_and_snapshots_arrive_in_time_on_an_unreliable_network,
         Fault::LearnerKeepsLeading => {
             return assert_eq!(log_cluster::simulate_all_with_churn(0..1000, Some(&fault)).map(drop), Ok(()));
         }
@@ -117,6 +119,27 @@ fn no_read_from_a_lease_is_stale() {
             leases::stale_read_of(seed, &|config, members, stored| MultiPaxos::new(config, members, stored)),
             Ok(None)
         );
+    }
+}
+
+#[test]
+fn commands_and_snapshots_arrive_in_time_on_an_unreliable_network() {
+    for simulate in [log_cluster::simulate_unreliable, synod_raft_check::simulate_unreliable] {
+        for (scenario, seeds) in [(Scenario::Snapshots, 2), (Scenario::LateAnswers, 12)] {
+            for seed in 0..seeds {
+                let result = simulate(scenario, seed).and_then(|times| times.check(scenario));
+                assert_eq!(result, Ok(()), "{scenario:?}, seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn each_unreliable_scenario_finds_a_leader_that_only_waits_for_its_timer() {
+    for scenario in Scenario::ALL {
+        let run =
+            |seed| Fault::WaitForTimer.during(|| log_cluster::simulate_unreliable(scenario, seed)).unwrap();
+        assert!((0..12).any(|seed| run(seed).check(scenario).is_err()), "{scenario:?}");
     }
 }
 

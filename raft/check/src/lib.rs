@@ -28,6 +28,7 @@ mod setup;
 mod simulation;
 mod simulation_invariants;
 pub mod small_cluster;
+pub mod unreliable;
 
 /// A copy of `synod-raft` with every planted fault, written by the build script. [`Fault::during`] activates one.
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
@@ -40,4 +41,4 @@ pub use fault::Fault;
 pub use managed::MANAGED;
 pub use node::{LogState, Node, RaftState, View, start};
 pub use setup::{config, invariants};
-pub use simulation::{factory, simulate, simulate_traced};
+pub use simulation::{factory, simulate, simulate_traced, simulate_unreliable};

@@ -3,6 +3,7 @@
 use std::io;
 
 use synod_check::coverage::Coverage;
+use synod_raft::Message;
 use synod_sim::Outcome;
 use synod_sim::options::Options;
 use synod_sim::simulation::Factory;
@@ -14,7 +15,8 @@ use crate::fault::Fault;
 use crate::managed::{self, MANAGED};
 use crate::node::{self, Node};
 use crate::plant::Plant;
-use crate::setup::{config, faults, watched};
+use crate::setup::{config, faults, invariants, watched};
+use crate::unreliable::{self, Scenario, Times};
 
 /// Simulates a cluster with this many nodes, or one whose members change if that is [`MANAGED`] or [`CHURN`]. The seed
 /// determines everything that happens. Returns the result and the events that occurred.
@@ -53,6 +55,33 @@ pub fn simulate_traced(
     let outcome = synod_sim::run_traced(seed, &options, factory, &mut watched(&coverage), out)?;
     coverage.note_counts(&outcome.counts);
     Ok((outcome, coverage))
+}
+
+/// Measures a cluster on an [`unreliable`] network.
+///
+/// # Errors
+/// The first violation of an invariant. Use [`Times::check`] for the bounds.
+pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, String> {
+    let start: Factory<Node> = Box::new(move |id, _, own_seed, stored| {
+        let members =
+            Members::new((1..=scenario.nodes()).map(NodeId::new)).map_err(|error| error.to_string())?;
+        node::start(unreliable::config(id, own_seed), Static::new(members), stored, None)
+            .map_err(|error| error.to_string())
+    });
+    let is_answer = |message: &Message| {
+        matches!(
+            message,
+            Message::PreVoteReply { .. }
+                | Message::VoteReply { .. }
+                | Message::Appended { .. }
+                | Message::Conflict { .. }
+                | Message::HeartbeatReply { .. }
+                | Message::SnapshotStored { .. }
+                | Message::ReadReply { .. }
+                | Message::Outdated { .. }
+        )
+    };
+    scenario.run(seed, start, is_answer, invariants())
 }
 
 /// Creates the nodes of a simulation.

@@ -12,6 +12,7 @@ mod snapshots;
 mod step;
 mod tracing;
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -37,6 +38,9 @@ use tracing::{Note, Trace};
 
 /// Creates a machine each time a node starts, from the node's id, its incarnation, a seed and the content of its log.
 pub type Factory<M> = Box<dyn FnMut(NodeId, Incarnation, u64, &LogSummary) -> Result<M, String>>;
+
+/// See [`Simulation::intercept`].
+type Interceptor<T> = Box<dyn FnMut(NodeId, NodeId, &T) -> Option<Duration>>;
 
 /// Decides what clients ask for, and when the cluster has recovered from the faults.
 pub trait Load<M: Machine> {
@@ -106,6 +110,7 @@ pub struct Simulation<M: Machine> {
     rates: Vec<u64>,
     nodes: Vec<Node<M>>,
     links: Links,
+    interceptor: Option<Interceptor<M::Message>>,
     heap: Heap,
     factory: Factory<M>,
     clients: Clients,
@@ -158,6 +163,7 @@ impl<M: Machine> Simulation<M> {
             rates,
             nodes,
             links,
+            interceptor: None,
             heap: Heap::default(),
             factory,
             clients,
@@ -198,6 +204,15 @@ impl<M: Machine> Simulation<M> {
     /// first step.
     pub fn trace_to(&mut self, out: Box<dyn io::Write + Send>) {
         self.trace = Some(Trace::new(out));
+    }
+
+    /// Adds network faults of your own to those of the options. `decide` gets the sender, the receiver and each message that isn't lost anyway. It
+    /// returns how much later the message arrives, or `None` to drop it. Other messages overtake a delayed one.
+    pub fn intercept(
+        &mut self,
+        decide: impl FnMut(NodeId, NodeId, &M::Message) -> Option<Duration> + 'static,
+    ) {
+        self.interceptor = Some(Box::new(decide));
     }
 
     /// Ends the trace.

@@ -10,6 +10,7 @@ mod pages;
 mod plant;
 mod sim;
 mod sim_seeds;
+mod sim_unreliable;
 mod validate;
 
 use std::process::ExitCode;

@@ -17,7 +17,7 @@ use synod_raft_check::{CHURN, churn, managed};
 use xtask::Verdict;
 
 use crate::pages::nodes_option;
-use crate::{cores, pages, sim_seeds};
+use crate::{cores, pages, sim_seeds, sim_unreliable};
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
@@ -46,6 +46,9 @@ pub(crate) struct Args {
     /// Save an interactive page of the run with --seed, or of the first run that finds the planted fault.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+    /// Measure the time to commit and to catch up while a tenth of all messages is lost, and fail if it exceeds its bound. For Raft and Paxos.
+    #[arg(long, conflicts_with_all = ["nodes", "trace", "html"])]
+    unreliable: bool,
 }
 
 fn parse_nodes(word: &str) -> Result<u64, &'static str> {
@@ -173,6 +176,9 @@ impl Sum {
 }
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
+    if args.unreliable {
+        return sim_unreliable::run(&args.protocol, args.range(), args.plant.as_deref());
+    }
     if args.protocol == "lease" {
         return sim_seeds::run(synod_lease_check::simulate, args.range(), args.plant.as_deref());
     }
@@ -432,6 +438,8 @@ mod tests {
     #[test]
     fn contradictory_options_are_rejected() {
         assert!(args("zab").is_err());
+        assert!(args("raft --unreliable --nodes 3").is_err());
+        assert!(run(&args("lease --unreliable").expect("parses")).is_err());
         assert!(args("raft --nodes 8").is_err());
         assert!(args("raft --seed 1 --seeds 5").is_err());
         assert!(args("raft --trace x.ndjson").is_err());

@@ -232,6 +232,7 @@ impl<M: Machine> Simulation<M> {
                 fate = crate::links::Fate { lost_to: Some("network-full"), ..fate };
                 (fate.first, fate.second) = (None, None);
             }
+            self.apply_interceptor(id(at), to, &frame, &mut fate);
             self.note_fate(at, to, &fate, &frame);
             for (copy, when) in [fate.first, fate.second].into_iter().flatten().enumerate() {
                 let garbled = self.rng_network.chance_ppm(self.rate(Fault::Garble));
@@ -247,6 +248,16 @@ impl<M: Machine> Simulation<M> {
             }
         }
         self.frames = frames;
+    }
+
+    fn apply_interceptor(&mut self, from: NodeId, to: NodeId, frame: &Bytes, fate: &mut crate::links::Fate) {
+        let Some(decide) = self.interceptor.as_mut().filter(|_| fate.first.is_some()) else { return };
+        // The receiver reports a frame that can't be decoded.
+        let Ok(message) = decode::<M::Message>(frame.clone(), &mut Vec::new()) else { return };
+        let delay = decide(from, to, &message).map(|it| u64::try_from(it.as_nanos()).unwrap_or(u64::MAX));
+        let later = |arrival: Option<u64>| Some(arrival?.saturating_add(delay?));
+        (fate.first, fate.second) = (later(fate.first), later(fate.second));
+        fate.lost_to = delay.is_none().then_some("intercepted");
     }
 
     fn note_fate(&mut self, at: usize, to: NodeId, fate: &crate::links::Fate, frame: &Bytes) {
