@@ -72,17 +72,19 @@ pub(crate) async fn a_holder_outlasts_a_durable_restart(kind: Kind) {
 /// Each time, the holder can't reach the server any more, so it relies on a lease that the server has forgotten.
 pub(crate) async fn lost_writes_cause_no_second_holder(kind: Kind) {
     let (mut server, judge) = (Server::old(kind, &[]).await, Judge::default());
-    for loss in ["failover", "erasure", "new server"] {
+    let mut empty = Some(Server::new(kind, &[]).await);
+    for loss in ["failover", "erasure", "drop", "empty server"] {
         let replica = server.replica().await;
         replica.promote().await;
         let proxy = Proxy::to(server.address).await;
         let forgotten = enter(&kind.locks(proxy.address, 3 * TTL).await, &judge).await;
+        proxy.switch(None);
         match loss {
             "failover" => server = replica,
             "erasure" => server.execute("truncate synod_locks", "FLUSHALL").await,
-            _ => server = Server::new(kind, &[]).await,
+            "drop" => server.execute("drop table synod_locks, synod_lock_epochs", "DEL synod:locks").await,
+            _ => server = empty.take().unwrap(),
         }
-        proxy.switch(None);
         let next = kind.locks(server.address, 3 * TTL).await.try_lock("a").await.unwrap();
         judge.enter(&next);
         assert!(!is_valid(&forgotten) && !judge.admits(forgotten.token()), "{loss}");

@@ -33,6 +33,7 @@ on_both! {
     recipes::the_store_conforms,
     recipes::locks_work_as_on_a_node,
     recipes::snowflakes_stay_unique,
+    recipes::snowflakes_begin_above_a_lost_ceiling,
     faults::a_paused_holder_is_fenced,
     faults::a_holder_that_is_cut_off_stops_first,
     faults::a_holder_outlasts_a_durable_restart,

@@ -1,7 +1,7 @@
 //! What works on a node works on a database.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::TryStreamExt as _;
 use synod::lease::table::Refused;
@@ -96,4 +96,20 @@ pub(crate) async fn snowflakes_stay_unique(kind: Kind) {
             assert!(made.insert(ids.as_ref().unwrap().next().await.unwrap()));
         }
     }
+}
+
+/// A generator that is cut off may go on for ten seconds below its lost ceiling.
+pub(crate) async fn snowflakes_begin_above_a_lost_ceiling(kind: Kind) {
+    let server = Server::old(kind, &[]).await;
+    let locks = kind.locks(server.address, Duration::from_secs(1)).await;
+    let ceiling = UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(10);
+    server.execute("truncate synod_locks", "FLUSHALL").await;
+    let mut id = None;
+    // On a busy host, the short lease may be lost.
+    until(async || {
+        id = async { locks.snowflakes("orders").await?.next().await }.await.ok();
+        id.is_some()
+    })
+    .await;
+    assert!(id.unwrap().time() > ceiling);
 }

@@ -70,7 +70,7 @@ impl Server {
         server
     }
 
-    /// A server that has been up for an hour, so it grants locks at once.
+    /// A server whose epoch began an hour ago, so it grants locks at once.
     pub(crate) async fn old(kind: Kind, settings: &[&str]) -> Self {
         let server = Self::new(kind, settings).await;
         kind.store(server.address).await.unwrap();

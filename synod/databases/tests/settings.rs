@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod::LockError;
 use synod::lock_store::{Postgres, Redis};
 
-use crate::judge::soon;
+use crate::judge::{soon, until};
 use crate::server::{Kind, Server};
 
 async fn refusal(server: &Server) -> String {
@@ -63,4 +63,17 @@ async fn redis_needs_only_the_documented_commands() {
     soon(synod::Locks::on(store).with_term(Duration::from_secs(1)).lock("a")).await.unwrap().release().await;
     let wrong = Redis::connect(&format!("redis://app:hunter2@{}", server.address)).await.unwrap_err();
     assert!(matches!(&wrong, LockError::Unusable(why) if !why.contains("hunter2")), "{wrong}");
+}
+
+#[tokio::test]
+async fn postgres_skips_a_host_that_is_silent() {
+    let server = soon(Server::new(Kind::Postgres, &[])).await;
+    // Linux drops further connection attempts once the backlog of a listener is full.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let silent = listener.local_addr().unwrap();
+    let _backlog = tokio::net::TcpStream::connect(silent).await.unwrap();
+    let url = format!("postgres://synod@{silent},{}/postgres", server.address);
+    soon(until(async || Postgres::connect(&url).await.is_ok())).await;
 }

@@ -15,8 +15,10 @@ use super::{Lock, LockError, Locks};
 
 /// How far the stored ceiling of [`Snowflakes`](super::Snowflakes) is ahead of the clock at most, and so how long ids don't need the cluster.
 pub(super) const MAX_WINDOW: Duration = Duration::from_secs(10);
-/// For how long after its end a cluster's generators may still make ids: ten seconds below their ceilings, and five for clock skew.
-const LOST_CEILINGS: Duration = Duration::from_secs(15);
+/// How far the clocks of two holders may differ if the ceiling of the first one is lost.
+const MAX_SKEW: Duration = Duration::from_secs(5);
+/// For how long after its end a cluster's generators may still make ids.
+const LOST_CEILINGS: Duration = MAX_WINDOW.saturating_add(MAX_SKEW);
 
 /// Gives each process a node number of its own, so that their Snowflake ids differ. In async code, use [`Locks::snowflakes`]. Otherwise a
 /// [`Granted`](synod_idgen::machine::Granted) uses it:
@@ -126,7 +128,7 @@ pub(super) async fn claim_number<L: Layout>(
         let Ok(id) = NodeId::<L>::new(node) else { continue };
         match locks.try_lock(&format!("{name}/{node}")).await {
             Ok(lock) => {
-                let (mut lock, grant) = start(lock, id, wanted, asked).await?;
+                let (mut lock, grant) = start(&locks, lock, id, wanted, asked).await?;
                 lock.on_drop = End::Expire;
                 return Ok((lock, grant));
             }
@@ -141,6 +143,7 @@ pub(super) async fn claim_number<L: Layout>(
 ///
 /// The caller chose `wanted`, and counts the term, from before it asked. That may be long ago, so both are extended by the wait.
 async fn start<L: Layout>(
+    locks: &Locks,
     lock: Lock,
     node: NodeId<L>,
     wanted: Position<L>,
@@ -153,7 +156,7 @@ async fn start<L: Layout>(
         lock.release().await;
         return Err(LockError::Unreadable(what));
     };
-    let floor = floor.max(outwait_lost_cluster(lock.token()).await);
+    let floor = floor.max(outwait_lost_cluster(locks, lock.token()).await);
     let ceiling = wanted.plus_time(asked.elapsed()).max(floor.plus(1 << L::SEQUENCE_BITS));
     lock.save(&ceiling.as_u64().to_le_bytes()).await?;
     // In this order, a pause between the two readings shortens the term.
@@ -163,16 +166,22 @@ async fn start<L: Layout>(
 }
 
 /// A restored or recovered cluster doesn't know the last ceilings of the lost one. But its log began at the time of the restore in
-/// microseconds, so every token is at least that. Returns a floor above those ceilings, once the clock has reached it.
+/// microseconds, so every token is at least that. The same holds for an epoch of a database.
+/// Returns a floor above those ceilings, once the clock has reached it.
 ///
 /// An index grows more slowly than the time, so this waits only just after a restore. The tokens of other clusters are times in 1970.
-async fn outwait_lost_cluster<L: Layout>(token: u64) -> Position<L> {
-    let end = Duration::from_micros(token) + LOST_CEILINGS;
+async fn outwait_lost_cluster<L: Layout>(locks: &Locks, token: u64) -> Position<L> {
+    let lost_at = Duration::from_micros(token);
+    let mut end = lost_at + LOST_CEILINGS;
+    if !locks.is_exempt {
+        // A longer window ends with the lost lease, which is over by now.
+        end = end.max(System.wall().min(lost_at + locks.wanted.term) + MAX_SKEW);
+    }
     // If the clock is further behind, the generator treats that as a step back.
     let wait = end.saturating_sub(System.wall()).min(LOST_CEILINGS);
     if !wait.is_zero() {
         tracing::info!(
-            "ids wait for {wait:.1?}, so that they don't repeat those from before the cluster was restored"
+            "ids wait for {wait:.1?}, so that they don't repeat those from before a possible loss of data"
         );
         tokio::time::sleep(wait).await;
     }

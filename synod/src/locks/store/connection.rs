@@ -7,14 +7,23 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::shards::in_time;
 use crate::locks::error::LockError;
 
 type Connect<C> = dyn Fn() -> BoxFuture<'static, Result<C, LockError>> + Send + Sync;
 
 pub(super) struct Reconnecting<C> {
     connect: Box<Connect<C>>,
-    current: Mutex<Option<Arc<Connection<C>>>>,
+    state: Mutex<State<C>>,
+}
+
+enum State<C> {
+    Closed,
+    /// A task outlasts the call that has started it, because a heartbeat may be cancelled sooner than a handshake takes.
+    Connecting(AbortOnDropHandle<Result<C, LockError>>),
+    Open(Arc<Connection<C>>),
 }
 
 struct Connection<C> {
@@ -29,21 +38,30 @@ pub(super) struct Call<C> {
     has_succeeded: bool,
 }
 
-impl<C> Reconnecting<C> {
+impl<C: Send + 'static> Reconnecting<C> {
     pub(super) fn new(connect: Box<Connect<C>>) -> Self {
-        Self { connect, current: Mutex::new(None) }
+        Self { connect, state: Mutex::new(State::Closed) }
     }
 
     pub(super) async fn call(&self) -> Result<Call<C>, LockError> {
-        let mut current = self.current.lock().await;
-        let connection = match current.take().filter(|it| !it.is_broken.load(Ordering::Relaxed)) {
-            Some(connection) => connection,
-            None => {
-                Arc::new(Connection { client: (self.connect)().await?, is_broken: AtomicBool::new(false) })
+        let mut state = self.state.lock().await;
+        loop {
+            match &mut *state {
+                State::Open(connection) if !connection.is_broken.load(Ordering::Relaxed) => {
+                    return Ok(Call { connection: Arc::clone(connection), has_succeeded: false });
+                }
+                State::Open(_) | State::Closed => {
+                    *state =
+                        State::Connecting(AbortOnDropHandle::new(tokio::spawn(in_time((self.connect)()))));
+                }
+                State::Connecting(task) => {
+                    let connected = task.await;
+                    *state = State::Closed;
+                    let client = connected.map_err(|error| LockError::Unavailable(error.to_string()))??;
+                    *state = State::Open(Arc::new(Connection { client, is_broken: AtomicBool::new(false) }));
+                }
             }
-        };
-        *current = Some(Arc::clone(&connection));
-        Ok(Call { connection, has_succeeded: false })
+        }
     }
 }
 

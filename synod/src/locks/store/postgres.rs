@@ -1,6 +1,7 @@
 //! Locks in two tables of PostgreSQL.
 
 use std::fmt;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio_postgres::error::SqlState;
@@ -24,9 +25,11 @@ const CREATE: &str = "
 const SERVER: &str =
     "extract(epoch from pg_postmaster_start_time()) || '/' || pg_relation_filenode('synod_locks')";
 
-/// Only the very first epoch can date back to the start of the server, and only if that has never been a standby.
-const BEGAN: &str = "case when exists (select from synod_lock_epochs) or pg_last_wal_replay_lsn() is not null
-    then clock_timestamp() else pg_postmaster_start_time() end";
+/// The time in microseconds. An epoch begins with its first request: even a server that has been up for long may just have replaced another.
+const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
+
+/// The default for each host. Without one, a silent host would keep the client from trying the next.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes this transaction wait for the disk. After the crash of a backend, the server recovers without beginning an epoch.
 const DURABLY: &str = "case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'on', true) = 'on' else true end";
@@ -60,8 +63,11 @@ impl Postgres {
         T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
         <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
     {
-        let config: Config =
+        let mut config: Config =
             url.parse().map_err(|error| LockError::Unusable(describe("PostgreSQL", &error)))?;
+        if config.get_connect_timeout().is_none() {
+            config.connect_timeout(CONNECT_TIMEOUT);
+        }
         let store = Self(Reconnecting::new(Box::new(move || {
             let (config, tls) = (config.clone(), tls.clone());
             Box::pin(async move {
@@ -91,8 +97,7 @@ impl LockStore for Postgres {
         }
         if found.as_ref().is_ok_and(|found| found.epoch.is_none() && found.check().is_ok()) {
             let begin = format!(
-                "insert into synod_lock_epochs select {SERVER}, {} where {DURABLY} on conflict do nothing",
-                micros(BEGAN)
+                "insert into synod_lock_epochs select {SERVER}, {NOW} where {DURABLY} on conflict do nothing"
             );
             match client.batch_execute(&begin).await {
                 Err(error) if !is_conflict(&error) => return Err(failure(&error)),
@@ -170,9 +175,8 @@ impl Found {
 async fn select(client: &Client, key: u8) -> Result<Found, Error> {
     let sql = format!(
         "select (select value from synod_locks where key = $1), (select began from synod_lock_epochs where server = {SERVER}),
-            {}, pg_is_in_recovery(), current_setting('fsync') = 'on',
-            (select bool_and(relpersistence = 'p') from pg_class where oid in ('synod_locks'::regclass, 'synod_lock_epochs'::regclass))",
-        micros("clock_timestamp()")
+            {NOW}, pg_is_in_recovery(), current_setting('fsync') = 'on',
+            (select bool_and(relpersistence = 'p') from pg_class where oid in ('synod_locks'::regclass, 'synod_lock_epochs'::regclass))"
     );
     let row = client.query_typed_one(&sql, &[(&i16::from(key), Type::INT2)]).await?;
     Ok(Found {
@@ -183,10 +187,6 @@ async fn select(client: &Client, key: u8) -> Result<Found, Error> {
         has_fsync: row.try_get(4)?,
         is_logged: row.try_get(5)?,
     })
-}
-
-fn micros(timestamp: &str) -> String {
-    format!("(extract(epoch from {timestamp}) * 1000000)::bigint")
 }
 
 /// That is how a concurrent write looks if the default isolation level is above read committed.

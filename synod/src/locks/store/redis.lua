@@ -27,13 +27,8 @@ end
 
 local known, epoch, value = unpack(redis.call('HMGET', KEYS[1], 'server', 'epoch', ARGV[1]))
 if known ~= id then
-  -- Only the very first epoch can date back to the start of the server, and only if nothing has replaced the server's data since.
-  local commands = redis.call('INFO', 'commandstats')
-  local is_first = not known and field(replication, 'second_repl_offset') == '-1'
-    and not string.find(commands, 'cmdstat_flush') and not string.find(commands, 'cmdstat_swapdb')
-  -- The uptime is a difference of whole seconds, so it can be almost a second too long.
-  local uptime = is_first and math.max(field(server, 'uptime_in_seconds') - 1, 0) or 0
-  epoch = string.format('%.0f', now - uptime * 1000000)
+  -- Even a server that has been up for long may just have replaced another, so the uptime proves nothing.
+  epoch = string.format('%.0f', now)
   redis.call('HSET', KEYS[1], 'server', id, 'epoch', epoch)
 end
 

@@ -99,12 +99,16 @@ impl Shards {
 
     /// Repeats an update until the protocol has an answer.
     async fn execute(&self, name: &str, effect: Effect, change: &Change<'_>) -> Answer {
+        let mut has_waited = false;
         loop {
             match self.update(key_of(name), effect, change).await? {
                 Ok(claim) => return Ok(Ok(claim)),
                 Err(CasError::Refused(refused)) => return Ok(Err(refused)),
-                Err(_) => sleep(POLL).await,
+                Err(why) if !has_waited => tracing::info!("the lock {name:?} has to wait for one TTL: {why}"),
+                Err(_) => {}
             }
+            has_waited = true;
+            sleep(POLL).await;
         }
     }
 
