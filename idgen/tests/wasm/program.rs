@@ -72,7 +72,18 @@ mod js {
         let blocks = [(); 3].map(|()| snowflake.reserve_next(4096).unwrap().next().unwrap().tick());
         assert!(blocks.is_sorted_by(|a, b| a < b));
         waiting_ends();
+        a_keeper_needs_no_thread();
         assert!(monotonic_ns() > started);
+    }
+
+    fn a_keeper_needs_no_thread() {
+        use synod_transport::ceiling::{Durable, Keeper, KeeperError};
+        use synod_transport::store::MemStateStore;
+
+        let ids = || Snowflake::new(7).unwrap();
+        let keeper = Keeper::start(ids(), MemStateStore::new(), Default::default()).unwrap();
+        assert_eq!(keeper.shared().next().unwrap().node().get(), 7);
+        assert!(matches!(Durable::start(ids(), MemStateStore::new()), Err(KeeperError::Thread(_))));
     }
 
     /// Called before all others, while the host has no `crypto`.

@@ -58,6 +58,9 @@ where
         store: impl StateStore + Send + 'static,
         options: KeeperOptions,
     ) -> Result<Self, KeeperError<T::Error>> {
+        if cfg!(all(target_family = "wasm", target_os = "unknown")) {
+            return Err(KeeperError::Thread("WebAssembly has no threads; use a `Keeper`".to_owned()));
+        }
         let longest_wait = Reach::<T::Position>::max_ahead(options.window, Duration::ZERO);
         source.expect_extensions();
         let mut keeper = Keeper::start(source, store, options)?;

@@ -123,7 +123,7 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
             options,
             reach,
             turn: turn.saturating_add(1),
-            process: std::process::id(),
+            process: process_id(),
         };
         let ahead = keeper.ahead();
         if ahead > most {
@@ -247,7 +247,7 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
 
     fn checked_time(&self) -> Result<Duration, KeeperError<T::Error>> {
         let time = self.shared.checked_time().map_err(KeeperError::Source)?;
-        if self.process == std::process::id() { Ok(time) } else { Err(KeeperError::Forked) }
+        if self.process == process_id() { Ok(time) } else { Err(KeeperError::Forked) }
     }
 
     fn check_turn(&self) -> Result<(), KeeperError<T::Error>> {
@@ -337,4 +337,9 @@ fn overruled(name: &str) -> String {
 
 pub(super) fn ahead<T: Limited>(source: &T) -> Duration {
     T::Position::SCALE.time(source.free().0.to_number()).saturating_sub(source.time())
+}
+
+/// WebAssembly without an operating system can't fork, and the standard library panics if it is asked for the id.
+fn process_id() -> u32 {
+    if cfg!(all(target_family = "wasm", target_os = "unknown")) { 0 } else { std::process::id() }
 }

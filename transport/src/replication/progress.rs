@@ -264,7 +264,7 @@ impl Progress {
     /// A copy in a stream contains all entries in flight if those are few, and otherwise only the last one.
     fn copy_after(&self, log: &TermLog, matched: LogIndex, config: &Config) -> LogIndex {
         let sent = self.next.previous();
-        let is_short = sent.since(matched) <= config.max_batch.into()
+        let is_short = sent.since(matched) <= u64::from(config.max_batch)
             && self.bytes_after(matched, log) <= SHORT_BYTES.min(config.max_batch_bytes);
         if is_short { matched } else { sent.previous() }
     }

@@ -286,7 +286,7 @@ impl Followers {
         let latest = replica.latest_configuration().unwrap_or_default().index;
         let is_close = |matched: LogIndex| {
             matched >= latest
-                && replica.log.last().index.since(matched) <= config.max_batch.into()
+                && replica.log.last().index.since(matched) <= u64::from(config.max_batch)
                 && replica.log.bytes_since(matched) <= config.max_batch_bytes
         };
         let close = self.matched.iter().enumerate().filter(|(_, matched)| is_close(**matched));
