@@ -51,7 +51,7 @@ pub mod machine;
 mod monotonic;
 #[cfg(feature = "generators")]
 pub mod node;
-#[cfg(feature = "std")]
+#[cfg(all(feature = "std", target_family = "wasm", target_os = "unknown"))]
 mod platform;
 #[cfg(any(feature = "std", feature = "generators"))]
 mod process;

@@ -48,7 +48,7 @@ pub enum RandomError {
     System,
     /// A source that you have provided has none.
     Source,
-    /// The target is `wasm32-unknown-unknown`, which has random bits and a clock only with the feature `js`. Trying again is useless.
+    /// The target is `wasm32-unknown-unknown`, which has a clock only with the feature `js`. Trying again is useless.
     Unsupported,
 }
 
@@ -57,9 +57,9 @@ impl fmt::Display for RandomError {
         match self {
             Self::System => f.write_str("the system returned no random bits"),
             Self::Source => f.write_str("the source returned no random bits"),
-            Self::Unsupported => f.write_str(
-                "WebAssembly has random bits and a clock only with the feature `js` of synod-idgen",
-            ),
+            Self::Unsupported => {
+                f.write_str("WebAssembly has a clock only with the feature `js` of synod-idgen")
+            }
         }
     }
 }

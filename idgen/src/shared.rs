@@ -30,7 +30,7 @@ impl Uuid {
     /// ```
     ///
     /// # Panics
-    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// If the system has no random bits, or on WebAssembly without the feature `js`.
     /// [`try_now_v7`](Self::try_now_v7) returns an error instead.
     #[inline]
     pub fn now_v7() -> Self {
@@ -55,8 +55,7 @@ impl Uuid {
     /// ```
     ///
     /// # Panics
-    /// If the system has no random bits, as on WebAssembly without the feature `js`.
-    /// [`try_new_v4`](Self::try_new_v4) returns an error instead.
+    /// If the system has no random bits. [`try_new_v4`](Self::try_new_v4) returns an error instead.
     #[inline]
     pub fn new_v4() -> Self {
         or_panic(Self::try_new_v4())
@@ -65,7 +64,7 @@ impl Uuid {
     /// Like [`new_v4`](Self::new_v4), but never panics.
     ///
     /// # Errors
-    /// [`RandomError::System`], [`RandomError::Unsupported`].
+    /// [`RandomError::System`].
     #[inline]
     pub fn try_new_v4() -> Result<Self, RandomError> {
         Self::v4(&SystemRandom)
@@ -84,7 +83,7 @@ impl Ulid {
     /// ```
     ///
     /// # Panics
-    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// If the system has no random bits, or on WebAssembly without the feature `js`.
     /// [`try_new`](Self::try_new) returns an error instead.
     #[inline]
     pub fn new() -> Self {
@@ -114,7 +113,7 @@ impl Ksuid {
     /// ```
     ///
     /// # Panics
-    /// If the system has no random bits, as on WebAssembly without the feature `js`.
+    /// If the system has no random bits, or on WebAssembly without the feature `js`.
     /// [`try_new`](Self::try_new) returns an error instead.
     #[inline]
     pub fn new() -> Self {

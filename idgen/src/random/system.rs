@@ -24,7 +24,6 @@ use chacha20::ChaCha12Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
 
 use super::{Random, RandomError};
-use crate::platform;
 use crate::process::Process;
 
 /// Numbers in a block. Together with the next key they have 1024 bytes, which ChaCha makes in four steps.
@@ -80,7 +79,7 @@ impl Stream {
     #[cfg(feature = "fast-rng")]
     fn new(process: Process) -> Result<Self, RandomError> {
         let mut key = [0; 32];
-        platform::fill(&mut key)?;
+        getrandom::fill(&mut key).map_err(|_| RandomError::System)?;
         Ok(Self { key, block: [0; BLOCK], next: BLOCK, blocks_left: BLOCKS_OF_A_SEED, process })
     }
 
@@ -101,7 +100,7 @@ impl Stream {
     #[cfg(not(feature = "fast-rng"))]
     fn fill(&mut self) -> bool {
         let mut bytes = [[0; 8]; BLOCK];
-        if self.process.is_another() || platform::fill(bytes.as_flattened_mut()).is_err() {
+        if self.process.is_another() || getrandom::fill(bytes.as_flattened_mut()).is_err() {
             return false;
         }
         self.block = bytes.map(u64::from_ne_bytes);
@@ -150,9 +149,9 @@ fn draw_anew<const N: usize>() -> Result<[u64; N], RandomError> {
             slot.insert(Stream::new(process)?).fill();
         }
         let mut numbers = [0; N];
-        // This only fails if the system had no bits for the block. Asking again gives the cause.
+        // This only fails if the system had no bits for the block.
         let drawn = slot.as_mut().is_some_and(|stream| stream.take(&mut numbers));
-        if drawn { Ok(numbers) } else { ask() }
+        if drawn { Ok(numbers) } else { Err(RandomError::System) }
     };
     STREAM.try_with(anew).unwrap_or_else(|_| ask())
 }
@@ -160,9 +159,11 @@ fn draw_anew<const N: usize>() -> Result<[u64; N], RandomError> {
 /// Asks the system. Used when a thread is ending and its stream is already gone, or if forks can't be detected yet.
 #[cold]
 fn ask<const N: usize>() -> Result<[u64; N], RandomError> {
-    let mut bytes = [[0; 8]; N];
-    platform::fill(bytes.as_flattened_mut())?;
-    Ok(bytes.map(u64::from_ne_bytes))
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        *number = getrandom::u64().map_err(|_| RandomError::System)?;
+    }
+    Ok(numbers)
 }
 
 #[cfg(all(test, feature = "fast-rng", not(synod_loom)))]

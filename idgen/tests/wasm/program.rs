@@ -9,7 +9,6 @@ use synod_idgen::layout::Twitter;
 use synod_idgen::random::RandomError;
 use synod_idgen::wall::{System, from_fn};
 use synod_idgen::{Generator, Ksuid, NodeId, Snowflake, Ulid, Uuid, ulid::UlidGenerator, uuid::V7Generator};
-#[cfg(feature = "js")]
 use wasm_bindgen::prelude::wasm_bindgen;
 
 /// A generator whose clock has stopped must give up, although it can't sleep.
@@ -20,7 +19,6 @@ fn waiting_ends() {
     assert!(matches!(error, Some(GeneratorError::Stalled { .. })), "{error:?}");
 }
 
-#[cfg(feature = "js")]
 fn main() {
     #[wasm_bindgen]
     extern "C" {
@@ -94,12 +92,14 @@ mod js {
 }
 
 #[cfg(not(feature = "js"))]
-fn main() {
+#[wasm_bindgen]
+pub fn without_clock() {
     use synod_idgen::generator::BuildError;
 
-    let errors =
-        [Uuid::try_now_v7().err(), Uuid::try_new_v4().err(), Ulid::try_new().err(), Ksuid::try_new().err()];
-    assert_eq!(errors, [Some(RandomError::Unsupported); 4]);
+    // The program has enabled the backend of `getrandom` itself, which was the only way in d5204a4.
+    assert_ne!(Uuid::new_v4(), Uuid::new_v4());
+    let errors = [Uuid::try_now_v7().err(), Ulid::try_new().err(), Ksuid::try_new().err()];
+    assert_eq!(errors, [Some(RandomError::Unsupported); 3]);
     assert!(V7Generator::new().try_next().is_err() && UlidGenerator::new().try_next().is_err());
     assert_eq!(Snowflake::new(7).err(), Some(BuildError::NoClock));
     assert_eq!(HybridClock::system().now(), Err(HybridError::NoClock));

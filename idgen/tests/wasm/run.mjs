@@ -1,11 +1,12 @@
 // Calls program.rs. `.ci/wasm` copies this file next to the modules that it has built. A failed assertion in Rust is an exception here.
 import { readFileSync } from "node:fs";
+import * as plain from "./plain/program.js";
 import * as program from "./js/program.js";
 
 const read = (name) => new WebAssembly.Module(readFileSync(new URL(name, import.meta.url)));
 
-// Without the feature, a module imports nothing.
-new WebAssembly.Instance(read("plain.wasm"), {}).exports.main();
+plain.initSync({ module: read("plain/program_bg.wasm") });
+plain.without_clock();
 console.log("without the feature js: errors, and no panic");
 
 program.initSync({ module: read("js/program_bg.wasm") });
