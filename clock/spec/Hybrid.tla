@@ -24,6 +24,8 @@
      `LogicalIsAChain` need not hold.
    - If the wall clock is behind, a new ceiling is one tick ahead here. In the code it is a thousandth to an eighth of a
      window ahead, and renewed later.
+   - In the code, a ceiling also follows remote stamps that are more than a second ahead. It is stored before it is
+     used, like any other.
    - The module leaves out jump reports, the policies that accept or restamp beyond the offset, and the last possible
      timestamp. *)
 EXTENDS Naturals, FiniteSets

@@ -1,5 +1,6 @@
 //! The clock.
 
+mod demand;
 mod jump;
 #[cfg(feature = "durable")]
 mod limited;
@@ -32,7 +33,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// * **Tell**: [`accept_jump`](Self::accept_jump), [`raise_bound`](Self::raise_bound).
 ///
 /// Every stamp is greater than all stamps that this clock has given or accepted before. A failed call changes only the
-/// statistics.
+/// statistics, and may ask for a higher [`bound`](Self::bound).
 ///
 /// ```
 /// use core::time::Duration;
@@ -55,6 +56,7 @@ pub struct HybridClock<
 > {
     state: State,
     counters: Counters,
+    demand: Demand,
     limits: Limits,
     options: Options,
     source: P,
@@ -84,6 +86,19 @@ struct Limits {
     offset: u64,
     lead: u64,
     backward: u64,
+}
+
+/// Blocks briefly until a condition holds, and returns whether it does.
+type Wait = fn(&dyn Fn() -> bool) -> bool;
+
+/// What remote stamps that are far ahead need of the bound.
+struct Demand {
+    /// The greatest remote stamp that the bound was too low for, or zero.
+    stamp: AtomicU64,
+    /// The bound at which a wait was last in vain. While the disk is stalled, later calls fail at once.
+    stalled_at: AtomicU64,
+    /// Set if another thread extends the bound.
+    wait: Option<Wait>,
 }
 
 /// What [`HybridClock::observe`] did.
@@ -177,6 +192,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
                 watch,
             },
             counters: Counters::new(),
+            demand: Demand { stamp: AtomicU64::new(0), stalled_at: AtomicU64::new(u64::MAX), wait: None },
             limits,
             options,
             source,
@@ -371,7 +387,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         let mut last = self.state.last.load(Ordering::Relaxed);
         loop {
             let next = wall.max(last.max(floor).saturating_add(1));
-            self.check(wall, next)?;
+            self.check(wall, floor, next)?;
             match self.state.last.compare_exchange_weak(last, next, Ordering::Relaxed, Ordering::Relaxed) {
                 Ok(_) => {
                     if next & L::LOGICAL_MASK == 0 && next != wall {
@@ -384,13 +400,14 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         }
     }
 
-    /// Checks whether the clock may give this stamp.
-    fn check(&self, wall: u64, next: u64) -> Result<(), HybridError> {
+    /// Checks whether the clock may give this stamp, which follows the remote stamp `floor`.
+    fn check(&self, wall: u64, floor: u64, next: u64) -> Result<(), HybridError> {
         let ahead = next - wall;
         if wall >= self.state.mark.load(Ordering::Relaxed) || ahead > self.limits.backward {
             self.look_for_jumps(self.options.jumps.policy)?;
         }
         self.check_lead(ahead)?;
+        self.demand_bound(wall, floor);
         self.check_bound(next)
     }
 
@@ -435,6 +452,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
             return Ok(Observed::PassedOver);
         }
         self.check_lead(remote.saturating_sub(wall))?;
+        self.demand_bound(wall, remote);
         self.check_bound(remote)?;
         let last = self.state.last.fetch_max(remote, Ordering::Relaxed);
         self.count(verdict);

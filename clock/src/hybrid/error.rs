@@ -26,12 +26,9 @@ pub enum HybridError {
         /// [`Options::max_lead`](super::Options::max_lead).
         max: Duration,
     },
-    /// The stamp would reach the persisted upper bound. The `Keeper` must extend the bound first. The bound is only half a
-    /// window to a window ahead of the wall clock, so a remote stamp that is further ahead fails until the wall clock approaches it.
-    #[error(
-        "the persisted upper bound is reached and must be extended first; if remote stamps cause this, raise `KeeperOptions::window` above \
-         twice `max_offset`"
-    )]
+    /// The stamp would reach the persisted upper bound. The `Keeper` must extend the bound first. If a remote stamp within
+    /// `max_offset` is more than a second ahead, the next extension covers it.
+    #[error("the persisted upper bound is reached and must be extended first")]
     UpperBound,
     /// The wall clock or a remote stamp has reached the end of the range. You need a resolution that lasts longer.
     #[error("the time is beyond the range of this resolution")]

@@ -67,8 +67,8 @@ impl Default for Jumps {
 pub struct Options {
     /// How far a remote stamp may be ahead of the local wall clock.
     ///
-    /// With `Durable` or a `Keeper`, remote stamps must also stay below the stored ceiling. For that, `KeeperOptions::window` must be more
-    /// than twice this offset, and `max_lead` at least as long as the window.
+    /// A remote stamp that is more than a second ahead may need a higher stored ceiling. With `Durable`, the call then waits for up to a
+    /// second until that is stored. With a `Keeper`, it fails with `UpperBound`, and succeeds after the next `extend`.
     pub max_offset: Duration,
     /// What to do with stamps that are further ahead.
     pub offset_policy: OffsetPolicy,

@@ -1,10 +1,12 @@
 //! Remote stamps: which ones are accepted, and what happens with broken clocks.
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use synod_clock::hybrid::{
-    HybridClock, HybridError, Keeper, KeeperOptions, Observed, OffsetPolicy, Options, Timestamp,
+    Durable, HybridClock, HybridError, Keeper, KeeperOptions, Observed, OffsetPolicy, Options, Timestamp,
 };
+use synod_transport::ceiling::Limited as _;
 use synod_transport::store::MemStateStore;
 use synod_transport::time::ManualTime;
 
@@ -73,19 +75,59 @@ fn a_lead_that_was_chosen_stays_in_effect_and_its_error_names_it() {
 }
 
 #[test]
-fn a_stamp_beyond_the_window_of_a_keeper_is_refused_with_the_option_that_accepts_it() {
-    let receive = |max_lead, window| {
-        let clock = clock(&TestSource::at(NOW), Options { max_lead, ..five_minutes() });
-        let options = KeeperOptions { window, ..KeeperOptions::default() };
-        Keeper::start(clock, MemStateStore::new(), options)
-            .unwrap()
-            .shared()
-            .recv(stamp(NOW + 300 * SECOND, 0))
+fn a_durable_clock_accepts_every_stamp_within_a_long_offset() {
+    let clock = Durable::start(clock(&TestSource::at(NOW), five_minutes()), MemStateStore::new()).unwrap();
+    // On a busy machine, the thread may need more than the second that a call waits for it.
+    let in_time = |started: Instant, accepted: bool| assert!(accepted || started.elapsed().as_secs() >= 1);
+    in_time(Instant::now(), clock.recv(stamp(NOW + 120 * SECOND, 0)) == Ok(stamp(NOW + 120 * SECOND, 1)));
+    let (started, far) = (Instant::now(), stamp(NOW + 300 * SECOND, 0));
+    in_time(started, clock.observe(far) == Ok(Observed::Raised));
+    while clock.recv(far).is_err() {
+        assert!(started.elapsed().as_secs() < 60, "the ceiling never rose");
+        std::thread::yield_now();
+    }
+    assert!(matches!(clock.recv(stamp(NOW + 301 * SECOND, 0)), Err(HybridError::Offset { .. })));
+    assert_eq!(clock.bound(), stamp(NOW + 302 * SECOND, 0));
+}
+
+#[test]
+fn a_keeper_follows_remote_stamps_only_once_they_need_it_and_only_as_far_as_a_restart_allows() {
+    let (source, options) =
+        (TestSource::at(NOW), Options { max_lead: Duration::from_secs(300), ..five_minutes() });
+    let start = |store| Keeper::start(clock(&source, options), store, KeeperOptions::default()).unwrap();
+    let mut keeper = start(MemStateStore::new());
+    assert_eq!(keeper.extend(), Ok(stamp(NOW + 2 * SECOND, 0)));
+    assert_eq!(keeper.shared().recv(stamp(NOW + 120 * SECOND, 0)), Err(HybridError::UpperBound));
+    assert_eq!(keeper.due_in(), Duration::ZERO);
+    // From now on, the ceiling rises before the stamps of that peer reach it.
+    for _ in 0..10 {
+        keeper.extend().unwrap();
+        keeper.shared().recv(stamp(source.wall_us() + 120 * SECOND, 0)).unwrap();
+        source.advance(400 * MILLI);
+    }
+    let far = stamp(source.wall_us() + 299 * SECOND, 0);
+    assert_eq!(keeper.shared().observe(far), Err(HybridError::UpperBound));
+    assert_eq!(keeper.extend(), Ok(stamp(source.wall_us() + 300 * SECOND, 0)));
+    let last = keeper.shared().recv(far).unwrap();
+    assert!(start(keeper.into_store()).shared().now().unwrap() > last);
+}
+
+#[test]
+fn a_clock_waits_only_once_for_a_ceiling_that_does_not_rise() {
+    static WAITS: AtomicU64 = AtomicU64::new(0);
+    let mut clock = clock(&TestSource::at(NOW), five_minutes());
+    clock.restore(stamp(NOW, 0));
+    clock.wait_with(|is_done| {
+        WAITS.fetch_add(1, Ordering::Relaxed);
+        is_done()
+    });
+    let waits_after = |ahead| {
+        assert_eq!(clock.recv(stamp(NOW + ahead, 0)), Err(HybridError::UpperBound));
+        WAITS.load(Ordering::Relaxed)
     };
-    let refused = receive(Options::default().max_lead, KeeperOptions::default().window).unwrap_err();
-    assert!(refused.to_string().contains("`KeeperOptions::window`"), "{refused}");
-    let window = Duration::from_secs(601);
-    assert_eq!(receive(window, window), Ok(stamp(NOW + 300 * SECOND, 1)));
+    assert_eq!([SECOND, 120 * SECOND, 121 * SECOND].map(waits_after), [0, 1, 1]);
+    clock.raise_bound(stamp(NOW + SECOND, 0));
+    assert_eq!(waits_after(120 * SECOND), 2);
 }
 
 #[test]

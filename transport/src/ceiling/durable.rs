@@ -14,13 +14,15 @@ use crate::store::StateStore;
 
 /// The longest sleep of the thread. The wall clock may jump in the meantime, and a store that has failed may recover.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// How long a call waits for the thread to store a ceiling that it has asked for.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 /// An id generator or a hybrid clock that never repeats a value, even after a crash. Use it like the generator or clock itself, and share it with
 /// an `Arc` or a reference.
 ///
 /// It owns a thread that stores a new ceiling about once a second. Values can reach the ceiling while the disk is stalled or broken, and briefly after
-/// the process was paused or the clock was set ahead. Then a generator's `next` waits for up to a second. A hybrid clock never waits: it returns an
-/// error, and you can try again.
+/// the process was paused or the clock was set ahead. Then a generator's `next` waits for up to a second. A hybrid clock returns an
+/// error instead, and you can try again. It waits only for a remote timestamp that is more than a second ahead and within its `max_offset`.
 ///
 /// * [`last_error`](Self::last_error) shows writes that have failed, but not one that hangs. `FileStateStore` doesn't retry a failed write, so
 ///   open it again and restart.
@@ -41,7 +43,7 @@ where
     /// Takes a new generator or clock, and a store that only this process uses, such as `FileStateStore` in `synod-wal`.
     ///
     /// After a crash, this blocks for up to about two seconds, until the clock has reached the stored ceiling. So values aren't ahead of the clock,
-    /// unless it was set back. [`ahead`](Self::ahead) tells you by how much.
+    /// unless it was set back or a remote timestamp was further ahead. [`ahead`](Self::ahead) tells you by how much.
     ///
     /// # Errors
     /// See [`KeeperError`]. Nothing keeps running then.
@@ -63,6 +65,7 @@ where
         }
         let longest_wait = Reach::<T::Position>::max_ahead(options.window, Duration::ZERO);
         source.expect_extensions();
+        source.wait_with(wait_until);
         let mut keeper = Keeper::start(source, store, options)?;
         thread::sleep(keeper.ahead().min(longest_wait));
         keeper.extend()?;
@@ -158,6 +161,14 @@ impl<E> Drop for Worker<E> {
         // After an error, the old ceiling stays, which is safe. `close` reports it.
         let _ = self.stop();
     }
+}
+
+fn wait_until(is_done: &dyn Fn() -> bool) -> bool {
+    let started = std::time::Instant::now();
+    while !is_done() && started.elapsed() < LONGEST_WAIT {
+        thread::sleep(Duration::from_millis(1));
+    }
+    is_done()
 }
 
 fn panicked<E>() -> KeeperError<E> {

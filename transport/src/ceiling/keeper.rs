@@ -46,6 +46,18 @@ pub trait Limited {
     /// From now on, another thread extends the ceiling. So calls that may wait can wait for that.
     fn expect_extensions(&mut self) {}
 
+    /// The time since 1970 that values have to reach although the clock hasn't, or zero. The window then begins there. This is for Synod's own
+    /// crates, and may change in any release.
+    #[doc(hidden)]
+    fn wanted(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Passes a function that blocks briefly until a condition holds, and returns whether it does. It is for a source that can't sleep by
+    /// itself, and only for Synod's own crates.
+    #[doc(hidden)]
+    fn wait_with(&mut self, _wait: fn(&dyn Fn() -> bool) -> bool) {}
+
     /// Another name under which an earlier release may have stored its ceiling. A keeper starts above both.
     fn former_name(&self) -> Option<String> {
         None
@@ -58,7 +70,8 @@ pub struct KeeperOptions {
     /// The name of the stored value. Each generator or clock needs its own. By default, it is `idgen` or `hybrid-clock`.
     pub name: Option<String>,
     /// How far the ceiling reaches beyond the clock; 2 s by default. A longer window means fewer writes and tolerates a slower disk, but values are
-    /// further ahead after a crash. For a hybrid clock, it should be more than twice `max_offset`, so that remote timestamps stay below the ceiling.
+    /// further ahead after a crash. For a hybrid clock, it should be at least 2 s or more than twice `max_offset`: the ceiling follows only those
+    /// remote timestamps that are more than a second ahead.
     pub window: Duration,
     /// How far the clock may be past the ceiling when that is extended. Unlimited by default, since a process may have been asleep. A limit keeps
     /// most wrong readings out of the store, but also rejects long pauses: see [`KeeperError::Jumped`].
@@ -152,7 +165,7 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
     /// the ceiling, it is more often.
     pub fn due_in(&self) -> Duration {
         let (next, ceiling) = self.shared.free();
-        self.reach.due_in(next, ceiling, self.shared.time())
+        self.reach.due_in(next, ceiling, self.window_start(self.shared.time()))
     }
 
     /// Stores a new ceiling if one is [due](Self::due_in), and returns the current one. Blocks while the store is writing. Meanwhile, other threads
@@ -229,7 +242,7 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
         if by > most {
             return Err(KeeperError::Jumped { by, most });
         }
-        if self.reach.is_due(next, ceiling, time) {
+        if self.reach.is_due(next, ceiling, self.window_start(time)) {
             self.check_turn()?;
             self.raise(time)?;
         }
@@ -239,10 +252,16 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
     /// Stores the new ceiling first, and only then lets values reach it.
     fn raise(&mut self, time: Duration) -> Result<(), KeeperError<T::Error>> {
         let (next, ceiling) = self.shared.free();
-        let new = self.reach.target(next, time).max(ceiling);
+        let new = self.reach.target(next, self.window_start(time)).max(ceiling);
         self.store.set(self.options.name::<T>(), &Self::encode(&self.shared, new, self.turn))?;
         self.shared.allow(new);
         Ok(())
+    }
+
+    /// The clock's time, or the later time that the source wants. The window ends within the allowed lead, or a restart would reject the ceiling.
+    fn window_start(&self, time: Duration) -> Duration {
+        let latest = time.saturating_add(self.shared.max_lead().saturating_sub(self.options.window));
+        self.shared.wanted().clamp(time, latest)
     }
 
     fn checked_time(&self) -> Result<Duration, KeeperError<T::Error>> {

@@ -4,7 +4,9 @@ use core::time::Duration;
 
 use synod_transport::ceiling::{Limited, Scale, Scaled};
 
-use super::{AtomicU64, HybridClock, HybridError, JumpPolicy, Resolution, TimeSource, Timestamp};
+use super::{
+    AtomicU64, HybridClock, HybridError, JumpPolicy, Ordering, Resolution, TimeSource, Timestamp, Wait,
+};
 
 impl<R: Resolution> Scaled for Timestamp<R> {
     const SCALE: Scale = Scale {
@@ -65,5 +67,17 @@ impl<P: TimeSource, R: Resolution> Limited for HybridClock<P, R> {
 
     fn allow(&self, ceiling: Timestamp<R>) {
         self.raise_bound(ceiling);
+    }
+
+    fn wanted(&self) -> Duration {
+        match self.demand.stamp.load(Ordering::Relaxed) {
+            0 => Duration::ZERO,
+            // The peer stays ahead, so the ceiling keeps a window ahead of the stamps that were accepted since.
+            remote => Self::span(remote.max(self.last().as_u64())),
+        }
+    }
+
+    fn wait_with(&mut self, wait: Wait) {
+        self.demand.wait = Some(wait);
     }
 }
