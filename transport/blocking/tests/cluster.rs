@@ -38,7 +38,9 @@ impl<M: Machine + Send + 'static> Cluster<M> {
         let listeners = IDS.map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).into();
         let mut cluster = Self { protocol, listeners, nodes: BTreeMap::new() };
         IDS[..2].iter().for_each(|id| cluster.start(*id, true));
-        (0..20).for_each(|member| _ = cluster.commit(member));
+        (0..19).for_each(|member| _ = cluster.commit(member));
+        let status = cluster.nodes[&cluster.commit(19)].status();
+        assert!(status.snapshot_index.get() > 15, "the absent node has delayed a snapshot: {status:?}");
         for node in cluster.nodes.values() {
             node.wait_for(|status| status.snapshot_index.get() > 15, LONG).unwrap();
         }

@@ -110,7 +110,10 @@ impl Snapshots {
             is_newest.then(|| store.read_chunk(chunk.offset, max_bytes)).transpose()
         });
         let Some(part) = self.unless_fatal(read)?.flatten() else { return Ok(None) };
-        self.last_sent = Some(Instant::now());
+        // The first chunk also goes to a peer that is down.
+        if chunk.offset > 0 {
+            self.last_sent = Some(Instant::now());
+        }
         Ok(Some((message.class(), encode_chunk(message, part, max_bytes, &mut Writer::default()))))
     }
 
