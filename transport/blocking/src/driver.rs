@@ -13,6 +13,7 @@
 mod callers;
 mod snapshots;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -194,11 +195,13 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
         self.callers.remove_expired(now);
         // Reads are dropped after the lock is released, because they may own anything, including their node.
         let mut state = lock(&self.shared.state);
-        let mut expired = Vec::new();
-        while state.requests.front().is_some_and(|(deadline, _)| deadline.has_passed(now)) {
-            expired.extend(state.requests.pop_front());
+        let mut expired = VecDeque::new();
+        if state.requests.iter().any(|(deadline, _)| deadline.has_passed(now)) {
+            (expired, state.requests) =
+                state.requests.drain(..).partition(|(deadline, _)| deadline.has_passed(now));
         }
         drop(state);
+        drop(expired);
         for taken in 0..BATCH {
             let has_room = self.host.has_room() && self.callers.len() < self.options.max_requests;
             let next = has_room.then(|| lock(&self.shared.state).requests.pop_front()).flatten();

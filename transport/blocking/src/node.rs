@@ -43,6 +43,9 @@ pub struct NodeBuilder<M, S, V> {
 
 impl<V: Service + Send + 'static> Node<V> {
     /// Begins a node with a protocol, the log store whose summary the protocol was created from, and a service.
+    ///
+    /// Give Raft and Multi-Paxos a new `Config::seed` at each start. They number their reads from it, so with the same seed, a late answer
+    /// from before a restart could confirm a new read.
     pub fn builder<M: Machine, S: LogStore>(machine: M, store: S, service: V) -> NodeBuilder<M, S, V> {
         NodeBuilder { machine, store, service, snapshots: None, options: Options::default() }
     }
@@ -65,7 +68,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// A linearizable read: runs `read` once the service contains every command that was acknowledged before this call. With Raft and
     /// Multi-Paxos, it also works on a follower.
     ///
-    /// `read` runs on the node's thread, so it should be short, and must not wait for this node.
+    /// `read` runs on the node's thread, so it should be short, and must not wait for this node. If it panics, the node ends.
     ///
     /// # Errors
     /// A [`CallError`], such as `NotLeader` while there is no leader.

@@ -1,3 +1,5 @@
+use crate::tcp::PlaintextTcp;
+
 /// Space that a frame needs besides a command, in bytes.
 const HEAD_BYTES: usize = 256;
 
@@ -5,8 +7,8 @@ const HEAD_BYTES: usize = 256;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The longest frame, which also limits a command. The network must accept frames of this size, and
-    /// [`PlaintextTcp`](crate::PlaintextTcp) accepts 4 MiB. Values outside of 8 KiB to 512 MiB count as these. Default: 1 MiB.
+    /// The longest frame, which also limits a command. The network must accept frames of this size, as
+    /// [`PlaintextTcp`] does. Values outside of 8 KiB to 4 MiB count as these. Default: 1 MiB.
     pub max_frame_bytes: usize,
     /// How many proposals and reads may be in progress, and how many more may be queued. Further calls fail as busy. At least 1.
     /// Default: 1024.
@@ -30,8 +32,9 @@ impl Default for Options {
 
 impl Options {
     pub(crate) fn clamped(self) -> Self {
-        // The description of a snapshot can have more than 4 KiB, and travels with each of its chunks.
-        let max_frame_bytes = self.max_frame_bytes.clamp(8 << 10, 512 << 20);
+        // The description of a snapshot can have more than 4 KiB, and travels with each of its chunks. A command that the network
+        // can't carry would stay in the leader's log, and nothing after it could commit.
+        let max_frame_bytes = self.max_frame_bytes.clamp(8 << 10, PlaintextTcp::MAX_FRAME_BYTES);
         Self { max_frame_bytes, max_requests: self.max_requests.max(1), ..self }
     }
 

@@ -105,6 +105,33 @@ fn requests_are_limited_and_time_out() {
 }
 
 #[test]
+fn a_command_that_tcp_cannot_carry_never_enters_the_log() {
+    let mut options = Options::default();
+    options.max_frame_bytes = 64 << 20;
+    let node = leading(builder(MemLogStore::new(), Set::default()), options);
+    let len = synod_blocking::PlaintextTcp::MAX_FRAME_BYTES;
+    assert_eq!(node.propose(vec![0; len], LONG).err(), Some(CallError::TooLarge { len, limit: len - 256 }));
+}
+
+#[test]
+fn a_command_that_times_out_behind_a_waiting_request_is_dropped() {
+    let node = leading(builder(MemLogStore::new(), Set::default()), Options::default());
+    let ((entered, has_entered), (release, released)) = (channel(), channel::<()>());
+    std::thread::scope(|scope| {
+        scope.spawn(|| node.read(move |_| (entered.send(()), released.recv()), LONG).unwrap());
+        has_entered.recv().unwrap();
+        scope.spawn(|| node.propose(vec![1], LONG).unwrap());
+        // While one of these waits, the other thread's command gets ahead of the next.
+        for _ in 0..3 {
+            assert_eq!(node.propose(vec![2], Duration::from_millis(5)), Err(CallError::Unknown));
+        }
+        drop(release);
+    });
+    node.propose(vec![3], LONG).unwrap();
+    assert_eq!(node.read(|set| set.members.clone(), LONG), Ok([1, 3].into()));
+}
+
+#[test]
 fn a_failure_of_the_service_reaches_every_caller() {
     for (command, error) in [
         ("panic", NodeError::Panicked("a bug in the service".to_owned())),
