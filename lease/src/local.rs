@@ -133,7 +133,7 @@ impl<S: StateStore> Local<S> {
         };
         if local.opens.is_some() {
             // If the earlier instance still runs, this write ends its renewals. Otherwise the wait would prove nothing.
-            local.write(Record { next: stored.next.saturating_add(1), ..stored })?;
+            local.write(stored.taken_over())?;
         }
         Ok(local)
     }
@@ -260,6 +260,11 @@ fn check_version(store: &impl StateStore) -> Result<bool, LocalError> {
 impl Record {
     fn read(store: &impl StateStore) -> Result<Self, LocalError> {
         Ok(store.get(RECORD)?.map(Self::decode).transpose()?.unwrap_or_default())
+    }
+
+    /// Differs from the record that the earlier instance knows, and promises the same.
+    fn taken_over(self) -> Self {
+        Self { next: self.next.saturating_add(1), ..self }
     }
 
     fn encode(self) -> Vec<u8> {

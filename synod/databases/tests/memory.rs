@@ -22,9 +22,11 @@ enum Fault {
     StoresText,
 }
 
+type ValuesAndEpoch = (BTreeMap<u8, Vec<u8>>, Duration);
+
 #[derive(Clone, Default)]
 struct Memory {
-    state: Arc<Mutex<(BTreeMap<u8, Vec<u8>>, Duration)>>,
+    state: Arc<Mutex<ValuesAndEpoch>>,
     fault: Option<Fault>,
 }
 
