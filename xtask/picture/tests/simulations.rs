@@ -157,11 +157,11 @@ fn completed_operations_went_through_a_node() {
 
 #[test]
 fn a_trace_ends_with_the_violation() {
-    let run = read_lines(trace(13, 5, Some("read-without-quorum")), "a simulation").unwrap();
+    let run = read_lines(trace(20, 5, Some("read-without-quorum")), "a simulation").unwrap();
     let (step, text) = run.violation.clone().unwrap();
     assert_eq!(step, run.steps.len() - 1);
     assert!(text.starts_with("read-freshness: ") && text.len() > 30, "{text}");
-    assert!(read_lines(trace(13, 5, None), "a simulation").unwrap().violation.is_none());
+    assert!(read_lines(trace(20, 5, None), "a simulation").unwrap().violation.is_none());
 }
 
 #[test]

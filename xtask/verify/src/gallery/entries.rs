@@ -165,7 +165,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     Entry {
         name: "planted-fault",
         title: "A planted fault is found",
-        source: Source::Simulation(13, 5, Some("read-without-quorum")),
+        source: Source::Simulation(20, 5, Some("read-without-quorum")),
         story: [
             "Five nodes run in a simulation with a planted fault: leaders answer reads without asking a quorum.",
             "A linearizable read must see every write that was acknowledged before the read began.",
