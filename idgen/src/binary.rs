@@ -10,7 +10,7 @@ use serde::de::{
 };
 
 use crate::codec::CodecError;
-use crate::format::{Format, is_buffered};
+use crate::format::{Format, is_buffered, may_be_untagged};
 
 /// Implements `Serialize` and `Deserialize` for a type with `Display`, `to_bytes` and `From` its bytes. The other arguments are the fields of a
 /// [`Reader`].
@@ -50,6 +50,7 @@ pub(crate) struct Reader<T, const N: usize> {
 impl<T: From<[u8; N]>, const N: usize> Reader<T, N> {
     pub(crate) fn read<'de, D: Deserializer<'de>>(self, deserializer: D) -> Result<T, D::Error> {
         match Format::of::<D::Error>() {
+            _ if may_be_untagged::<D>() => deserializer.deserialize_str(self),
             Format::SelfDescribingBinary => deserializer.deserialize_any(self),
             Format::Csv if is_buffered::<D>() => deserializer.deserialize_any(self),
             _ if self.readable => deserializer.deserialize_str(self),

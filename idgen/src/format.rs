@@ -44,10 +44,20 @@ impl Format {
     }
 }
 
-/// Whether this deserializer replays a value that serde has buffered, for a flattened field or a tagged enum. The value then has the type that
+/// Whether this deserializer replays a value that serde has buffered, for a flattened struct or a tagged enum. The value then has the type that
 /// `deserialize_any` gave it, and serde rejects requests for any other.
 pub(crate) fn is_buffered<D>() -> bool {
-    matches!(package::<D>(), "serde" | "serde_core") && type_name::<D>().contains("::Content")
+    is_from_serde::<D>("::ContentDeserializer<")
+}
+
+/// Whether serde may be offering a value to each variant of an untagged enum. An id must then refuse other types of values, because they can
+/// belong to a later variant. serde uses the same deserializer for flattened maps.
+pub(crate) fn may_be_untagged<D>() -> bool {
+    is_from_serde::<D>("::ContentRefDeserializer<")
+}
+
+fn is_from_serde<D>(name: &str) -> bool {
+    matches!(package::<D>(), "serde" | "serde_core") && type_name::<D>().contains(name)
 }
 
 fn package<T>() -> &'static str {

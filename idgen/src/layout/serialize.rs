@@ -60,7 +60,7 @@ impl<'de, L: Layout> Deserialize<'de> for NodeId<L> {
     }
 }
 
-/// Also reads text, which is what serde has buffered for a key in JSON or a value in a query string.
+/// Also reads text, which is what serde has buffered for a value in a query string.
 struct NodeNumber;
 
 impl Visitor<'_> for NodeNumber {

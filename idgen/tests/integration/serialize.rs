@@ -159,7 +159,9 @@ fn ids_are_read_back_from_csv_toml_and_query_strings() {
         };
         check_row(&row);
         check_key(row.twitter);
-        check_key(row.node);
+        // Like a `u32`, a node can't be the key of a flattened map, which serde reads in the same way as an untagged enum.
+        let nodes = std::collections::BTreeMap::from([(row.node, ())]);
+        assert_eq!(nodes, from_str(&to_string(&nodes).unwrap()).unwrap());
         check_key(row.ksuid);
     }
 }
@@ -175,6 +177,33 @@ fn text_that_looks_like_a_float_is_never_misread_from_csv() {
     assert!(read("4711", text).is_err());
     // A spreadsheet has rounded this id.
     assert!(read("1.15292E+18", "7ZZZZZZZZZZZZZZZZZZZZZZZZZ").is_err());
+}
+
+/// An untagged enum takes the first variant that accepts a value, so an id must not accept what another variant has written.
+#[test]
+fn untagged_enums_keep_their_variant() {
+    #[derive(serde::Serialize, serde::Deserialize, PartialEq, Debug)]
+    #[serde(untagged)]
+    enum Key {
+        Uuid(Uuid),
+        Ulid(Ulid),
+        Ksuid(Ksuid),
+        Node(NodeId<Twitter>),
+        Number(u64),
+        Name(String),
+        List(Vec<u32>),
+    }
+    let from_json = from_str::<Key>("\"7\"").unwrap();
+    let from_cell = from_csv::<(Key,)>("4711", false).unwrap().0;
+    let list = rmp_serde::from_slice(&rmp_serde::to_vec(&Key::List(vec![1; 16])).unwrap()).unwrap();
+    assert_eq!(
+        [from_json, from_cell, list],
+        [Key::Name("7".into()), Key::Number(4711), Key::List(vec![1; 16])]
+    );
+    for key in [Key::Uuid(UUID), Key::Ksuid(Ksuid::MAX), Key::Node(NodeId::new(7).unwrap())] {
+        assert_eq!(from_str::<Key>(&to_string(&key).unwrap()).unwrap(), key);
+        assert_eq!(rmp_serde::from_slice::<Key>(&rmp_serde::to_vec(&key).unwrap()).unwrap(), key);
+    }
 }
 
 #[test]
