@@ -143,7 +143,19 @@ synod_plant::faults! {
 
     /// Leaves with the writes that it has held back.
     LeaveWithWrites = "leave-with-writes" breaks "a node that leaves passes on its writes"
-        edit("gossip::state::command", "self.release_writes();", "");
+        edit("gossip::contact::finish_leaving", "self.release_writes();", "");
+
+    /// Passes on only the writes that fit its goodbye.
+    ShortGoodbye = "short-goodbye" breaks "a node that leaves passes on more writes than fit its goodbye"
+        edit("gossip::contact::say_goodbye", "self.send_own_writes(*other, effects);", "");
+
+    /// Leaves without asking for the values that its writes must replace.
+    LeaveWithoutSync = "leave-without-sync" breaks "a write between a restart and a goodbye replaces the old value"
+        edit("gossip::contact::say_goodbye", "self.send_digest(*other, effects);", "");
+
+    /// Takes its own digest for another node's.
+    SyncWithItself = "sync-with-itself" breaks "a node that is its own seed doesn't sync with itself"
+        edit("gossip::step::on_packet", "from == self.options.id", "false");
 
     /// Believes that equal versions have equal metadata.
     SameVersionSameMetadata = "same-version-same-metadata" breaks "new metadata win although the incarnation is the same"

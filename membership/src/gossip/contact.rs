@@ -83,21 +83,33 @@ impl Gossip {
     /// Tells some members directly that this node leaves.
     pub(super) fn say_goodbye(&mut self, now: Instant, tag: Tag, effects: &mut Out) {
         let probe = self.new_probe_id();
-        self.phase = Phase::Leaving { tag, probe, until: now.plus(self.options.period) };
+        let had_held_writes = !self.writes.held.is_empty();
+        self.phase = Phase::Leaving { tag, probe, until: now.plus(self.options.period), had_held_writes };
         let others = self.some_others(GOODBYES, self.options.id);
         if others.is_empty() {
             self.finish_leaving(effects);
         }
         for other in &others {
+            if had_held_writes {
+                // The old values then arrive before the answer to the goodbye.
+                self.send_digest(*other, effects);
+            }
+            self.send_own_writes(*other, effects);
             self.send(*other, Body::Ping { probe }, effects);
         }
         self.told_goodbye = others;
     }
 
     pub(super) fn finish_leaving(&mut self, effects: &mut Out) {
-        if let Phase::Leaving { tag, .. } = core::mem::replace(&mut self.phase, Phase::Gone) {
-            effects.report(Some(tag), News::Done);
+        let phase = core::mem::replace(&mut self.phase, Phase::Gone);
+        let Phase::Leaving { tag, had_held_writes, .. } = phase else { return };
+        if had_held_writes {
+            self.release_writes();
+            for other in &self.told_goodbye {
+                self.send_own_writes(*other, effects);
+            }
         }
+        effects.report(Some(tag), News::Done);
     }
 
     /// A random part of a duration.

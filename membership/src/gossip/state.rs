@@ -36,7 +36,8 @@ pub enum Command {
     Test(NodeId),
     /// Forgets a dead member that will not return. Do this on every node.
     Forget(NodeId),
-    /// Says goodbye. The answer comes once another member has heard it, or after a period. Stop the node then.
+    /// Says goodbye, and sends this node's writes to the members that it tells. The answer comes once another member has heard the goodbye, or
+    /// after a period. Stop the node then. The writes aren't acknowledged, and they are lost if the node knows no other member.
     Leave,
 }
 
@@ -70,6 +71,8 @@ pub(super) enum Phase {
         /// The id of the messages that say goodbye.
         probe: u32,
         until: Instant,
+        /// Whether the node held back writes when it said goodbye. It passes them on last.
+        had_held_writes: bool,
     },
     /// Ignores everything.
     Gone,
@@ -275,7 +278,6 @@ impl Gossip {
             Command::Test(_) => News::Rejected("the member is not alive"),
             Command::Forget(_) => News::Rejected("the member is unknown or not dead"),
             Command::Leave => {
-                self.release_writes();
                 self.announce(|me| me.state = State::Left);
                 News::Done
             }

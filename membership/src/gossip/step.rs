@@ -91,7 +91,11 @@ impl Gossip {
         for entry in values {
             self.learn_value(entry, effects);
         }
-        self.release_if_synced(now, fingerprint, &body);
+        // A node that is one of its own seeds hears its own digest.
+        let is_echo = from == self.options.id;
+        if !is_echo {
+            self.release_if_synced(now, fingerprint, &body);
+        }
         match body {
             Body::News => {}
             Body::Ping { probe } => {

@@ -75,6 +75,16 @@ impl Gossip {
         self.send_delta(to, self.delta(), ids, with_values, effects);
     }
 
+    /// Sends the values that this process has set, unless others have replaced them.
+    pub(super) fn send_own_writes(&self, to: NodeId, effects: &mut Out) {
+        let mut delta = self.delta();
+        let written = self.writes.latest.keys().filter_map(|key| self.values.get(key));
+        for entry in written.filter(|it| it.set_by == self.options.id) {
+            delta.with_room(entry.encoded_len()).values.push(entry.clone());
+        }
+        delta.send(to, effects);
+    }
+
     fn send_delta(
         &mut self,
         to: NodeId,
@@ -93,9 +103,7 @@ impl Gossip {
                 delta.with_room(entry.encoded_len()).values.push(entry.clone());
             }
         }
-        for packet in delta.full.into_iter().chain([delta.last]).filter(|it| *it != delta.empty) {
-            effects.send(to, packet);
-        }
+        delta.send(to, effects);
     }
 
     fn delta(&self) -> Delta {
@@ -142,6 +150,12 @@ impl Delta {
             if let Body::Delta { wanted, .. } = &mut self.with_room(size_of::<u64>()).body {
                 wanted.push(*id);
             }
+        }
+    }
+
+    fn send(self, to: NodeId, effects: &mut Out) {
+        for packet in self.full.into_iter().chain([self.last]).filter(|it| *it != self.empty) {
+            effects.send(to, packet);
         }
     }
 

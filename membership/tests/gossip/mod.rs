@@ -1,9 +1,14 @@
-//! Bugs that other gossip libraries had.
+//! Bugs that other gossip libraries had, and messages of an earlier release.
 
-use synod_membership::gossip::{Change, Command, State};
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use synod_membership::gossip::{Change, Command, Entry, Packet, State};
 use synod_transport::ids::NodeId;
+use synod_transport::machine::{Input, Message as _};
+use synod_transport::wire::Reader;
 
-use crate::rules::group::{Group, Said};
+use crate::rules::group::{Group, Said, encoded};
 
 fn said(state: State, about: u64, change: u32) -> Said {
     Said { about, incarnation: 10, change, state }
@@ -64,4 +69,36 @@ fn f15_a_node_that_hears_nobody_does_not_come_and_go() {
         group.run(40);
         group.agree().unwrap();
     }
+}
+
+/// The same bytes in both directions mean that the release can read what this version sends.
+#[test]
+fn messages_of_release_d5204a4_keep_their_encoding_and_meaning() {
+    let mut group = Group::new(0);
+    group.start(9, 10, |_| {});
+    let mut kinds = BTreeSet::new();
+    for line in include_str!("d5204a4.txt").lines().skip(1) {
+        let [from, kind, hex] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let bytes: Bytes = (0..hex.len()).step_by(2).map(byte).collect();
+        let packet = Packet::decode(&mut Reader::new(bytes.clone())).unwrap();
+        assert_eq!((packet.name(), encoded(&packet)), (kind, bytes));
+        kinds.insert(kind);
+        group.step(9, Input::message(NodeId::new(from.parse().unwrap()), packet));
+    }
+    assert_eq!(kinds.len(), 7);
+    let node = group.node(9);
+    let members = node.members().map(|it| (it.address.to_string(), &it.metadata[..], it.state));
+    let expected = [
+        ("10.0.0.1:1", "", State::Alive),
+        ("[fd00::2]:2", "m", State::Alive),
+        // It gets a moment to object.
+        ("10.0.0.1:3", "", State::Suspect),
+        ("10.0.0.1:9", "", State::Alive),
+    ];
+    let expected =
+        expected.map(|(address, metadata, state)| (address.to_owned(), metadata.as_bytes(), state));
+    assert_eq!(members.collect::<Vec<_>>(), expected);
+    let value = Entry { key: "k".into(), value: "v".into(), version: 1, set_by: NodeId::new(1) };
+    assert_eq!(node.values().collect::<Vec<_>>(), [&value]);
 }

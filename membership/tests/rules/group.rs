@@ -209,7 +209,8 @@ impl Group {
         self.news.iter().filter_map(change).collect()
     }
 
-    fn step(&mut self, id: u64, input: Input<'_, Packet, Command>) -> Option<News> {
+    /// Gives a node an input, and returns its answer to a command.
+    pub(crate) fn step(&mut self, id: u64, input: Input<'_, Packet, Command>) -> Option<News> {
         let node = self.nodes.get_mut(&id)?;
         let mut effects = Effects::default();
         node.step(self.now, input, &mut effects).expect("no broken invariant");

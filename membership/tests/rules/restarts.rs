@@ -8,7 +8,7 @@ use synod_transport::ids::NodeId;
 use super::group::{Group, Said};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 9] = [
+pub(super) const RULES: [Rule; 12] = [
     ("a new id at the address of a crashed member doesn't keep it alive", || reused_address(0)),
     ("a late answer from a reused address isn't taken for a helper's", || reused_address(400)),
     ("an answer from a reused address doesn't confirm a goodbye", a_goodbye_to_a_reused_address),
@@ -17,6 +17,9 @@ pub(super) const RULES: [Rule; 9] = [
     ("a write of a lone node spreads at once, and later writes replace it", a_write_while_alone),
     ("a write isn't held back for ever", a_sync_that_never_ends),
     ("a node that leaves passes on its writes", a_write_before_a_goodbye),
+    ("a node that leaves passes on more writes than fit its goodbye", many_writes_before_a_goodbye),
+    ("a write between a restart and a goodbye replaces the old value", a_short_visit),
+    ("a node that is its own seed doesn't sync with itself", own_seed),
     ("new metadata win although the incarnation is the same", metadata_after_a_restart),
 ];
 
@@ -145,6 +148,44 @@ fn a_write_before_a_goodbye() -> Result<(), String> {
     group.command(3, Command::Leave);
     group.run(2);
     know(&group, &[1, 2], "new")
+}
+
+fn many_writes_before_a_goodbye() -> Result<(), String> {
+    let mut group = Group::new(2);
+    for key in 0..10 {
+        group.command(2, Command::Set { key: vec![key].into(), value: vec![0; 512].into() });
+    }
+    group.command(2, Command::Leave);
+    group.run(2);
+    let known = group.node(1).values().count();
+    require(known == 10, || format!("{known} of 10 values have arrived"))
+}
+
+/// Node 1 has set the key twice, and all have stopped talking about it.
+fn with_old_value() -> Result<Group, String> {
+    let mut group = Group::new(3);
+    ["older", "old"].into_iter().try_for_each(|old| set(&mut group, 1, old))?;
+    group.run(5);
+    Ok(group)
+}
+
+fn a_short_visit() -> Result<(), String> {
+    let mut group = with_old_value()?;
+    // The new process knows a member, but has lost the rest of its sync.
+    group.start(3, 11, |options| options.seeds.clear());
+    group.tell(1, 3, &[Said { about: 1, incarnation: 10, change: 0, state: State::Alive }]);
+    set(&mut group, 3, "new")?;
+    group.command(3, Command::Leave);
+    group.run(5);
+    know(&group, &[1, 2], "new")
+}
+
+fn own_seed() -> Result<(), String> {
+    let mut group = with_old_value()?;
+    group.start(3, 11, |options| options.seeds.push(NodeId::new(3)));
+    set(&mut group, 3, "new")?;
+    group.run(10);
+    know(&group, &[1, 2, 3], "new")
 }
 
 fn metadata_after_a_restart() -> Result<(), String> {
