@@ -24,7 +24,8 @@
 //! may contain numbers of any size, and binary formats use a tuple of one number. Node ids serialize as their own type decides, so use strings for large ones.
 //!
 //! A cell of csv or a parameter of a query string holds only a type that is a string in JSON, and so does the key of a JSON object. Don't put an `itc` type into
-//! a flattened field of a csv row: csv takes its digits for a number, and reading fails.
+//! a flattened field of a csv row: csv takes its digits for a number, and reading fails. quick-xml flattens nested lists, so it writes `VectorClock`, `PrunedClock` and `Siblings`,
+//! but reading them fails.
 //!
 //! | type | in JSON |
 //! |---|---|

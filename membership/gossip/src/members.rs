@@ -204,7 +204,8 @@ impl Members {
         self.command(Command::Forget(NodeId::new(id))).await
     }
 
-    /// Says goodbye, so that the others don't have to find out, and stops.
+    /// Says goodbye, so that the others don't have to find out, and stops. The values that this instance has set are sent with the
+    /// goodbye, once. They are lost if it knows no other member yet.
     pub async fn leave(self) {
         // If it has stopped already, there is nothing left to do.
         let _ = self.command(Command::Leave).await;
