@@ -301,13 +301,15 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             self.continue_reads(effects);
         }
         self.replica.report_commit(effects);
-        let deadline = self.deadline.unwrap_or(self.now);
-        let wake_at = match &self.state {
+        let deadline = || self.deadline.unwrap_or(self.now);
+        effects.wake_at = match &self.state {
             State::Leading(leader) => leader.heartbeat_at,
-            State::Preparing(preparing) => preparing.retry_at.min(deadline),
-            _ => deadline,
+            State::Preparing(preparing) => preparing.retry_at.min(deadline()),
+            _ => deadline(),
         };
-        effects.wake_at = wake_at.min(self.reads_wake_at());
+        if self.reads.round.is_some() {
+            effects.wake_at = effects.wake_at.min(self.reads_wake_at());
+        }
         let current = (self.role(), self.promised, self.leader);
         if current != self.reported {
             self.reported = current;
