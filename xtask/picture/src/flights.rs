@@ -33,8 +33,8 @@ struct Flight<'a> {
     /// How many of its entries arrived or were lost (at least one), and how many there are.
     covered: u64,
     whole: u64,
-    /// Further copies that the network made.
-    copies: u32,
+    /// Further copies that the network made, of the message or of its parts.
+    copies: Vec<&'a Value>,
     landed: bool,
 }
 
@@ -102,7 +102,7 @@ fn take_off<'a>(sky: &mut BTreeMap<Way<'a>, Vec<Flight<'a>>>, step: usize, at: u
             message,
             covered: 0,
             whole: entries(message).max(1),
-            copies: 0,
+            copies: Vec::new(),
             landed: false,
         };
         sky.entry((line.node, to, kind(message))).or_default().push(flight);
@@ -140,7 +140,7 @@ fn see<'a>(
         Seen::Lost(why) => Fate::Lost(Loss { at: sighting.at, number: step + 1, why: why.to_owned() }),
         Seen::Doubled => {
             if let Some(flight) = flights.iter_mut().rev().find(|it| holds(it.message, message)) {
-                flight.copies += 1;
+                flight.copies.push(message);
             }
             return;
         }
@@ -163,7 +163,9 @@ fn see<'a>(
     let Some(flight) = flights.get_mut(place) else { return };
     found.push(arrow(way, Some(flight.step), to, message, fate, copy));
     if copy {
-        flight.copies = flight.copies.saturating_sub(1);
+        if let Some(at) = flight.copies.iter().position(|it| *it == message) {
+            flight.copies.swap_remove(at);
+        }
     } else {
         flight.covered += entries(message).max(1);
         flight.landed = flight.covered >= flight.whole;
@@ -178,10 +180,13 @@ fn which(flights: &[Flight<'_>], sighting: &Sighting<'_>, order: Order) -> Optio
         Order::Kept(tolerance) => flight.at <= sighting.at.saturating_add(tolerance),
     };
     let fits = |flight: &Flight<'_>| possible(flight) && holds(flight.message, sighting.message);
-    let awaited = |flight: &Flight<'_>| (!flight.landed || flight.copies > 0) && fits(flight);
+    let is_copy = |flight: &Flight<'_>| flight.copies.contains(&sighting.message);
+    let awaited = |flight: &Flight<'_>| (!flight.landed || is_copy(flight)) && fits(flight);
     if let Seen::Lost(_) = sighting.what {
-        let newest = flights.iter().rposition(awaited)?;
-        return Some((newest, flights.get(newest)?.copies > 0));
+        // A later message can repeat the entries of this one, together with others.
+        let whole = flights.iter().rposition(|flight| awaited(flight) && flight.message == sighting.message);
+        let newest = whole.or_else(|| flights.iter().rposition(awaited))?;
+        return Some((newest, is_copy(flights.get(newest)?)));
     }
     if let Some(oldest) = flights.iter().position(awaited) {
         return Some((oldest, flights.get(oldest)?.landed));
