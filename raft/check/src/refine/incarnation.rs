@@ -1,6 +1,6 @@
 //! One incarnation of a server, from its start to its crash, followed through the lines of a trace.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use synod_transport::trace::{Line, Value as Seen};
 
@@ -20,6 +20,9 @@ pub(super) struct Incarnation {
     pub(super) survived: u64,
     /// Whether the last lines are missing.
     pub(super) tail_lost: bool,
+    /// A server can purge committed entries before they are durable here. For each write whose log ends before the purged entries do: how much
+    /// of it matched the server's log until then.
+    shared_before_purge: BTreeMap<u64, u64>,
 }
 
 /// The messages that a step sends.
@@ -39,6 +42,7 @@ impl Incarnation {
             memory,
             images: VecDeque::from([(0, image)]),
             seals: VecDeque::new(),
+            shared_before_purge: BTreeMap::new(),
             survived: 0,
             tail_lost: false,
         }
@@ -61,6 +65,14 @@ impl Incarnation {
 
     /// From now on, the terms of these entries are unknown. Does nothing to logs without the last of them.
     pub(super) fn forget_through(&mut self, base: (u64, u64)) {
+        if self.memory.log.contains(base) {
+            for (id, image) in self.images.iter().filter(|(_, image)| !image.log.contains(base)) {
+                self.shared_before_purge.entry(*id).or_insert_with(|| image.log.shared(&self.memory.log));
+            }
+        } else {
+            // A snapshot replaces the log.
+            self.shared_before_purge.clear();
+        }
         let images = self.images.iter_mut().map(|(_, image)| &mut image.log);
         for log in images.chain([&mut self.memory.log]).filter(|log| log.contains(base)) {
             *log = log.purge(base);
@@ -89,7 +101,13 @@ impl Incarnation {
     pub(super) fn agrees_with(&self, state: &Seen) -> bool {
         let says = |name: &str| state.get(name).and_then(Seen::as_number);
         let log = &self.memory.log;
-        let persisted = self.images.iter().map(|(_, image)| image.log.shared(log)).min();
+        let persisted = self
+            .images
+            .iter()
+            .map(|(id, image)| {
+                self.shared_before_purge.get(id).copied().unwrap_or_else(|| image.log.shared(log))
+            })
+            .min();
         let unsaved = self.images.len().checked_sub(1).map(|count| count as u64);
         says("persisted") == persisted && says("unsaved") == unsaved
     }
