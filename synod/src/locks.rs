@@ -218,7 +218,7 @@ impl Locks {
     /// # Errors
     /// If nobody answers.
     pub async fn holders(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
-        self.grants.find(name).await.map_err(LockError::Unavailable)
+        self.grants.find(name).await
     }
 
     /// A page of all held locks, ordered by name. Begin with `None`, and continue with [`LockPage::next`]. Each page is a linearizable read
@@ -229,7 +229,7 @@ impl Locks {
     /// # Errors
     /// If nobody answers.
     pub async fn list(&self, after: Option<&str>, limit: usize) -> Result<LockPage, LockError> {
-        self.grants.list(after.map(str::to_owned), limit).await.map_err(LockError::Unavailable)
+        self.grants.list(after.map(str::to_owned), limit).await
     }
 
     /// Follows who has a lock, or who leads an election: first the current holders, then each change. A holder that comes and goes between two
@@ -402,7 +402,7 @@ impl Locks {
                 }
                 Ok(Err(refused)) => return Err(refused.into()),
                 Err(failure) if !failure.is_final && retry.pause().await => continue,
-                Err(failure) => return Err(LockError::Unavailable(failure.why)),
+                Err(failure) => return Err(failure.error),
             }
             retry = Retry::within(DEFAULT_TIMEOUT);
         }

@@ -46,7 +46,12 @@ async fn redis_must_be_a_single_primary_that_evicts_no_locks() {
     assert!(refusal(&soon(server.replica()).await).await.contains("is a replica"));
     let locks = server.kind.locks(server.address, Duration::from_secs(1)).await;
     server.execute("", "CONFIG SET maxmemory 100mb").await;
-    assert!(locks.try_lock("a").await.unwrap_err().to_string().contains("`maxmemory-policy`"));
+    for refused in [locks.try_lock("a").await.unwrap_err(), locks.holders("a").await.unwrap_err()] {
+        assert!(
+            matches!(&refused, LockError::Unusable(why) if why.contains("`maxmemory-policy`")),
+            "{refused}"
+        );
+    }
     let bus = synod_ports::reserve().unwrap().port().to_string();
     let cluster = soon(Server::new(Kind::Redis, &["--cluster-enabled", "yes", "--cluster-port", &bus])).await;
     assert!(refusal(&cluster).await.contains("Redis Cluster"));
@@ -76,4 +81,14 @@ async fn postgres_skips_a_host_that_is_silent() {
     let _backlog = tokio::net::TcpStream::connect(silent).await.unwrap();
     let url = format!("postgres://synod@{silent},{}/postgres", server.address);
     soon(until(async || Postgres::connect(&url).await.is_ok())).await;
+}
+
+#[tokio::test]
+async fn a_malformed_url_is_refused_without_its_password() {
+    for start in ["postgresql+asyncpg://", " postgres://", "", "postgre://", "'redis://"] {
+        let url = format!("{start}app:hunter2@127.0.0.1/app?sslmode=disable");
+        for refused in [Postgres::connect(&url).await.unwrap_err(), Redis::connect(&url).await.unwrap_err()] {
+            assert!(matches!(&refused, LockError::Unusable(why) if !why.contains("hunter2")), "{refused}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! What the client of locks needs from whoever grants them.
 
+use std::fmt;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,15 +21,25 @@ pub(crate) type Answer = Result<Result<Claim, Refused>, Unanswered>;
 /// Why there is no answer. It's safe to ask again.
 #[derive(Clone, Debug)]
 pub(crate) struct Unanswered {
-    pub(crate) why: String,
+    pub(crate) error: LockError,
     /// Whether that would be in vain.
     pub(crate) is_final: bool,
 }
 
 impl From<String> for Unanswered {
     fn from(why: String) -> Self {
-        Self { why, is_final: false }
+        LockError::Unavailable(why).into()
     }
+}
+
+impl From<LockError> for Unanswered {
+    fn from(error: LockError) -> Self {
+        Self { is_final: !matches!(error, LockError::Unavailable(_)), error }
+    }
+}
+
+pub(crate) fn unavailable(why: &dyn fmt::Display) -> LockError {
+    LockError::Unavailable(why.to_string())
 }
 
 /// Asks again until there is an answer, or nobody has answered for ten seconds.
@@ -38,7 +49,7 @@ pub(crate) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Re
         match ask().await {
             Ok(answer) => return Ok(answer?),
             Err(failure) if !failure.is_final && retry.pause().await => {}
-            Err(failure) => return Err(LockError::Unavailable(failure.why)),
+            Err(failure) => return Err(failure.error),
         }
     }
 }
@@ -54,9 +65,9 @@ pub(crate) trait Grants: Send + Sync {
         self.ask("", Operation::Revoke(holder.id)).await
     }
     /// Who has a lock.
-    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String>;
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError>;
     /// A page of the held locks.
-    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String>;
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError>;
     /// Returns when a lock may have other holders than these.
     async fn await_holders(&self, _name: &str, _known: &[LockHolder]) {
         sleep(POLL).await;
@@ -64,5 +75,5 @@ pub(crate) trait Grants: Send + Sync {
     /// Leaves a value for the next holders.
     async fn save(&self, name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer;
     /// What was saved for a lock.
-    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String>;
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError>;
 }

@@ -71,7 +71,7 @@ impl Lock {
     /// # Errors
     /// If nobody answers.
     pub async fn saved(&self) -> Result<Option<Vec<u8>>, LockError> {
-        self.grants.saved(&self.name).await.map_err(LockError::Unavailable)
+        self.grants.saved(&self.name).await
     }
 
     /// Attaches a small value, or removes it. Others see it in [`LockHolder::items`](super::LockHolder::items) until the lock is released.

@@ -35,6 +35,7 @@ const LOST_CEILINGS: Duration = MAX_WINDOW.saturating_add(MAX_SKEW);
 /// let mut granted = Granted::<Twitter, _, _, _>::start(nodes, wall::System, wall::System, GrantOptions::default())?;
 /// let id = granted.generator().try_next()?;
 /// // Call `granted.renew()` whenever `granted.due_in()` has passed.
+/// // If `granted.left()` has reached zero, the number is lost: start a new `Granted`.
 /// # Ok(()) }
 /// ```
 ///

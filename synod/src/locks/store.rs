@@ -9,6 +9,7 @@ mod contents;
 mod interface;
 #[cfg(feature = "postgres")]
 mod postgres;
+mod queues;
 #[cfg(feature = "redis")]
 mod redis;
 mod shards;

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -29,13 +29,14 @@ enum State<C> {
 struct Connection<C> {
     client: C,
     is_broken: AtomicBool,
+    successes: AtomicU64,
 }
 
-/// A call on the connection. If it is dropped without having [succeeded](Self::succeeded), the next call gets a new connection. That
-/// includes a cancelled call, which is the only sign of a connection whose packets disappear.
+/// A call on the connection. If it is dropped, and no call has [succeeded](Self::succeeded) since it began, the next one gets a new connection.
+/// That includes a cancelled call, which is the only sign of a connection whose packets disappear. A connection that is only busy stays.
 pub(super) struct Call<C> {
     connection: Arc<Connection<C>>,
-    has_succeeded: bool,
+    earlier_successes: u64,
 }
 
 impl<C: Send + 'static> Reconnecting<C> {
@@ -48,7 +49,8 @@ impl<C: Send + 'static> Reconnecting<C> {
         loop {
             match &mut *state {
                 State::Open(connection) if !connection.is_broken.load(Ordering::Relaxed) => {
-                    return Ok(Call { connection: Arc::clone(connection), has_succeeded: false });
+                    let earlier_successes = connection.successes.load(Ordering::Relaxed);
+                    return Ok(Call { connection: Arc::clone(connection), earlier_successes });
                 }
                 State::Open(_) | State::Closed => {
                     *state =
@@ -58,7 +60,11 @@ impl<C: Send + 'static> Reconnecting<C> {
                     let connected = task.await;
                     *state = State::Closed;
                     let client = connected.map_err(|error| LockError::Unavailable(error.to_string()))??;
-                    *state = State::Open(Arc::new(Connection { client, is_broken: AtomicBool::new(false) }));
+                    *state = State::Open(Arc::new(Connection {
+                        client,
+                        is_broken: false.into(),
+                        successes: 0.into(),
+                    }));
                 }
             }
         }
@@ -70,14 +76,15 @@ impl<C> Call<C> {
         &self.connection.client
     }
 
-    pub(super) fn succeeded(mut self) {
-        self.has_succeeded = true;
+    pub(super) fn succeeded(self) {
+        self.connection.successes.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 impl<C> Drop for Call<C> {
     fn drop(&mut self) {
-        self.connection.is_broken.fetch_or(!self.has_succeeded, Ordering::Relaxed);
+        let is_silent = self.connection.successes.load(Ordering::Relaxed) == self.earlier_successes;
+        self.connection.is_broken.fetch_or(is_silent, Ordering::Relaxed);
     }
 }
 

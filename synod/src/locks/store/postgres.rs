@@ -31,6 +31,10 @@ const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 /// The default for each host. Without one, a silent host would keep the client from trying the next.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The parser's own error can quote the URL with its password.
+const BAD_URL: &str = "the URL must look like `postgres://user:password@host:5432/database`, with special characters percent-encoded, \
+    and have only options that tokio-postgres knows; `sslrootcert` and `sslmode=verify-full` are not among them";
+
 /// Makes this transaction wait for the disk. After the crash of a backend, the server recovers without beginning an epoch.
 const DURABLY: &str = "case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'on', true) = 'on' else true end";
 
@@ -54,7 +58,12 @@ impl Postgres {
     }
 
     /// Like [`connect`](Self::connect), with a connector for `tokio-postgres` 0.7, such as that of `tokio-postgres-rustls`. Put
-    /// `sslmode=require` into the URL, or a server without TLS is accepted too.
+    /// `sslmode=require` into the URL, or a server without TLS is accepted too. The connector verifies the certificate, so the URL has no options for that:
+    ///
+    /// ```text
+    /// let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    /// let store = Postgres::connect_with_tls(url, tokio_postgres_rustls::MakeRustlsConnect::new(config)).await?;
+    /// ```
     ///
     /// # Errors
     /// See [`connect`](Self::connect).
@@ -63,8 +72,7 @@ impl Postgres {
         T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
         <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
     {
-        let mut config: Config =
-            url.parse().map_err(|error| LockError::Unusable(describe("PostgreSQL", &error)))?;
+        let mut config: Config = url.parse().map_err(|_| LockError::Unusable(BAD_URL.to_owned()))?;
         if config.get_connect_timeout().is_none() {
             config.connect_timeout(CONNECT_TIMEOUT);
         }

@@ -23,7 +23,13 @@ pub struct Redis {
 impl Redis {
     /// Connects to the primary, at a URL such as `redis://localhost/0`. To follow a failover, use a name that always leads to the primary.
     ///
-    /// For `rediss://`, add the crate `redis` with its feature `tokio-rustls-comp` to your own dependencies.
+    /// `rediss://` needs TLS in the crate `redis`, and exactly one provider of cryptography in `rustls`. It trusts the system's certificates, or
+    /// those in `SSL_CERT_FILE`:
+    ///
+    /// ```sh
+    /// cargo add redis@1 --features tokio-rustls-comp
+    /// cargo add rustls --no-default-features --features ring
+    /// ```
     ///
     /// # Errors
     /// If the server can't be reached, is a replica or part of a Redis Cluster, or may evict the locks.

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::contents::{Contents, key_of};
 use super::interface::{LockStore, Stored};
+use super::queues::Queues;
 use crate::base::clock;
 use crate::base::environment::Environment;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
@@ -56,8 +57,7 @@ struct Shard {
 #[derive(Default)]
 struct Known {
     observer: Observer,
-    /// The last read, which the waiters of this process share.
-    last: Option<(Stored, Instant)>,
+    queues: Option<Queues>,
 }
 
 /// Changes the contents of a key, or leaves them as they are and says why.
@@ -99,16 +99,20 @@ impl Shards {
 
     /// Repeats an update until the protocol has an answer.
     async fn execute(&self, name: &str, effect: Effect, change: &Change<'_>) -> Answer {
-        let mut has_waited = false;
+        let mut waits_since = None;
         loop {
             match self.update(key_of(name), effect, change).await? {
                 Ok(claim) => return Ok(Ok(claim)),
                 Err(CasError::Refused(refused)) => return Ok(Err(refused)),
-                Err(why) if !has_waited => tracing::info!("the lock {name:?} has to wait for one TTL: {why}"),
-                Err(_) => {}
+                Err(why) => {
+                    let since = waits_since.get_or_insert_with(|| {
+                        tracing::info!("the lock {name:?} has to wait for one TTL: {why}");
+                        Instant::now()
+                    });
+                    // After a restart, all locks of the process may be here.
+                    sleep((since.elapsed() / 16).clamp(POLL, 10 * POLL)).await;
+                }
             }
-            has_waited = true;
-            sleep(POLL).await;
         }
     }
 
@@ -122,9 +126,8 @@ impl Shards {
         let mut known = shard.known.lock().await;
         for conflicts in 0..MAX_CONFLICTS {
             let sent = clock::read();
-            let mut stored = self.read(key).await?;
+            let stored = self.read(key).await?;
             let (mut contents, now) = decode(key, &stored)?;
-            known.last = Some((stored.clone(), Instant::now()));
             let before = contents.record.clone();
             known.observer.observe(&mut contents.record, now);
             let answer = change(&mut known.observer, &mut contents, now);
@@ -145,8 +148,7 @@ impl Shards {
                 if let (Ok(claim), Effect::Claims | Effect::Renews) = (&answer, effect) {
                     known.observer.stored(sent, *claim);
                 }
-                stored.value = Some(value);
-                known.last = Some((stored, Instant::now()));
+                Queues::update(&mut known.queues, &contents.record);
                 shard.written.notify_waiters();
                 return Ok(answer);
             }
@@ -157,19 +159,20 @@ impl Shards {
         )))
     }
 
-    /// Whether a claim still waits, and nothing has to be written for it.
-    async fn just_waits(&self, key: u8, shard: &Shard, id: Id) -> Result<bool, LockError> {
+    /// How long a claim can just wait. `None` if something has to be written: its grant, its renewal, or the end of another lease.
+    async fn pause(&self, key: u8, shard: &Shard, id: Id) -> Result<Option<Duration>, LockError> {
         let mut known = shard.known.lock().await;
-        let last = match known.last.take().filter(|(_, read)| read.elapsed() < POLL) {
-            Some(last) => last,
-            None => (self.read(key).await?, Instant::now()),
-        };
-        let (Contents { mut record, .. }, now) = decode(key, &last.0)?;
-        known.last = Some(last);
+        if known.observer.is_due(id, clock::read()) {
+            return Ok(None);
+        }
+        let pause = known.queues.as_ref().and_then(|queues| queues.pause(id));
+        if pause != Some(Duration::ZERO) {
+            return Ok(pause);
+        }
+        let (Contents { mut record, .. }, now) = decode(key, &self.read(key).await?)?;
         let before = record.clone();
         known.observer.observe(&mut record, now);
-        let waits = record.table().get(id).is_some_and(|entry| entry.token().is_none());
-        Ok(waits && record == before && !known.observer.is_due(id, now.client))
+        Ok(Queues::update(&mut known.queues, &before).pause(id).filter(|_| record == before))
     }
 }
 
@@ -194,12 +197,12 @@ impl Grants for Shards {
     async fn wait(&self, name: &str, id: Id) -> Answer {
         let shard = self.shard(key_of(name));
         let written = shard.written.notified();
-        if !self.just_waits(key_of(name), &shard, id).await? {
+        let Some(pause) = self.pause(key_of(name), &shard, id).await? else {
             return self.ask(name, Operation::Renew(id)).await;
-        }
+        };
         tokio::select! {
             () = written => {}
-            () = sleep(POLL) => {}
+            () = sleep(pause) => {}
         }
         Ok(Ok(Claim { id, token: None, term: Duration::ZERO }))
     }
@@ -207,20 +210,20 @@ impl Grants for Shards {
     async fn revoke(&self, holder: &LockHolder) -> Answer {
         let Some(name) = &holder.lock else {
             let why = "only a holder that `Locks::holders` has returned for this database can be revoked";
-            return Err(Unanswered { why: why.to_owned(), is_final: true });
+            return Err(Unanswered { error: LockError::Unavailable(why.to_owned()), is_final: true });
         };
         self.ask(name, Operation::Revoke(holder.id)).await
     }
 
-    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String> {
-        let (Contents { record, .. }, now) = self.look(key_of(name)).await.map_err(reason)?;
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
+        let (Contents { record, .. }, now) = self.look(key_of(name)).await?;
         let running = holders(record.table(), name).into_iter().filter(|it| !record.seems_over(it.id, now));
         Ok(running.map(|holder| LockHolder { lock: Some(name.to_owned()), ..holder }).collect())
     }
 
-    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError> {
         let reads = stream::iter(0..=u8::MAX).map(|key| self.look(key)).buffer_unordered(PARALLEL_READS);
-        let shards: Vec<_> = reads.try_collect().await.map_err(reason)?;
+        let shards: Vec<_> = reads.try_collect().await?;
         let mut running = Vec::<&Entry>::new();
         for (Contents { record, .. }, now) in &shards {
             let claims = record.table().names(after.as_deref()).flat_map(|name| record.table().claims(name));
@@ -238,22 +241,8 @@ impl Grants for Shards {
         self.execute(name, Effect::Adds, &change).await
     }
 
-    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
-        Ok(self.look(key_of(name)).await.map_err(reason)?.0.saved.get(name))
-    }
-}
-
-impl From<LockError> for Unanswered {
-    fn from(error: LockError) -> Self {
-        Self { is_final: !matches!(error, LockError::Unavailable(_)), why: reason(error) }
-    }
-}
-
-/// The caller makes it a [`LockError::Unavailable`].
-fn reason(error: LockError) -> String {
-    match error {
-        LockError::Unavailable(why) => why,
-        error => error.to_string(),
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
+        Ok(self.look(key_of(name)).await?.0.saved.get(name))
     }
 }
 

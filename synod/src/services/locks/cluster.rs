@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
 use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
-use crate::locks::grants::{Answer, Grants, POLL, Unanswered};
-use crate::locks::{LockHolder, LockPage};
+use crate::locks::grants::{Answer, Grants, POLL, Unanswered, unavailable};
+use crate::locks::{LockError, LockHolder, LockPage};
 use crate::net::rpc::{Link, Response, Rpc, until_final};
 
 /// How many requests may wait for the next message.
@@ -42,14 +42,16 @@ impl Cluster {
         }
     }
 
-    async fn query(&self, query: impl Fn() -> LockCommand) -> Result<LockReply, String> {
+    async fn query(&self, query: impl Fn() -> LockCommand) -> Result<LockReply, LockError> {
         match self.read(&LockRequest::Query(query())).await {
             Response::Done(reply) => {
                 postcard::from_bytes::<Option<_>>(&reply).ok().flatten().ok_or_else(unexpected)
             }
             // A lock service of release 9fda05c answers queries to its application instead.
-            Response::Unsupported(_) => self.client.query(&query()).await.map_err(|error| error.to_string()),
-            response => Err(response.to_string()),
+            Response::Unsupported(_) => {
+                self.client.query(&query()).await.map_err(|error| unavailable(&error))
+            }
+            response => Err(unavailable(&response)),
         }
     }
 
@@ -76,17 +78,17 @@ impl Grants for Cluster {
         Ok(self.waiting.ask(id).await?.unwrap_or(Ok(waits)))
     }
 
-    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String> {
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
         match self.query(|| LockCommand::Find(name.to_owned())).await? {
             LockReply::Found(holders) => Ok(holders),
             _ => Err(unexpected()),
         }
     }
 
-    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError> {
         match self.read(&LockRequest::List { after, limit }).await {
             Response::Done(page) => postcard::from_bytes(&page).map_err(|_| unexpected()),
-            response => Err(response.to_string()),
+            response => Err(unavailable(&response)),
         }
     }
 
@@ -102,7 +104,7 @@ impl Grants for Cluster {
         answer.ok_or_else(unknown)
     }
 
-    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
         match self.query(|| LockCommand::Saved(name.to_owned())).await? {
             LockReply::Saved(value) => Ok(value),
             _ => Err(unexpected()),
@@ -177,7 +179,7 @@ async fn send<T: Send + 'static>(
 async fn exchange(rpc: &dyn Rpc, request: &LockRequest) -> Result<Answers, Unanswered> {
     match send_request(rpc, request).await {
         Response::Done(answers) => Ok(postcard::from_bytes(&answers).map_err(|error| error.to_string())?),
-        response => Err(Unanswered { why: response.to_string(), is_final: !response.is_temporary() }),
+        response => Err(Unanswered { error: unavailable(&response), is_final: !response.is_temporary() }),
     }
 }
 
@@ -194,6 +196,6 @@ async fn send_request(rpc: &dyn Rpc, request: &LockRequest) -> Response {
     response.unwrap_or_else(|| Response::InDoubt("there was no response in time".to_owned()))
 }
 
-fn unexpected() -> String {
-    "unexpected response".to_owned()
+fn unexpected() -> LockError {
+    unavailable(&"unexpected response")
 }

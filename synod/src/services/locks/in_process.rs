@@ -17,7 +17,8 @@ use tokio::time::sleep;
 
 use crate::base::clock::read;
 use crate::base::environment::Environment;
-use crate::locks::grants::{Answer, Grants};
+use crate::locks::LockError;
+use crate::locks::grants::{Answer, Grants, unavailable};
 use crate::locks::holders::{LockHolder, holders};
 use crate::locks::list::{LockPage, page};
 use crate::locks::saved::SavedValues;
@@ -114,18 +115,18 @@ impl Grants for InProcess {
         answer
     }
 
-    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, String> {
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
         let name = name.to_owned();
         let find =
             move |state: &mut State, now| state.local.poll(now).map(|_| holders(state.local.table(), &name));
-        self.with(find).await.map_err(|error| error.to_string())
+        self.with(find).await.map_err(|error| unavailable(&error))
     }
 
-    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, String> {
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError> {
         let list = move |state: &mut State, now| {
             state.local.poll(now).map(|_| page(state.local.table(), after.as_deref(), limit))
         };
-        self.with(list).await.map_err(|error| error.to_string())
+        self.with(list).await.map_err(|error| unavailable(&error))
     }
 
     async fn save(&self, _name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer {
@@ -142,7 +143,7 @@ impl Grants for InProcess {
         .await
     }
 
-    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
         let name = name.to_owned();
         Ok(self.with(move |state, _| state.values.get(&name)).await)
     }
