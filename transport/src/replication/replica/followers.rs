@@ -275,6 +275,13 @@ impl Followers {
         }
     }
 
+    /// Like [`repeat_lost`](Self::repeat_lost), but only by the timer. The next [`replicate`](Self::replicate) sends what seems to be lost.
+    pub fn check_timeouts<H>(&mut self, replica: &Replica<H>, config: &Config) {
+        for (progress, matched) in self.peers.iter_mut().zip(&self.matched) {
+            progress.check_timeout(&replica.log, *matched, config);
+        }
+    }
+
     /// The peers whose last answered round of heartbeats fulfils a condition.
     pub fn answered(&self, is: impl Fn(u64) -> bool) -> NodeSet {
         let answered = self.peers.iter().enumerate().filter(|(_, peer)| peer.round > 0 && is(peer.round));
