@@ -25,12 +25,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use proptest::prelude::*;
 use synod_membership::configuration::{Configuration, History, Member, StoreId};
 use synod_paxos::log::{Body, Kind, Message, MultiPaxos};
-use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag, WriteId};
+use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::log::{Runs, Span};
 use synod_transport::machine::{Effects, Input, Machine, Message as _};
 use synod_transport::quorum::{Members, Static};
 use synod_transport::replication::{Command, Config, ConfigError, RestoreError};
-use synod_transport::store::{HardState, LogSummary, Receipt, SnapshotMeta};
+use synod_transport::store::{HardState, LogSummary, Receipt, SnapshotMeta, StoredRun};
 use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, Writer};
 
@@ -118,6 +118,35 @@ pub(crate) fn old_receipts_do_not_count_after_a_snapshot() {
         0
     );
     assert_eq!(step(Input::Persisted(Receipt::attest(WriteId::new(3)))), 3);
+}
+
+/// A candidate asks for a log with four entries of this length at every heartbeat. Returns at which milliseconds it gets an answer.
+fn answers_to_repeated_requests(entry_bytes: u32) -> Vec<u64> {
+    let (id, from) = (NodeId::new(1), NodeId::new(2));
+    let members = Static::new(Members::new([id, from, NodeId::new(3)]).unwrap());
+    let old = Ballot::ZERO.next(NodeId::new(3)).unwrap();
+    let stored = LogSummary {
+        runs: vec![StoredRun { term: old.into(), count: 4, bytes: 4 * entry_bytes }],
+        hard_state: Some(HardState::from_array(Term::from(old).get().to_le_bytes())),
+        ..LogSummary::default()
+    };
+    let config = Config { auto_campaign: false, ..Config::new(id) };
+    let mut paxos = MultiPaxos::new(config, members, &stored).unwrap();
+    let (ballot, at, decided) = (old.next(from).unwrap(), Position::ZERO, LogIndex::ZERO);
+    let fetch = Message { kind: Kind::Fetch, ballot, at, decided, body: Body::Number(0) };
+    let is_answered = |millis: &u64| {
+        let mut effects = Effects::default();
+        paxos.step(Instant::from_millis(*millis), Input::message(from, fetch.clone()), &mut effects).unwrap();
+        effects.send.iter().any(|it| it.message.kind == Kind::Accept)
+    };
+    (0..4000).step_by(100).filter(is_answered).collect()
+}
+
+#[test]
+fn a_long_answer_to_a_candidate_is_not_repeated_at_every_heartbeat() {
+    assert_eq!(answers_to_repeated_requests(64 << 10), [0, 500, 1500, 3500]);
+    assert_eq!(answers_to_repeated_requests(8 << 10)[..3], [0, 200, 400]);
+    assert_eq!(answers_to_repeated_requests(1 << 10).len(), 40);
 }
 
 #[test]

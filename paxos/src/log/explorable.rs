@@ -47,7 +47,7 @@ where
         self.deadline = Some(Instant::MAX);
         self.heard_at = None;
         self.arrival = Arrival::default();
-        (self.failover, self.disks) = Default::default();
+        (self.failover, self.disks, self.long_answer) = Default::default();
         self.rng = Rng::new(0);
         self.reported = (ReplicatedLog::role(self), self.promised, self.leader);
         self.replica.writes.renumber();

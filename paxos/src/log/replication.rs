@@ -5,11 +5,11 @@ use synod_transport::log::Span;
 use synod_transport::machine::{Event, Fatal, Refusal};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase};
 use synod_transport::replication::replica::{Merged, Part};
-use synod_transport::replication::{Arrival, Flow};
+use synod_transport::replication::{Arrival, Flow, Retransmission};
 use synod_transport::time::Instant;
 
 use super::message::{Body, Kind, Message};
-use super::state::{ConfigurationOf, EffectsOf, MultiPaxos, Source, State};
+use super::state::{ConfigurationOf, EffectsOf, LongAnswer, MultiPaxos, Source, State};
 
 /// Phase 2a.
 #[inline(always)]
@@ -303,11 +303,43 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     }
 
     /// The next leader adopts this log, and asks for entries. It certainly lacks the last one.
-    pub(super) fn on_fetch(&self, from: NodeId, stored: u64, after: Position, effects: &mut EffectsOf<H>) {
+    pub(super) fn on_fetch(
+        &mut self,
+        from: NodeId,
+        stored: u64,
+        after: Position,
+        effects: &mut EffectsOf<H>,
+    ) {
         let common = self.replica.last_common(after).index.min(self.replica.log.last().index.previous());
         let limits = (self.config.max_batch, self.config.max_batch_bytes);
-        if let Some(part) = self.replica.part_after(common, limits, stored) {
+        let Some(part) = self.replica.part_after(common, limits, stored) else { return };
+        if self.admit_answer((self.promised, after, stored), &part) {
             effects.send(from, Message { at: after, ..accept(self.promised, part, self.replica.commit) });
         }
+    }
+
+    /// Whether to send this part to the candidate now. The candidate can't know how long the answer is, so on a slow link it repeats its request too
+    /// early. A copy therefore waits for the time that the part needs at 1 Mbit/s. The first copy waits half an election timeout at most, so that the
+    /// candidate survives a loss, and that limit doubles with each copy.
+    fn admit_answer(&mut self, request: (Ballot, Position, u64), part: &Part<ConfigurationOf<H>>) -> bool {
+        let bytes = match part {
+            Part::Entries(span) => self.replica.log.bytes_between(span.after.index, span.last().index),
+            // Only the driver knows how long a chunk is, so it delays the copies.
+            Part::Configuration(..) | Part::Snapshot(_) => 0,
+        };
+        let interval = self.config.heartbeat_interval;
+        let sending = Retransmission::default().timeout(bytes, interval).saturating_sub(interval);
+        let mut copies = 0;
+        if let Some(last) = self.long_answer.filter(|last| last.request == request) {
+            let limit = (self.config.election_timeout / 2).saturating_mul(2_u32.saturating_pow(last.copies));
+            if self.now.since(last.sent_at) < sending.min(limit) {
+                return false;
+            }
+            copies = last.copies.saturating_add(1);
+        }
+        if !sending.is_zero() {
+            self.long_answer = Some(LongAnswer { request, sent_at: self.now, copies });
+        }
+        true
     }
 }

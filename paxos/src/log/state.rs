@@ -41,6 +41,7 @@ pub struct MultiPaxos<H = Static> {
     pub(super) deadline: Option<Instant>,
     pub(super) failover: Failover,
     pub(super) disks: DiskLatency,
+    pub(super) long_answer: Option<LongAnswer>,
     pub(super) now: Instant,
     pub(super) rng: Rng,
     pub(super) reads: Reads,
@@ -77,6 +78,16 @@ pub(super) struct Preparing {
     pub(super) fetch: (Retransmission, u64),
     /// Whether the source answers heartbeats, but not the request for its log.
     pub(super) loss: LossDetector,
+}
+
+/// The last long part of its log that this node has sent to a candidate.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct LongAnswer {
+    /// The candidate's ballot, the entry after which it has asked, and how much of a snapshot it has stored.
+    pub(super) request: (Ballot, Position, u64),
+    pub(super) sent_at: Instant,
+    /// How often the part was repeated.
+    pub(super) copies: u32,
 }
 
 /// The log that the next leader adopts.
@@ -166,6 +177,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             deadline: None,
             failover: Failover::default(),
             disks: DiskLatency::default(),
+            long_answer: None,
             now: Instant::ZERO,
             reads: Reads::default(),
             reported: (Role::Follower, Ballot::ZERO, None),

@@ -135,7 +135,8 @@ impl TermLog {
     pub(super) const PRECISION: u64 = super::sizes::STEP;
 
     /// About how many bytes the entries after `after` and up to `through` have.
-    pub(super) fn bytes_between(&self, after: LogIndex, through: LogIndex) -> u64 {
+    #[doc(hidden)]
+    pub fn bytes_between(&self, after: LogIndex, through: LogIndex) -> u64 {
         self.sizes.length(through).saturating_sub(self.sizes.length(after))
     }
 
