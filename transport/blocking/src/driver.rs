@@ -11,6 +11,7 @@
 //! as if it had arrived before the pause.
 
 mod callers;
+mod pacing;
 mod snapshots;
 
 use std::collections::VecDeque;
@@ -254,7 +255,9 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
         frames.into_iter().try_for_each(|(to, class, frame)| self.send(to, class, frame))?;
         self.host.take_chunk_requests(&mut requests);
         for request in requests {
-            if let Some((class, frame)) = self.snapshots.read_chunk(&request.message, max_bytes)? {
+            if let Some((class, frame)) =
+                self.snapshots.read_chunk(request.to, &request.message, max_bytes)?
+            {
                 self.send(request.to, class, frame)?;
             }
         }

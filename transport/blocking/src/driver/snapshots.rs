@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use synod_transport::host::saving::{restore, save};
 use synod_transport::host::{Host, encode_chunk};
-use synod_transport::ids::{LogIndex, Position};
+use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::log::Entry;
 use synod_transport::machine::{Machine, Message};
 use synod_transport::net::{Class, Frame};
@@ -15,6 +15,7 @@ use synod_transport::store::snapshot::{Chunk, receive};
 use synod_transport::store::{LogStore, LogSummary, SnapshotMeta, SnapshotStore, StoreError};
 use synod_transport::wire::Writer;
 
+use super::pacing::Pacing;
 use crate::error::NodeError;
 use crate::options::Options;
 
@@ -38,6 +39,7 @@ pub(super) struct Snapshots {
     entries_since: u64,
     bytes_since: u64,
     last_sent: Option<Instant>,
+    pacing: Pacing,
     pub(super) error: Option<StoreError>,
 }
 
@@ -98,16 +100,22 @@ impl Snapshots {
         Ok(self.take(SnapshotMeta { at, configuration, ..SnapshotMeta::default() }, service))
     }
 
-    /// The frame for a message that carries a chunk, unless its snapshot has been replaced or can't be read.
+    /// The frame for a message that carries a chunk, unless the chunk is still on its way, or its snapshot has been replaced or can't be read.
     pub(super) fn read_chunk(
         &mut self,
+        to: NodeId,
         message: &impl Message,
         max_bytes: usize,
     ) -> Result<Option<(Class, Frame)>, NodeError> {
         let Some((store, chunk)) = self.store.as_ref().zip(message.chunk()) else { return Ok(None) };
+        let Some(bytes) = self.pacing.admit(to, chunk, Instant::now(), max_bytes) else {
+            // The peer still needs this snapshot.
+            self.last_sent = (chunk.offset > 0).then(Instant::now).or(self.last_sent);
+            return Ok(None);
+        };
         let read = store.newest().and_then(|newest| {
             let is_newest = newest.as_ref() == Some(&chunk.snapshot);
-            is_newest.then(|| store.read_chunk(chunk.offset, max_bytes)).transpose()
+            is_newest.then(|| store.read_chunk(chunk.offset, bytes)).transpose()
         });
         let Some(part) = self.unless_fatal(read)?.flatten() else { return Ok(None) };
         // The first chunk also goes to a peer that is down.
