@@ -91,6 +91,12 @@ impl<H: ConfigurationHistory> Raft<H> {
             return Err(Fatal("a follower answers only rounds that were started"));
         }
         if let Some(progress) = leader.followers.peers.get_mut(slot) {
+            let interval = self.config.heartbeat_interval;
+            let intervals = |round: u64| u128::from(round) / interval.as_nanos().max(1);
+            if !self.config.check_quorum && intervals(round) > intervals(progress.round) {
+                // `on_leader_wake` has numbered this round by its time, less one interval.
+                progress.round_trip(self.now.since(Instant::from_nanos(round).plus(interval)), &self.config);
+            }
             progress.heartbeat_answered(self.now, round, &self.config);
         }
         self.confirm_reads(effects);

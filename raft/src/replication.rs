@@ -8,6 +8,7 @@ use synod_transport::machine::{Event, Fatal, Refusal};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase, QuorumSystem, Verdict};
 use synod_transport::replication::Arrival;
 use synod_transport::replication::replica::{Merged, Part};
+use synod_transport::time::Instant;
 
 use crate::message::Message;
 use crate::state::{ConfigurationOf, EffectsOf, Raft, State};
@@ -79,6 +80,11 @@ impl<H: ConfigurationHistory> Raft<H> {
             }
             if self.config.check_quorum {
                 leader.start_round(true, self.now);
+            } else {
+                // Loss detection must tell these heartbeats from earlier ones. A counter would give an exploration endless states, so the number
+                // is the time since the clock's first interval, which is as far as an exploration gets.
+                let time = self.now.since(Instant::ZERO.plus(self.config.heartbeat_interval));
+                leader.round = leader.round.max(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
             }
             self.end_late_transfer(effects);
             self.send_heartbeats(effects);

@@ -1,5 +1,7 @@
 //! Liveness: L1 to L4. The time limits are generous multiples of the election timeout, not measurements.
 
+use std::collections::VecDeque;
+
 use synod_raft::Message;
 use synod_transport::machine::Role;
 
@@ -199,4 +201,37 @@ fn raft_l04_a_leader_whose_disk_stalls_steps_down() {
     assert_eq!(leader.role(), Role::Leader, "a slow disk has not stalled");
     pass(&mut leader, 1000);
     assert_eq!(leader.role(), Role::Follower);
+}
+
+/// Answers take 250 ms, and none is lost. The answer to a heartbeat from before an append is no sign that the append is lost.
+#[test]
+fn a_long_round_trip_causes_no_copies_with_or_without_check_quorum() {
+    for check_quorum in [true, false] {
+        let mut leader = node(1).config(|config| config.check_quorum = check_quorum).lead();
+        leader.acks(&[2, 3], 1);
+        let (mut answers, mut appends) = (VecDeque::<(u64, u64, Message)>::new(), [0; 8]);
+        for now in (10..8000_u64).step_by(10) {
+            let mut out = leader.advance(10);
+            if now % 1000 == 20 {
+                out.and(leader.propose(now, 1));
+                out.and(leader.persist());
+            }
+            while let Some((_, from, answer)) = answers.front().cloned().filter(|(at, ..)| *at <= now) {
+                answers.pop_front();
+                out.and(leader.deliver(from, answer));
+            }
+            for (to, message) in out.send {
+                let answer = match message {
+                    Message::Heartbeat { term, round, .. } => Message::HeartbeatReply { term, round },
+                    Message::Append { term, span, .. } => {
+                        appends[usize::try_from(now / 1000).unwrap()] += 1;
+                        Message::Appended { term, matched: span.last().index }
+                    }
+                    other => panic!("{other:?}"),
+                };
+                answers.push_back((now + 250, to, answer));
+            }
+        }
+        assert_eq!(appends[2..], [2; 6], "one for each follower; check-quorum: {check_quorum}");
+    }
 }

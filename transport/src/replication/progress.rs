@@ -218,6 +218,12 @@ impl Progress {
         self.round = self.round.max(round);
     }
 
+    /// A heartbeat was answered after this time. With check-quorum, [`heartbeat_answered`](Self::heartbeat_answered) measures that itself.
+    #[doc(hidden)]
+    pub fn round_trip(&mut self, took: Duration, config: &Config) {
+        self.timer.round_trip(took, config.heartbeat_interval);
+    }
+
     /// Called at every heartbeat, with its round and the length of the latest snapshot. Returns whether the peer's answers to heartbeats show
     /// that the oldest message is lost. Then call [`copy`](Self::copy) instead of [`check_timeout`](Self::check_timeout).
     #[doc(hidden)]
