@@ -45,7 +45,9 @@ synod_plant::faults! {
         edit("reads::start_read_round", "leader.start_round(self.config.check_quorum, now);",
             "if leader.round == 0 {
                 leader.start_round(self.config.check_quorum, now);
-            }");
+            }")
+        edit("reads::start_read_round", "ReadRound { round: leader.round, index, count: leader.reads.len() }",
+            "ReadRound { round: if self.config.check_quorum { leader.round } else { 1 }, index, count: leader.reads.len() }");
     /// Votes are granted without comparing the logs (section 5.4.1).
     IgnoreLogInVote = "ignore-log-in-vote" breaks "leader completeness"
         edit("election::is_up_to_date", "last >= self.replica.log.last()", "true");

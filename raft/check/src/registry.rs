@@ -98,12 +98,15 @@ pub const ENTRIES: &[Entry] = &[
     core(Fault::TruncateUnconditionally, "raft_s14", &[MACHINE, DURABLE, COMPLETE], SELF, ALL),
     core(Fault::StaleDurableIndex, "raft_s18", &[MACHINE, DURABLE], SELF, ALL),
     Entry { seed: 189, ..core(Fault::CompareLengthFirst, "raft_s20", &[], "", SIM_AND_EXPLORATION) },
-    Entry { seed: 762, ..core(Fault::ReuseReadToken, "raft_s27", &[], "", SIM_AND_EXPLORATION) },
+    Entry { seed: 986, ..core(Fault::ReuseReadToken, "raft_s27", &[], "", SIM_AND_EXPLORATION) },
     core(Fault::ReadBeforeOwnCommit, "raft_s29", &[], "", SIM_AND_EXPLORATION),
     core(Fault::ReadWithoutQuorum, "raft_s30", &[], "", SIM_AND_EXPLORATION),
     core(Fault::IgnoreLogInVote, "5.4.1", &[], "", ALL),
     core(Fault::CommitBeyondMatch, "5.3", &["state machine safety"], FOLLOWS, ALL),
-    core(Fault::SkipPreviousCheck, "5.3", &["state machine safety"], FOLLOWS, SIM_AND_EXPLORATION),
+    Entry {
+        seed: 124,
+        ..core(Fault::SkipPreviousCheck, "5.3", &["state machine safety"], FOLLOWS, SIM_AND_EXPLORATION)
+    },
     core(Fault::LeaderTruncates, "figure 3", &[], "", ALL),
     managed(Fault::ComparePurgedEntries, "raft_s15", 2),
     managed(Fault::KeepTruncatedConfiguration, "raft_s23", 1174),
