@@ -1,12 +1,13 @@
 //! One connection that all calls share, and that is replaced after a failure.
 
 use std::error::Error;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::shards::in_time;
@@ -29,14 +30,15 @@ enum State<C> {
 struct Connection<C> {
     client: C,
     is_broken: AtomicBool,
-    successes: AtomicU64,
+    succeeded_at: std::sync::Mutex<Instant>,
 }
 
-/// A call on the connection. If it is dropped, and no call has [succeeded](Self::succeeded) since it began, the next one gets a new connection.
-/// That includes a cancelled call, which is the only sign of a connection whose packets disappear. A connection that is only busy stays.
+/// A call on the connection. If it is dropped, and no call has [succeeded](Self::succeeded) in the second half of its time, the next one gets a
+/// new connection. That includes a cancelled call, which is the only sign of a connection whose packets disappear. A busy connection stays.
 pub(super) struct Call<C> {
     connection: Arc<Connection<C>>,
-    earlier_successes: u64,
+    /// `None` once it has succeeded.
+    begun: Option<Instant>,
 }
 
 impl<C: Send + 'static> Reconnecting<C> {
@@ -49,8 +51,7 @@ impl<C: Send + 'static> Reconnecting<C> {
         loop {
             match &mut *state {
                 State::Open(connection) if !connection.is_broken.load(Ordering::Relaxed) => {
-                    let earlier_successes = connection.successes.load(Ordering::Relaxed);
-                    return Ok(Call { connection: Arc::clone(connection), earlier_successes });
+                    return Ok(Call { connection: Arc::clone(connection), begun: Some(Instant::now()) });
                 }
                 State::Open(_) | State::Closed => {
                     *state =
@@ -63,7 +64,7 @@ impl<C: Send + 'static> Reconnecting<C> {
                     *state = State::Open(Arc::new(Connection {
                         client,
                         is_broken: false.into(),
-                        successes: 0.into(),
+                        succeeded_at: Instant::now().into(),
                     }));
                 }
             }
@@ -76,15 +77,21 @@ impl<C> Call<C> {
         &self.connection.client
     }
 
-    pub(super) fn succeeded(self) {
-        self.connection.successes.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn succeeded(mut self) {
+        self.begun = None;
     }
 }
 
 impl<C> Drop for Call<C> {
     fn drop(&mut self) {
-        let is_silent = self.connection.successes.load(Ordering::Relaxed) == self.earlier_successes;
-        self.connection.is_broken.fetch_or(is_silent, Ordering::Relaxed);
+        let mut succeeded_at = self.connection.succeeded_at.lock().unwrap_or_else(PoisonError::into_inner);
+        match self.begun {
+            None => *succeeded_at = Instant::now(),
+            Some(begun) if *succeeded_at <= begun + begun.elapsed() / 2 => {
+                self.connection.is_broken.store(true, Ordering::Relaxed);
+            }
+            Some(_) => {}
+        }
     }
 }
 
