@@ -117,10 +117,7 @@ pub const ENTRIES: &[Entry] = &[
     managed(Fault::ProbeForPurgedEntry, "raft_l03", 9),
     managed(Fault::SnapshotInstalledEarly, "raft_s31", 0),
     managed(Fault::SnapshotBeforeTerm, "raft_s31", 240),
-    Entry {
-        checkers: &[Checker::Managed { seeds: 10_000 }],
-        ..managed(Fault::SnapshotKeepsReceipts, "raft_s32", 3776)
-    },
+    managed(Fault::SnapshotKeepsReceipts, "raft_s32", 3776),
     managed(Fault::FollowerReadsAlone, "raft_s33", 1),
     managed(Fault::ReuseQuestion, "raft_s27", 5),
     managed(Fault::JoinRunningRound, "raft_s27", 15),

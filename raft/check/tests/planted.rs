@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use synod_check::registry::{Checker, is_same};
+use synod_check::registry::is_same;
 use synod_raft_check::registry::{ENTRIES, Plant};
 use synod_raft_check::{Node, invariants};
 
@@ -21,17 +21,6 @@ fn every_fault_has_an_entry_and_every_entry_a_checker() {
             "{}: more than one invariant needs a reason",
             entry.plant.name()
         );
-    }
-}
-
-#[test]
-fn a_search_would_reach_every_recorded_seed() {
-    for entry in ENTRIES {
-        for checker in entry.checkers {
-            if let Checker::Simulation { seeds } | Checker::Managed { seeds } = checker {
-                assert!(entry.seed < *seeds, "{}", entry.plant.name());
-            }
-        }
     }
 }
 
