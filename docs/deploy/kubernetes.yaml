@@ -1,6 +1,8 @@
-# Three nodes. Replace the image by your program, and create the secret first:
+# Three nodes of synod-kv. For a program of your own, replace `image` and `args`. Create the secret first:
 #
 #   openssl rand -hex 32 | kubectl create secret generic synod --from-file=cluster.secret=/dev/stdin
+#   kubectl apply -f kubernetes.yaml
+#   kubectl exec synod-0 -- synodctl status
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -11,9 +13,6 @@ data:
     data = "/var/lib/synod/data"
     listen = "0.0.0.0:7000"
     http = "0.0.0.0:7080"
-
-    [tls]
-    secret_file = "/etc/synod/tls/cluster.secret"
 ---
 apiVersion: v1
 kind: Service
@@ -49,7 +48,10 @@ metadata:
   name: synod
 spec:
   serviceName: synod
+  # Further pods join by themselves. Before you lower this, remove their members: see "Scale a StatefulSet" in docs/operations.md.
   replicas: 3
+  # With `Delete`, scaling down by mistake could destroy the data of a majority.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
   # The first pod can't become ready alone. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
@@ -81,13 +83,22 @@ spec:
           type: RuntimeDefault
       containers:
         - name: synod
-          image: my-app:1.0
-          args: [/etc/synod/config/synod.toml]
+          image: synod-kv:0.1.0
+          args: [serve, --config, /etc/synod/config/synod.toml]
           env:
             - name: NAMESPACE
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: SYNOD_ADVERTISE
+              value: $(POD_NAME).synod.$(NAMESPACE).svc:7000
+            # synodctl reads the next two variables too, so it needs no flags in a pod.
+            - name: SYNOD_TLS_SECRET_FILE
+              value: /etc/synod/tls/cluster.secret
             - name: SYNOD_BOOTSTRAP
               value: >-
                 synod-0.synod.$(NAMESPACE).svc:7000
@@ -98,14 +109,15 @@ spec:
               containerPort: 7000
             - name: http
               containerPort: 7080
-          # HTTP is served once the node has started. It may wait long for its peers or a snapshot, and a restart wouldn't help: allow a day.
+          # /livez succeeds from the first second, also while the node replays its log or waits for its peers. Probes need no certificate.
           startupProbe:
             httpGet: { path: /livez, port: http }
             periodSeconds: 2
-            failureThreshold: 43200
+            failureThreshold: 30
           livenessProbe:
             httpGet: { path: /livez, port: http }
             timeoutSeconds: 5
+            failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
