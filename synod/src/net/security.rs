@@ -82,6 +82,13 @@ impl Security {
         crate::base::environment::Environment::default().blocking(move || tls.expires_at()).await
     }
 
+    /// Reads the TLS files now, and returns whether they have changed. After an error, the previous credentials stay in use.
+    #[allow(dead_code, reason = "for the reload on SIGHUP")]
+    pub(crate) async fn reload(&self) -> Result<bool, synod_tcp::TlsError> {
+        let Some(tls) = self.tls.clone() else { return Ok(false) };
+        crate::base::environment::Environment::default().blocking(move || tls.reload()).await
+    }
+
     /// The network for outgoing connections.
     pub(crate) fn dialling(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
         match self.tls.clone().filter(|tls| tls.mode() != TlsMode::Allow) {

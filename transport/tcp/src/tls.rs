@@ -124,6 +124,15 @@ impl Tls {
         self.reloader.refresh_blocking().expires_at
     }
 
+    /// Reads the files now, on the calling thread, and returns whether they have changed. Call it on `SIGHUP`, for example. It
+    /// makes the same checks as the automatic reload, and logs the result.
+    ///
+    /// # Errors
+    /// Why the files were refused. The previous credentials stay in use.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        self.reloader.reload()
+    }
+
     /// Makes the server's handshake, and returns the stream and who the client is. The caller sets the timeout, and must flush
     /// what it writes. A close without `close_notify` reads as the end of the stream, so messages must carry their length.
     ///

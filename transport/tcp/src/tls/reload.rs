@@ -20,13 +20,9 @@ pub(super) struct Reloader {
     source: Source,
     current: Mutex<Arc<Config>>,
     /// Held during a check, so a disk that hangs blocks only one thread.
-    last_check: Arc<tokio::sync::Mutex<Check>>,
-}
-
-struct Check {
-    at: Instant,
-    /// The error that was logged last.
-    warning: Option<String>,
+    last_check: Arc<tokio::sync::Mutex<Instant>>,
+    /// The error that was logged last. Held during a reload, so older contents can't overtake newer ones.
+    warning: Mutex<Option<String>>,
 }
 
 impl Reloader {
@@ -37,7 +33,7 @@ impl Reloader {
 
     fn with_contents(source: Source, contents: Contents) -> Result<Self, TlsError> {
         let current = Mutex::new(Arc::new(Config::new(contents)?));
-        Ok(Self { source, current, last_check: Arc::new(Check { at: Instant::now(), warning: None }.into()) })
+        Ok(Self { source, current, last_check: Arc::new(Instant::now().into()), warning: Mutex::default() })
     }
 
     /// The same secret with one more host, or `None` for PEM files.
@@ -59,7 +55,7 @@ impl Reloader {
     pub(super) async fn refresh(self: &Arc<Self>) -> Arc<Config> {
         let check = async {
             let mut last = Arc::clone(&self.last_check).lock_owned().await;
-            if last.at.elapsed() < CHECK_INTERVAL {
+            if last.elapsed() < CHECK_INTERVAL {
                 return Ok(());
             }
             let this = Arc::clone(self);
@@ -75,25 +71,35 @@ impl Reloader {
 
     pub(super) fn refresh_blocking(&self) -> Arc<Config> {
         if let Some(mut last) =
-            self.last_check.try_lock().ok().filter(|last| last.at.elapsed() >= CHECK_INTERVAL)
+            self.last_check.try_lock().ok().filter(|last| last.elapsed() >= CHECK_INTERVAL)
         {
             self.check(&mut last);
         }
         self.current()
     }
 
-    fn check(&self, last: &mut Check) {
-        let warning = self.reload().err().map(|error| error.to_string());
-        if let Some(error) = warning.as_ref().filter(|_| warning != last.warning) {
-            tracing::warn!("keeping the previous TLS credentials: {error}");
-        }
-        *last = Check { at: Instant::now(), warning };
+    fn check(&self, last: &mut Instant) {
+        // `reload` has logged the error.
+        drop(self.reload());
+        *last = Instant::now();
     }
 
-    fn reload(&self) -> Result<(), TlsError> {
+    /// Returns whether the credentials were replaced. An error is logged unless it is the same as the last time.
+    pub(super) fn reload(&self) -> Result<bool, TlsError> {
+        let mut logged = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = self.replace();
+        let warning = result.as_ref().err().map(ToString::to_string);
+        if let Some(error) = warning.as_ref().filter(|_| warning != *logged) {
+            tracing::warn!("keeping the previous TLS credentials: {error}");
+        }
+        *logged = warning;
+        result
+    }
+
+    fn replace(&self) -> Result<bool, TlsError> {
         let (contents, previous) = (self.source.read()?, self.current());
         if contents == previous.contents {
-            return Ok(());
+            return Ok(false);
         }
         if let (Contents::Secret { file, .. }, Contents::Secret { file: old, .. }) =
             (&contents, &previous.contents)
@@ -103,6 +109,6 @@ impl Reloader {
         let config = Arc::new(Config::new(contents)?);
         tracing::info!(source = ?self.source, "reloaded the TLS credentials");
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = config;
-        Ok(())
+        Ok(true)
     }
 }

@@ -27,6 +27,8 @@ async fn files_are_checked_at_most_once_a_second() {
     assert_eq!(tls.clone().expires_at(), second);
     until(5_000_000_000);
     assert_eq!(tls.expires_at(), second);
+    assert!(tls.reload().unwrap() && !tls.reload().unwrap(), "a reload on request doesn't wait");
+    assert_eq!(tls.expires_at(), Some(UNIX_EPOCH + Duration::from_secs(5_000_000_000)));
 }
 
 #[tokio::test]
