@@ -4,6 +4,7 @@ pub(crate) mod copies;
 pub(crate) mod databases;
 pub(crate) mod directory;
 pub(crate) mod groups;
+pub(crate) mod handover;
 pub(crate) mod identity;
 mod location;
 mod log;

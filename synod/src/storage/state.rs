@@ -8,6 +8,7 @@ use bytes::Bytes;
 use synod_transport::store::{StateStore, StoreError};
 use synod_wal::{Damage, FileStateStore, WalError};
 
+use super::handover::Handover;
 use super::quarantine;
 use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
@@ -15,11 +16,17 @@ use crate::storage::identity::VERSION;
 /// Records that a node learns again from its peers. If one is damaged, it counts as missing.
 const HINTS: [&str; 5] = ["address", "names", "peers", "rivals", "versions"];
 
+/// What a node creates in its data directory: see [`directory`](super::directory).
+const ENTRIES: [&str; 7] =
+    ["identity", "log", "snapshot", "groups-log", "groups-snapshots", "replica-state", "damaged"];
+
 /// Holds the lock of the data directory.
 pub(super) struct StateFiles(Arc<Mutex<Files>>);
 
 struct Files {
     directory: PathBuf,
+    /// Before `store`, so that the directory is still locked.
+    _handover: Handover,
     store: FileStateStore,
     /// What was read or written.
     values: BTreeMap<String, Option<Bytes>>,
@@ -48,8 +55,15 @@ impl StateFiles {
 
 impl Files {
     fn open(directory: &Path, is_salvage: bool) -> Result<Self, WalError> {
+        let handover = Handover::new(directory, &ENTRIES);
         let store = FileStateStore::open(directory.join("identity"))?;
-        Ok(Self { directory: directory.to_owned(), store, values: BTreeMap::new(), is_salvage })
+        Ok(Self {
+            directory: directory.to_owned(),
+            _handover: handover,
+            store,
+            values: BTreeMap::new(),
+            is_salvage,
+        })
     }
 
     fn write(&mut self, name: &str, value: Bytes) -> Result<(), StoreError> {

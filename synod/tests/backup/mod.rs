@@ -3,6 +3,8 @@
 mod clocks;
 mod files;
 mod leases;
+#[cfg(unix)]
+mod owners;
 mod restores;
 mod transfers;
 

@@ -12,6 +12,7 @@ use synod_transport::wire::{Reader, WireError};
 use super::error::RegistersError;
 use crate::base::environment::Environment;
 use crate::storage::copies::Lineage;
+use crate::storage::handover::Handover;
 use crate::storage::identity::{Identity, absolute, open_state};
 
 /// Exists once the cluster has shown that this folder lacks what the node has promised.
@@ -21,6 +22,8 @@ const DATABASE: &str = "registers.redb";
 /// The folder of a node. While it is open, no other process can use it.
 pub(super) struct Folder {
     path: PathBuf,
+    /// Before `identity`, so that the folder is still locked.
+    _handover: Handover,
     identity: Identity,
     known: Known,
     /// As it was when the node began to run.
@@ -46,6 +49,7 @@ impl Folder {
         may_create: bool,
     ) -> Result<Self, RegistersError> {
         let path = absolute(path)?;
+        let handover = Handover::new(&path, &["identity", DATABASE]);
         let state = open_state(&path).map_err(|error| StoreError::Fatal(error.to_string()))?;
         if state.get(LOST)?.is_some() {
             return Err(RegistersError::Lost);
@@ -64,7 +68,14 @@ impl Folder {
             return Err(RegistersError::OtherNode(known.id.get()));
         }
         let met_before = known.peers.keys().copied().collect();
-        Ok(Self { path, lineage: Lineage::load(&identity)?, identity, known, met_before })
+        Ok(Self {
+            path,
+            _handover: handover,
+            lineage: Lineage::load(&identity)?,
+            identity,
+            known,
+            met_before,
+        })
     }
 
     pub(super) fn database(&self) -> PathBuf {
