@@ -13,6 +13,8 @@ pub mod groups;
 pub mod http;
 mod locks;
 pub(crate) mod node;
+#[cfg(feature = "process")]
+pub mod process;
 pub(crate) mod remote;
 #[cfg(feature = "sim")]
 pub mod sim;

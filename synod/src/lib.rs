@@ -46,6 +46,8 @@ pub use api::config::{Config, ConfigError};
 pub use api::fuzzing;
 #[cfg(feature = "http")]
 pub use api::http;
+#[cfg(feature = "process")]
+pub use api::process;
 #[cfg(feature = "sim")]
 pub use api::sim;
 #[cfg(feature = "lock-store")]

@@ -129,7 +129,7 @@ fn failure(error: impl StdError + 'static) -> (StatusCode, String) {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn StdError>> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [data, http, address, peers] = &arguments[..] else { Err("expected DATA HTTP ADDRESS PEERS")? };
     let builder = Node::builder(data, ()).group_kind("venue", || Sqlite::new(Venue));

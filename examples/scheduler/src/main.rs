@@ -8,7 +8,7 @@ use synod_scheduler::{Assignments, Command, Scheduler, dispatch};
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["bootstrap", data, address] => serve(data, address, Start::Found).await,

@@ -71,7 +71,7 @@ async fn serve(data: &str, address: &str, peers: &str) -> Result<(), Box<dyn Err
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let open = async |peers: &str, key: &str| shard(&Remote::connect([peers]).groups(), key).await;
     let value = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {

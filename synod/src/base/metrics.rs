@@ -22,6 +22,7 @@ pub(crate) const DISK_FULL: &str = "synod_disk_full";
 pub(crate) const QUARANTINED: &str = "synod_quarantined_incidents";
 pub(crate) const SCRUB_BYTES: &str = "synod_scrub_bytes_total";
 pub(crate) const SCRUB_PASSES: &str = "synod_scrub_passes_total";
+pub(crate) const LOG_LINES_DROPPED: &str = "synod_log_lines_dropped_total";
 pub(crate) const GROUPS: &str = "synod_groups";
 pub(crate) const GROUP_REPLICAS: &str = "synod_group_replicas";
 pub(crate) const GROUPS_AWAKE: &str = "synod_group_replicas_awake";
@@ -70,6 +71,7 @@ const COUNTERS: &[(&str, &str)] = &[
         "Complete passes of the scrub, over the default group's files or over those of all other groups.",
     ),
     ("synod_refusals_total", "Refused connections and requests."),
+    (LOG_LINES_DROPPED, "Log lines that could not be written in time."),
     ("synod_locks_total", "Leases of this process that were at risk or lost."),
     ("synod_lock_renewals_total", "On the leader: renewals of leases."),
 ];

@@ -83,7 +83,7 @@ impl Security {
     }
 
     /// Reads the TLS files now, and returns whether they have changed. After an error, the previous credentials stay in use.
-    #[allow(dead_code, reason = "for the reload on SIGHUP")]
+    #[cfg(all(unix, feature = "process"))]
     pub(crate) async fn reload(&self) -> Result<bool, synod_tcp::TlsError> {
         let Some(tls) = self.tls.clone() else { return Ok(false) };
         crate::base::environment::Environment::default().blocking(move || tls.reload()).await

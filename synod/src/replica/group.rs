@@ -48,6 +48,8 @@ pub(crate) struct Group {
     pub(crate) other_failure: watch::Sender<Option<String>>,
     /// If the cluster was created from a list of peers.
     pub(crate) charter: Option<Charter>,
+    #[cfg(feature = "process")]
+    pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
     pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk, so that an image from before is known to be old.

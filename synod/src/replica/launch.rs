@@ -256,6 +256,8 @@ impl Launch {
             other_stall: watch::Sender::new(None),
             other_failure: watch::Sender::new(None),
             charter,
+            #[cfg(feature = "process")]
+            security: Security::of(options),
             space: Space::default(),
             versions: Versions::default(),
             other_writes: Arc::default(),
