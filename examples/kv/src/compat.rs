@@ -296,7 +296,7 @@ pub async fn resolve(nodes: &[String], timeout: Duration) -> anyhow::Result<Vec<
             let address = tokio::time::timeout(Duration::from_secs(1), ask_address(host)).await;
             match address.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(address) => found.push(address),
-                Err(error) => failure = Some(error.context(node.clone())),
+                Err(error) => failure = Some(error.context(expected_address(node, host))),
             }
         }
         match failure.filter(|_| found.is_empty()) {
@@ -307,14 +307,25 @@ pub async fn resolve(nodes: &[String], timeout: Duration) -> anyhow::Result<Vec<
     }
 }
 
+fn expected_address(url: &str, host: &str) -> String {
+    format!(
+        "{url} must be a node's HTTP port, without TLS; if it is the node's own port, write --node {host}"
+    )
+}
+
 async fn ask_address(host: &str) -> anyhow::Result<String> {
     let has_port = host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     let mut stream =
         tokio::net::TcpStream::connect(if has_port { host.to_owned() } else { format!("{host}:80") }).await?;
     stream.write_all(format!("GET /status HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
-    let mut response = String::new();
-    stream.take(64 << 10).read_to_string(&mut response).await?;
-    let status: Value = serde_json::from_str(response.split_once("\r\n\r\n").context("no HTTP response")?.1)?;
+    let mut response = Vec::new();
+    stream.take(64 << 10).read_to_end(&mut response).await?;
+    let response = String::from_utf8_lossy(&response);
+    let (head, body) = response.split_once("\r\n\r\n").context("it doesn't answer in HTTP")?;
+    let answer: String = head.lines().take(1).flat_map(str::chars).take(80).collect();
+    let status = serde_json::from_str::<Value>(body).ok().filter(|_| answer.split(' ').nth(1) == Some("200"));
+    let status =
+        status.with_context(|| format!("it answers {answer:?}, and not with the status of a node"))?;
     let address = status.get("address").and_then(Value::as_str);
     Ok(address.context("this node has an older version; use that version's client")?.to_owned())
 }

@@ -65,12 +65,13 @@ pub(crate) fn check_current(data: &Path) -> Result<()> {
 /// Whether the directory has version 1, or its migration was interrupted.
 pub(crate) fn is_pending(data: &Path) -> Result<bool> {
     Ok(exists(&data.join("state/incarnation.state"))?
-        && FileStateStore::open(data.join("identity"))?.get(IDENTITY)?.is_none())
+        && FileStateStore::open_read_only(data.join("identity"))?.get(IDENTITY)?.is_none())
 }
 
-/// The last entry in a directory whose migration [is pending](is_pending).
+/// The last entry in a directory whose migration [is pending](is_pending). It writes nothing.
 pub(crate) fn last(data: &Path) -> Result<Position> {
-    Ok(open_log(data, if exists(&data.join(OLD_LOG))? { OLD_LOG } else { LOG })?.last())
+    let log = data.join(if exists(&data.join(OLD_LOG))? { OLD_LOG } else { LOG });
+    Ok(synod_wal::inspect(log, |_| ())?.0.last())
 }
 
 /// A member of a cluster whose members were given by flags.

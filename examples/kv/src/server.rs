@@ -2,14 +2,17 @@
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Error, ensure};
 use axum::http::uri::Authority;
-use synod::transport::ids::{ClusterId, NodeId};
-use synod::{Folder, Node, Place, Plaintext, Protocol, Replica, Start, Tls, TlsMode};
+use synod::backup::{self, BackupError, Inspection};
+use synod::process::Signals;
+use synod::transport::ids::{ClusterId, NodeId, Position};
+use synod::{Node, Place, Plaintext, Protocol, Replica, Start, Tls, TlsMode};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -43,9 +46,17 @@ pub struct Server {
     /// Another host name under which HTTP clients reach this node. Repeat it, or separate names with commas.
     #[arg(long = "http-host", value_name = "NAME", value_delimiter = ',', value_parser = host_of, global = true)]
     hosts: Vec<String>,
+    #[arg(skip)]
+    signals: Option<Signals>,
 }
 
 impl Server {
+    /// Lets SIGHUP reload the TLS credentials.
+    #[must_use]
+    pub fn with_signals(self, signals: Signals) -> Self {
+        Self { signals: Some(signals), ..self }
+    }
+
     /// Runs the node that a configuration describes, until `stop` is ready or an error occurs.
     ///
     /// # Errors
@@ -55,7 +66,7 @@ impl Server {
         config: synod::Config,
         stop: impl Future<Output = ()>,
     ) -> anyhow::Result<()> {
-        let builder =
+        let mut builder =
             config.builder(KeyValue::default())?.options(|options| options.driver.fast_service = true);
         config.data.as_deref().map_or(Ok(()), migration::check_current)?;
         let address = config.http.as_deref().unwrap_or(DEFAULT_HTTP);
@@ -64,6 +75,11 @@ impl Server {
         self.hosts.extend(own.map(|address| host_of(address)).collect::<Result<Vec<_>, _>>()?);
         self.hosts.retain(|host| !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()));
         let tls = config.tls()?.map(|tls| self.hosts.iter().try_fold(tls, Tls::with_host)).transpose()?;
+        if let Some(tls) = &tls {
+            // The node and HTTPS share their credentials, so one reload reaches both.
+            builder = builder.tls(tls.clone());
+            self.signals.iter().for_each(|signals| signals.reload_on_hangup(tls.clone()));
+        }
         let listener =
             Arc::new(TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?);
         ensure!(
@@ -119,10 +135,7 @@ impl Server {
                 Ok(())
             }
             Task::Inspect(config) => {
-                let last = match migration::is_pending(&config.data)? {
-                    true => migration::last(&config.data)?,
-                    false => existing(&config)?.last()?,
-                };
+                let last = last_entry(&config.data)?;
                 println!("term {}, index {}", last.term, last.index);
                 Ok(())
             }
@@ -224,10 +237,25 @@ impl Server {
     }
 }
 
-/// Opens the data directory of a node that has run before.
-fn existing(config: &Config) -> anyhow::Result<Folder> {
-    ensure!(config.data.exists(), "{} is missing", config.data.display());
-    Ok(Folder::open(&config.data)?)
+/// The last entry in the data directory of a stopped node. It writes nothing, so any user who can read the directory may call it.
+fn last_entry(data: &Path) -> anyhow::Result<Position> {
+    ensure!(data.is_dir(), "{} is missing, or not a directory", data.display());
+    if migration::is_pending(data)? {
+        return migration::last(data);
+    }
+    match backup::inspect(data, |_, _| ()) {
+        Ok(Inspection::Directory(info)) => {
+            ensure!(
+                info.problems.is_empty(),
+                "{} is not intact: {}",
+                data.display(),
+                info.problems.join("; ")
+            );
+            Ok(info.last.unwrap_or(Position::ZERO))
+        }
+        Ok(_) | Err(BackupError::NotADataDirectory(_)) => Ok(Position::ZERO),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The host in `host` or `host:port`.

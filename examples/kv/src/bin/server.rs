@@ -5,14 +5,12 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::Context as _;
 use clap::{Parser, Subcommand};
+use synod::process::{Signals, init_logging};
 use synod_kv::compat;
 use synod_kv::config::Task;
 use synod_kv::server::Server;
-use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::prelude::*;
 
 /// A batch allocates and frees more blocks of one size than glibc caches per thread.
 #[global_allocator]
@@ -52,18 +50,20 @@ struct OldFlags {
 }
 
 fn main() -> ExitCode {
-    // Such as `RUST_LOG=debug` or `RUST_LOG=info,synod_node=trace`.
-    let filter = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<Targets>().ok());
-    let filter = filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
-    let output = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_filter(filter);
-    tracing_subscriber::registry().with(output).init();
+    let logging = match init_logging() {
+        Ok(logging) => logging,
+        Err(error) => {
+            eprintln!("synod-kv: cannot start logging: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
     // Today's command lines begin with a task.
     let first = std::env::args_os().nth(1).unwrap_or_default();
     let is_old = first.as_encoded_bytes().starts_with(b"--") && first != "--help" && first != "--version";
     match if is_old { run_with_old_flags() } else { run(Flags::parse()) } {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("synod-kv: {error:#}");
+            logging.print(&format!("synod-kv: {error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -74,7 +74,7 @@ fn run(Flags { command, server }: Flags) -> anyhow::Result<()> {
         Command::Task(task) => task,
         Command::Serve { config, exit_with_parent } => {
             let config = config.map_or_else(synod::Config::from_env, synod::Config::load)?;
-            return until_signal(exit_with_parent, |stop| server.serve(config, stop));
+            return until_signal(server, exit_with_parent, |server, stop| server.serve(config, stop));
         }
     };
     let (Task::Found(config)
@@ -82,7 +82,7 @@ fn run(Flags { command, server }: Flags) -> anyhow::Result<()> {
     | Task::Run(config)
     | Task::Recover(config)
     | Task::Inspect(config)) = &task;
-    until_signal(config.exit_with_parent, |stop| server.run(task, stop))
+    until_signal(server, config.exit_with_parent, |server, stop| server.run(task, stop))
 }
 
 fn run_with_old_flags() -> anyhow::Result<()> {
@@ -91,28 +91,24 @@ fn run_with_old_flags() -> anyhow::Result<()> {
     tracing::warn!(
         "these flags are deprecated, and a changed list of peers has no effect; from now on, use `synod-kv run`"
     );
-    until_signal(with_parent, |stop| server.run_static(config, stop))
+    until_signal(server, with_parent, |server, stop| server.run_static(config, stop))
 }
 
 /// Runs a node, and gives it a future that is ready after SIGTERM or Ctrl-C.
 fn until_signal<F: Future<Output = anyhow::Result<()>>>(
+    server: Server,
     with_parent: bool,
-    node: impl FnOnce(Pin<Box<dyn Future<Output = ()>>>) -> F,
+    node: impl FnOnce(Server, Pin<Box<dyn Future<Output = ()>>>) -> F,
 ) -> anyhow::Result<()> {
     if with_parent {
         exit_with_parent()?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be caught")?;
-        let mut interrupt = signal(SignalKind::interrupt()).context("Ctrl-C cannot be caught")?;
-        let stop = async move {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        };
-        node(Box::pin(stop)).await
+        let signals = Signals::catch().context("signals cannot be caught")?;
+        let server = server.with_signals(signals.clone());
+        let stop = async move { signals.until_stop(std::future::pending()).await.unwrap_or_default() };
+        node(server, Box::pin(stop)).await
     })
 }
 

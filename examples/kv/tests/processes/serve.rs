@@ -9,14 +9,14 @@ use synod::{Authority, Role};
 use tempfile::TempDir;
 
 /// A directory with credentials, and the nodes that run in it.
-struct Site {
-    directory: TempDir,
-    children: Vec<Child>,
+pub(super) struct Site {
+    pub(super) directory: TempDir,
+    pub(super) children: Vec<Child>,
 }
 
 impl Site {
     /// Writes `secret`, `ca.pem`, and a certificate with its key for each role and for some callers that must be refused.
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let site = Self { directory: tempfile::tempdir().unwrap(), children: Vec::new() };
         site.write("secret", &Authority::new_secret().unwrap());
         let own = Authority::from_secret_file(site.directory.path().join("secret")).unwrap();
@@ -34,17 +34,17 @@ impl Site {
         site
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(super) fn write(&self, name: &str, text: &str) {
         std::fs::write(self.directory.path().join(name), text).unwrap();
     }
 
-    fn command(&self, program: &str, arguments: &str) -> Command {
+    pub(super) fn command(&self, program: &str, arguments: &str) -> Command {
         let mut command = Command::new(program);
         command.args(arguments.split_whitespace()).current_dir(&self.directory);
         command
     }
 
-    fn server(&self, arguments: &str) -> Command {
+    pub(super) fn server(&self, arguments: &str) -> Command {
         self.command(env!("CARGO_BIN_EXE_synod-kv"), &format!("{arguments} --exit-with-parent"))
     }
 
@@ -64,12 +64,12 @@ impl Site {
         (port, http)
     }
 
-    fn client(&self, arguments: &str) -> Output {
+    pub(super) fn client(&self, arguments: &str) -> Output {
         self.command(env!("CARGO_BIN_EXE_synod-kv-client"), arguments).output().unwrap()
     }
 
     /// The status, which is 0 without a response, and the body.
-    fn curl(&self, arguments: &str) -> (u16, String) {
+    pub(super) fn curl(&self, arguments: &str) -> (u16, String) {
         let common =
             "-q --silent --globoff --noproxy * --max-time 20 --cacert ca.pem --write-out %{http_code}";
         let output = self.command("curl", &format!("{common} {arguments}")).output().unwrap();
@@ -78,7 +78,7 @@ impl Site {
         (status.parse().unwrap(), body.to_owned())
     }
 
-    fn wait_for(&self, status: u16, arguments: &str) {
+    pub(super) fn wait_for(&self, status: u16, arguments: &str) {
         let start = Instant::now();
         while self.curl(arguments).0 != status {
             assert!(start.elapsed() < Duration::from_secs(30), "{arguments}: {:?}", self.curl(arguments));
@@ -96,7 +96,7 @@ impl Drop for Site {
     }
 }
 
-fn free_ports<const N: usize>() -> [u16; N] {
+pub(super) fn free_ports<const N: usize>() -> [u16; N] {
     synod_ports::reserve_many().unwrap().map(|it| it.port())
 }
 

@@ -1,0 +1,107 @@
+//! What a host does to `synod-kv`: signals, a log that nobody reads, and commands that run as root.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{ChildStderr, Stdio};
+use std::time::{Duration, SystemTime};
+
+use rustix::process::{Pid, Signal, kill_process};
+use synod::{Authority, Role};
+
+use super::serve::{Site, free_ports};
+
+/// Starts a cluster of one node whose log goes into a pipe. Returns its two ports and the pipe.
+fn start(site: &mut Site, settings: &str, level: &str) -> (u16, u16, ChildStderr) {
+    let [port, http] = free_ports();
+    let addresses =
+        format!("listen = '127.0.0.1:{port}'\nbootstrap = '127.0.0.1:{port}'\nhttp = '127.0.0.1:{http}'");
+    site.write("synod.toml", &format!("data = 'data'\n{addresses}\n{settings}"));
+    let mut command = site.server("serve --config synod.toml");
+    let mut child = command.env("RUST_LOG", level).stderr(Stdio::piped()).spawn().unwrap();
+    let log = child.stderr.take().unwrap();
+    site.children.push(child);
+    (port, http, log)
+}
+
+fn signal(site: &Site, signal: Signal) {
+    kill_process(Pid::from_child(&site.children[0]), signal).unwrap();
+}
+
+fn stop(site: &mut Site) {
+    signal(site, Signal::TERM);
+    assert!(site.children[0].wait().unwrap().success());
+}
+
+#[test]
+fn sighup_reloads_the_credentials_and_says_whether_they_were_taken() {
+    let mut site = Site::new();
+    let (_, http, log) =
+        start(&mut site, "[tls]\ncert = 'peer.pem'\nkey = 'peer.pem'\nca = 'ca.pem'", "info");
+    let mut lines = BufReader::new(log).lines().map(Result::unwrap);
+    let mut expect =
+        |text: &str| assert!(lines.any(|line| line.contains(text)), "the log ends without {text}");
+    let ready = format!("--cert read-only.pem https://localhost:{http}/readyz");
+    site.wait_for(200, &ready);
+
+    site.write("peer.pem", "not a certificate");
+    signal(&site, Signal::HUP);
+    expect("SIGHUP: keeping the previous TLS credentials");
+    site.wait_for(200, &ready);
+
+    let authority = Authority::from_secret_file(site.directory.path().join("secret")).unwrap();
+    let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
+    let hosts = ["localhost", "renewed.test"].map(String::from);
+    let renewed = authority.issue("renewed", Role::Peer, &hosts, now - hour..now + hour).unwrap();
+    site.write("peer.pem", &format!("{}{}", renewed.certificate_pem(), renewed.key_pem()));
+    signal(&site, Signal::HUP);
+    expect("SIGHUP: the TLS credentials are those of the files");
+    let by_new_name = format!("--resolve renewed.test:{http}:127.0.0.1 https://renewed.test:{http}/livez");
+    assert_ne!(site.curl(&format!("--cert read-only.pem {by_new_name}")).0, 0);
+    stop(&mut site);
+}
+
+#[test]
+fn a_log_that_nobody_reads_stops_neither_writes_nor_the_end_of_the_process() {
+    let mut site = Site::new();
+    let (_, http, log) = start(&mut site, "", "info");
+    let capacity = rustix::pipe::fcntl_setpipe_size(&log, 1).unwrap();
+    site.wait_for(200, &format!("http://localhost:{http}/readyz"));
+    // Each signal adds a line of over 100 bytes, so these overflow the pipe.
+    for key in 0..capacity / 100 + 4 {
+        signal(&site, Signal::HUP);
+        assert_eq!(site.curl(&format!("-X PUT -d v http://localhost:{http}/kv/{key}")).0, 200);
+    }
+    assert!(rustix::io::ioctl_fionread(&log).unwrap() + 500 > capacity as u64);
+    assert!(
+        site.curl(&format!("http://localhost:{http}/metrics")).1.contains("\nsynod_log_lines_dropped_total ")
+    );
+    stop(&mut site);
+}
+
+#[test]
+fn the_client_says_which_kind_of_address_it_expects() {
+    for settings in ["", "tls.secret_file = 'secret'"] {
+        let mut site = Site::new();
+        let (port, _, log) = start(&mut site, settings, "info");
+        let mut lines = BufReader::new(log).lines();
+        assert!(lines.any(|line| line.unwrap().contains("opened the log")));
+        let output = site.client(&format!("--node http://127.0.0.1:{port} --patience 0 get k"));
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        assert!(error.contains(&format!("own port, write --node 127.0.0.1:{port}")), "{error}");
+    }
+}
+
+#[test]
+fn inspect_changes_nothing() {
+    let mut site = Site::new();
+    let (_, http, _log) = start(&mut site, "", "error");
+    site.wait_for(200, &format!("-X PUT -d v http://localhost:{http}/kv/k"));
+    stop(&mut site);
+    std::fs::create_dir(site.directory.path().join("empty")).unwrap();
+    let files = || site.command("find", r"data empty -printf %p:%i:%s:%C@\n").output().unwrap().stdout;
+    let before = files();
+    let inspect = |data: &str| site.server(&format!("inspect --data {data}")).output().unwrap().stdout;
+    assert!(inspect("data").starts_with(b"term 1, index "));
+    assert_eq!(inspect("empty"), b"term 0, index 0\n");
+    assert_eq!(String::from_utf8(files()), String::from_utf8(before));
+}
