@@ -3,15 +3,19 @@
 //! A certificate's role is a DNS name among its subject alternative names, as in Consul. So "is this server a peer?" is the
 //! ordinary check of a host name, against `peer.synod`, and certificates stay valid when addresses change.
 
+mod algorithms;
 mod authority;
+mod comments;
 mod config;
 mod credentials;
 mod error;
 mod files;
+mod flaw;
 mod pem;
 mod reload;
 mod secret;
 mod stream;
+mod trust;
 
 use std::fmt;
 use std::io;
@@ -19,9 +23,9 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub use self::authority::{Authority, Issued};
@@ -30,6 +34,7 @@ pub use self::credentials::Credentials;
 use self::credentials::{NO_ROLE, role_name};
 pub use self::error::TlsError;
 use self::files::absolute;
+use self::flaw::Cause;
 use self::reload::Reloader;
 use self::stream::{TlsStream, buffered, denied, fail};
 use crate::handshake::linger;
@@ -41,8 +46,8 @@ use crate::role::Role;
 /// - Load: [`from_pem_files`](Self::from_pem_files) or [`from_secret_file`](Self::from_secret_file)
 /// - Use: [`TcpOptions::tls`](crate::TcpOptions::tls), or [`accept`](Self::accept) and [`connect`](Self::connect) on any stream
 ///
-/// The files are read again when a handshake begins, at most once a second. If they are broken, the previous credentials stay in
-/// use, and one warning is logged. Established connections aren't affected.
+/// The files are read again when a handshake begins, at most once a second. If they are broken, or their certificate couldn't
+/// work, the previous credentials stay in use, and one warning is logged. Established connections aren't affected.
 #[derive(Clone)]
 pub struct Tls {
     reloader: Arc<Reloader>,
@@ -78,11 +83,13 @@ impl Tls {
 
     /// Derives a CA from a shared secret, and issues itself a certificate with the role [`Role::Peer`].
     ///
-    /// The file has one random secret of at least 32 characters per line, such as one from [`Authority::new_secret`]. The first
-    /// signs, and all are trusted. Lines that start with `#` are comments.
+    /// The file has one random secret of at least 32 characters per line, such as one from [`Authority::new_secret`]. All
+    /// are trusted, and an [`Authority`] issues with the first. Lines that start with `#` are comments, and so is text after `//`,
+    /// `;` or `--` at the start of a line.
     ///
     /// # Errors
-    /// [`TlsError::Read`], or [`TlsError::Invalid`] if a secret is short or obviously not random.
+    /// [`TlsError::Read`], or [`TlsError::Invalid`] if a secret is short or obviously not random, or if a line could be
+    /// either a comment or a passphrase.
     pub fn from_secret_file(path: impl AsRef<Path>) -> Result<Self, TlsError> {
         let hosts = ["localhost", "127.0.0.1", "::1"].map(String::from).into();
         Self::load(Source::Secret { path: absolute(path.as_ref())?, hosts })
@@ -121,7 +128,27 @@ impl Tls {
     /// When the first certificate of our chain expires, or `None` with a secret. Reads the files on the calling thread if they
     /// weren't checked within the last second.
     pub fn expires_at(&self) -> Option<SystemTime> {
-        self.reloader.refresh_blocking().expires_at
+        self.reloader.refresh_blocking().expires_at().and_then(system_time)
+    }
+
+    /// When the next CA that we trust expires, or `None` with a secret. A CA that has expired counts only if it is ours, or if no
+    /// other is left. Reads the files like [`expires_at`](Self::expires_at).
+    pub fn ca_expires_at(&self) -> Option<SystemTime> {
+        self.reloader.refresh_blocking().ca_expires_at(UnixTime::now()).and_then(system_time)
+    }
+
+    /// Why the files were refused when they were last read, as a label for a metric, or `None` if they are in use.
+    ///
+    /// The labels are `unreadable`, `invalid`, `wrong_key`, `expired`, `not_yet_valid`, `ca_expired`, `algorithm`, `role`, `usage`,
+    /// `unknown_ca` and `missing_intermediate`. More may be added.
+    pub fn reload_failure(&self) -> Option<&'static str> {
+        self.reloader.failure().map(Cause::label)
+    }
+
+    /// From now on, a reload requires the role [`Role::Peer`] and the usage `serverAuth`. The first [`accept`](Self::accept)
+    /// has the same effect.
+    pub fn mark_as_server(&self) {
+        self.reloader.set_server();
     }
 
     /// Reads the files now, on the calling thread, and returns whether they have changed. Call it on `SIGHUP`, for example. It
@@ -130,7 +157,7 @@ impl Tls {
     /// # Errors
     /// Why the files were refused. The previous credentials stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        self.reloader.reload()
+        self.reloader.reload(UnixTime::now())
     }
 
     /// Makes the server's handshake, and returns the stream and who the client is. The caller sets the timeout, and must flush
@@ -140,14 +167,19 @@ impl Tls {
     /// [`io::ErrorKind::PermissionDenied`] if either side refuses the other, or the client doesn't speak TLS 1.3. Errors of the
     /// stream keep their kind.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Credentials)> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.reloader.refresh().await.server));
+        self.mark_as_server();
+        let config = self.reloader.refresh().await;
+        let acceptor = TlsAcceptor::from(Arc::clone(&config.server));
         let stream = match acceptor.accept(buffered(stream)).into_fallible().await {
             Ok(stream) => stream,
-            Err((error, mut stream)) => return Err(fail(error, &mut stream).await),
+            Err((error, mut stream)) => return Err(fail(error, &mut stream, &config).await),
         };
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let credentials = leaf.map_or(Err(NO_ROLE), |leaf| Credentials::from_der(leaf));
-        let mut stream = TlsStream(stream);
+        if let (Some(leaf), Ok(credentials)) = (leaf, &credentials) {
+            config.note_client(leaf, credentials.name());
+        }
+        let mut stream = TlsStream(stream, config);
         match credentials {
             Ok(credentials) => Ok((Box::new(stream), credentials)),
             Err(reason) => {
@@ -163,13 +195,18 @@ impl Tls {
     /// # Errors
     /// As for `accept`. In TLS 1.3 the client finishes first, so if the server refuses us, the first read returns that error.
     pub async fn connect(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
-        let connector = TlsConnector::from(Arc::clone(&self.reloader.refresh().await.client));
+        let config = self.reloader.refresh().await;
+        let connector = TlsConnector::from(Arc::clone(&config.client));
         let name = ServerName::try_from(role_name(Role::Peer)).map_err(io::Error::other)?;
         match connector.connect(name, buffered(stream)).into_fallible().await {
-            Ok(stream) => Ok(Box::new(TlsStream(stream))),
-            Err((error, mut stream)) => Err(fail(error, &mut stream).await),
+            Ok(stream) => Ok(Box::new(TlsStream(stream, config))),
+            Err((error, mut stream)) => Err(fail(error, &mut stream, &config).await),
         }
     }
+}
+
+fn system_time(seconds: u64) -> Option<SystemTime> {
+    UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
 impl fmt::Debug for Tls {

@@ -132,15 +132,36 @@ impl Authority {
         })
     }
 
-    pub(super) fn from_secrets(file: &File) -> Result<Self, TlsError> {
+    fn from_secrets(file: &File) -> Result<Self, TlsError> {
         let (first, others) = secrets(file)?;
         let others = others.into_iter().map(|secret| Ok(self_signed(&derive_key(secret)?)?.leaf));
         Self::new(self_signed(&derive_key(first)?)?, others.collect::<Result<_, TlsError>>()?)
     }
 
-    /// The certificate of a node that knows the secret. It is valid whatever the clocks say.
-    pub(super) fn issue_to_self(&self, hosts: &[String]) -> Result<Identity, TlsError> {
-        self.sign(Role::Peer.as_str(), Role::Peer, hosts, FOREVER)
+    /// The CA of each secret, in the order of the file.
+    pub(super) fn of_each_secret(file: &File) -> Result<Vec<Self>, TlsError> {
+        let (first, others) = secrets(file)?;
+        let all = [first].into_iter().chain(others);
+        all.map(|secret| Self::new(self_signed(&derive_key(secret)?)?, Vec::new())).collect()
+    }
+
+    /// The certificate of a node that knows these CAs' secrets. Whoever trusts one of them accepts it, whatever the clocks say.
+    ///
+    /// With several CAs, each of them certifies the same intermediate, whose key signs this one certificate and is then dropped.
+    /// The CAs must never certify each other: that certificate would be public, and would keep a removed secret valid.
+    pub(super) fn issue_to_self(authorities: &[Self], hosts: &[String]) -> Result<Identity, TlsError> {
+        let issue = |issuer: &Self| issuer.sign(Role::Peer.as_str(), Role::Peer, hosts, FOREVER);
+        if let [only] = authorities {
+            return issue(only);
+        }
+        let key = KeyPair::generate().map_err(TlsError::issue)?;
+        let mut params = ca_params("Synod node", &key, BasicConstraints::Constrained(0));
+        params.use_authority_key_identifier_extension = true;
+        let mut signed = authorities
+            .iter()
+            .map(|it| params.signed_by(&key, &it.issuer).map(CertificateDer::from).map_err(TlsError::issue));
+        let first = signed.next().ok_or_else(|| TlsError::issue("there is no secret"))??;
+        issue(&Self::new(identity(first, signed.collect::<Result<_, _>>()?, &key)?, Vec::new())?)
     }
 
     fn new(identity: Identity, mut trusted: Vec<CertificateDer<'static>>) -> Result<Self, TlsError> {
@@ -260,11 +281,16 @@ impl rcgen::SigningKey for Signer {
 
 /// A root certificate. With Ed25519, it depends only on the key. The subject is unique, so verifiers can tell two CAs apart.
 fn self_signed(key: &KeyPair) -> Result<Identity, TlsError> {
-    let id = hex(digest(&SHA256, key.public_key_raw()).as_ref().iter().take(8));
-    let mut params = params(&format!("Synod CA {id}"), FOREVER);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let params = ca_params("Synod CA", key, BasicConstraints::Unconstrained);
     identity(params.self_signed(key).map_err(TlsError::issue)?.into(), Vec::new(), key)
+}
+
+fn ca_params(name: &str, key: &KeyPair, constraints: BasicConstraints) -> CertificateParams {
+    let id = hex(digest(&SHA256, key.public_key_raw()).as_ref().iter().take(8));
+    let mut params = params(&format!("{name} {id}"), FOREVER);
+    params.is_ca = IsCa::Ca(constraints);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
 }
 
 /// `valid` must be within [`FOREVER`].

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SigningKey};
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
+use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
+use super::algorithms;
 use super::error::TlsError;
 use super::files::File;
+use super::flaw::{Cause, Flaw};
 
 /// A certificate, followed by those of its issuers, and its private key.
 pub(super) struct Identity {
@@ -21,12 +23,10 @@ pub(super) struct Identity {
 
 impl Identity {
     /// Takes the certificate that belongs to the key, wherever it is in the file.
-    pub(super) fn parse(cert_file: &File, key_file: &File) -> Result<Self, TlsError> {
+    pub(super) fn parse(cert_file: &File, key_file: &File) -> Result<Self, Flaw> {
         let mut others = certificates(cert_file)?;
         let key = private_key(key_file)?;
-        let signer = any_supported_type(&key).map_err(|_| {
-            key_file.invalid("the private key is damaged or unsupported; use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits")
-        })?;
+        let signer = any_supported_type(&key).map_err(|_| unusable_key(key_file, &others))?;
         let matches = |der: &CertificateDer<'static>| {
             CertifiedKey::new(vec![der.clone()], Arc::clone(&signer)).keys_match().is_ok()
         };
@@ -35,16 +35,15 @@ impl Identity {
             let hint = if parsed.clone().all(|it| it.is_ca()) {
                 "; that file has only CA certificates, so are the arguments swapped?"
             } else if parsed.any(|it| it.version() != X509Version::V3) {
-                return Err(
-                    cert_file.invalid("it has a certificate of X.509 version 1, which can't carry a role")
-                );
+                return Err(cert_file
+                    .invalid("it has a certificate of X.509 version 1, which can't carry a role")
+                    .into());
             } else {
                 ""
             };
             let cert = cert_file.path.display();
-            return Err(
-                key_file.invalid(format!("the private key does not match any certificate in {cert}{hint}"))
-            );
+            let reason = format!("the private key does not match any certificate in {cert}{hint}");
+            return Err(Cause::WrongKey.with(key_file.invalid(reason)));
         };
         let leaf = others.remove(position);
         let issuers = issuers(&leaf, &others);
@@ -53,6 +52,17 @@ impl Identity {
 
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
         [&self.leaf].into_iter().chain(&self.issuers).cloned().collect()
+    }
+}
+
+/// Names the algorithm of a key that rustls can't load, if the certificate tells it.
+fn unusable_key(file: &File, certificates: &[CertificateDer<'_>]) -> Flaw {
+    let own = certificates.iter().filter_map(|der| parse(der)).min_by_key(|it| it.is_ca());
+    match own.as_ref().and_then(algorithms::of_key) {
+        Some(text) => Cause::Algorithm(text).with(file.invalid(text)),
+        None => Cause::Invalid.with(file.invalid(
+            "the private key is damaged or unsupported; use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits",
+        )),
     }
 }
 
@@ -72,6 +82,12 @@ pub(super) fn authorities(file: &File) -> Result<Vec<CertificateDer<'static>>, T
 
 pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate)
+}
+
+/// A time as `openssl x509` prints it.
+pub(super) fn date(time: UnixTime) -> String {
+    let parsed = i64::try_from(time.as_secs()).ok().and_then(|it| ASN1Time::from_timestamp(it).ok());
+    parsed.map_or_else(|| format!("Unix time {}", time.as_secs()), |it| it.to_string())
 }
 
 pub(super) fn encode(label: &str, der: &[u8]) -> String {

@@ -1,16 +1,22 @@
 //! Keeps credentials up to date without a background task: whoever needs them checks the files, at most once a second.
 //!
 //! Contents are compared, because timestamps miss quick rewrites and files that were copied with theirs.
+//!
+//! New files are verified against their own CAs, and replace the current credentials unless they fare worse than those. Files that
+//! were refused are tried again at each check, because time alone can change the result.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use rustls::pki_types::UnixTime;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use super::config::{Config, Contents, Source};
 use super::error::TlsError;
-use super::secret::check_not_truncated;
+use super::flaw::{Cause, Flaw};
+use super::secret::{check_not_truncated, warn_of_doubts};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// If the disk is slower than this, a handshake goes ahead with the previous credentials.
@@ -23,17 +29,39 @@ pub(super) struct Reloader {
     last_check: Arc<tokio::sync::Mutex<Instant>>,
     /// The error that was logged last. Held during a reload, so older contents can't overtake newer ones.
     warning: Mutex<Option<String>>,
+    /// Why the last reload failed.
+    failure: Mutex<Option<Cause>>,
+    /// Whether new credentials must be fit for a server.
+    is_server: AtomicBool,
 }
 
 impl Reloader {
+    /// Accepts credentials with a flaw, because there are no others, and they may become valid or be replaced.
     pub(super) fn new(source: Source) -> Result<Self, TlsError> {
         let contents = source.read()?;
-        Self::with_contents(source, contents)
+        let this = Self::with_contents(source, contents)?;
+        let config = this.current();
+        warn_of(&config, config.flaw(false, UnixTime::now()));
+        Ok(this)
     }
 
     fn with_contents(source: Source, contents: Contents) -> Result<Self, TlsError> {
-        let current = Mutex::new(Arc::new(Config::new(contents)?));
-        Ok(Self { source, current, last_check: Arc::new(Instant::now().into()), warning: Mutex::default() })
+        Ok(Self {
+            source,
+            current: Mutex::new(Arc::new(Config::new(contents, None)?)),
+            last_check: Arc::new(Instant::now().into()),
+            warning: Mutex::default(),
+            failure: Mutex::default(),
+            is_server: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn set_server(&self) {
+        self.is_server.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn failure(&self) -> Option<Cause> {
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The same secret with one more host, or `None` for PEM files.
@@ -80,14 +108,17 @@ impl Reloader {
 
     fn check(&self, last: &mut Instant) {
         // `reload` has logged the error.
-        drop(self.reload());
+        drop(self.reload(UnixTime::now()));
         *last = Instant::now();
     }
 
     /// Returns whether the credentials were replaced. An error is logged unless it is the same as the last time.
-    pub(super) fn reload(&self) -> Result<bool, TlsError> {
+    pub(super) fn reload(&self, now: UnixTime) -> Result<bool, TlsError> {
         let mut logged = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = self.replace();
+        let result = self.replace(now);
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) =
+            result.as_ref().err().map(|it| it.cause);
+        let result = result.map_err(TlsError::from);
         let warning = result.as_ref().err().map(ToString::to_string);
         if let Some(error) = warning.as_ref().filter(|_| warning != *logged) {
             tracing::warn!("keeping the previous TLS credentials: {error}");
@@ -96,7 +127,7 @@ impl Reloader {
         result
     }
 
-    fn replace(&self) -> Result<bool, TlsError> {
+    fn replace(&self, now: UnixTime) -> Result<bool, Flaw> {
         let (contents, previous) = (self.source.read()?, self.current());
         if contents == previous.contents {
             return Ok(false);
@@ -106,9 +137,90 @@ impl Reloader {
         {
             check_not_truncated(file, old)?;
         }
-        let config = Arc::new(Config::new(contents)?);
+        let config = Config::new(contents, Some(&previous))?;
+        let is_server = self.is_server.load(Ordering::Relaxed);
+        let severity = |flaw: &Flaw| flaw.cause.severity();
+        match config.flaw(is_server, now) {
+            Some(flaw) if Some(severity(&flaw)) > previous.flaw(is_server, now).as_ref().map(severity) => {
+                return Err(flaw);
+            }
+            flaw => warn_of(&config, flaw),
+        }
+        // This is how a leaked CA is replaced in an emergency, so the old one must not stay in use.
+        if !config.trust.overlaps(&previous.trust) {
+            tracing::warn!(
+                source = ?self.source,
+                "the new TLS credentials trust none of the previous CAs or secrets; all nodes and clients need the new ones"
+            );
+        }
         tracing::info!(source = ?self.source, "reloaded the TLS credentials");
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = config;
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
         Ok(true)
+    }
+}
+
+/// Logs what is doubtful about credentials that come into use.
+fn warn_of(config: &Config, flaw: Option<Flaw>) {
+    if let Some(Flaw { error, .. }) = flaw {
+        tracing::warn!("others may refuse our TLS credentials: {error}");
+    }
+    if let Contents::Secret { file, .. } = &config.contents {
+        warn_of_doubts(file);
+    }
+}
+
+/// What depends on the wall clock, which only these tests can set.
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::time::UNIX_EPOCH;
+
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+    use rustls::server::danger::ClientCertVerifier as _;
+
+    use super::super::authority::Authority;
+    use super::super::files::File;
+    use super::super::pem::certificates;
+    use super::*;
+    use crate::role::Role;
+
+    /// The CA expires on 1971-01-01.
+    const CA_END: u64 = 365 * 86_400;
+
+    fn at(seconds: u64) -> UnixTime {
+        UnixTime::since_unix_epoch(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn time_alone_admits_a_renewal_and_ends_a_ca() {
+        let directory = tempfile::tempdir().unwrap();
+        let [own, ca] = ["own", "ca"].map(|name| directory.path().join(name));
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        (params.not_before, params.not_after) = (date_time_ymd(1970, 1, 1), date_time_ymd(1971, 1, 1));
+        let encode = super::super::pem::encode;
+        let certificate = encode("CERTIFICATE", params.self_signed(&key).unwrap().der());
+        fs::write(&ca, certificate + &encode("PRIVATE KEY", &key.serialize_der())).unwrap();
+        let authority = Authority::from_pem_files(&ca, &ca).unwrap();
+        let install = |name, start| {
+            let [start, end] = [start, 2 * CA_END].map(|it| UNIX_EPOCH + Duration::from_secs(it));
+            let issued = authority.issue(name, Role::Peer, &[], start..end).unwrap();
+            fs::write(&own, [issued.certificate_pem(), issued.key_pem()].concat()).unwrap();
+        };
+        install("old", 0);
+        let reloader = Reloader::new(Source::Pem { cert: own.clone(), key: own.clone(), ca }).unwrap();
+
+        install("new", 100);
+        assert!(reloader.reload(at(99)).is_err());
+        assert_eq!(reloader.failure(), Some(Cause::NotYetValid));
+        assert!(reloader.reload(at(100)).unwrap());
+        let config = reloader.current();
+        assert_eq!((config.credentials.name(), reloader.failure()), ("new", None));
+
+        let leaf = &certificates(&File::read(&own).unwrap()).unwrap()[0];
+        assert!(config.trust.verify_client_cert(leaf, &[], at(CA_END)).is_ok());
+        assert!(config.trust.verify_client_cert(leaf, &[], at(CA_END + 1)).is_err());
+        assert_eq!(config.flaw(true, at(CA_END + 1)).unwrap().cause, Cause::CaExpired);
+        assert_eq!([0, CA_END + 1].map(|now| config.ca_expires_at(at(now))), [Some(CA_END); 2]);
     }
 }

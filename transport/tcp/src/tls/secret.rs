@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rcgen::KeyPair;
 use ring::hkdf::{HKDF_SHA256, Salt};
 
+use super::comments::{Kind, PASSPHRASE, classify};
 use super::error::TlsError;
 use super::files::File;
 
@@ -20,20 +21,54 @@ const ADVICE: &str = "create one with `openssl rand -hex 32`";
 
 /// The secret that signs, and the others that are trusted.
 pub(super) fn secrets(file: &File) -> Result<(&str, Vec<&str>), TlsError> {
+    let lines = classify(file.lines())
+        .map_err(|number| file.invalid(format!("the comment that begins in line {number} has no end")))?;
+    let candidates = lines.iter().filter(|(kind, _)| !matches!(kind, Kind::Ignored | Kind::Comment)).count();
     let mut all = Vec::new();
-    for (number, line) in (1..).zip(file.lines()).filter(|(_, line)| is_secret(line)) {
-        check(line).map_err(|flaw| file.invalid(format!("the secret in line {number} {flaw}; {ADVICE}")))?;
-        all.push(line);
+    for (number, &(kind, line)) in (1..).zip(&lines) {
+        let invalid = |flaw| file.invalid(format!("the secret in line {number} {flaw}; {ADVICE}"));
+        match kind {
+            Kind::Ignored | Kind::Comment => {}
+            // A sentence that stands alone was meant as the secret.
+            Kind::Secret | Kind::Sentence if kind == Kind::Secret || candidates == 1 => {
+                check(line).map_err(invalid)?;
+                all.push(line);
+            }
+            _ => {
+                return Err(file.invalid(format!(
+                    "line {number} reads like a comment; begin it with `#`, or if it is a secret, put the line \
+                     `{PASSPHRASE}` above it"
+                )));
+            }
+        }
     }
     let mut all = all.into_iter();
-    let first =
-        all.next().ok_or_else(|| file.invalid(format!("has no secret outside of comments; {ADVICE}")))?;
+    let first = all.next().ok_or_else(|| {
+        let comment = lines.iter().position(|(kind, _)| *kind == Kind::Comment);
+        let such_as = comment.map(|at| format!(" such as line {}", at + 1)).unwrap_or_default();
+        file.invalid(format!("has no secret outside of comments{such_as}; {ADVICE}"))
+    })?;
     Ok((first, all.collect()))
+}
+
+/// Warns of the lines that may not be what their author meant.
+pub(super) fn warn_of_doubts(file: &File) {
+    let (path, lines) = (file.path.display(), classify(file.lines()).unwrap_or_default());
+    let find = |wanted| lines.iter().position(|&(kind, line)| kind == wanted && check(line).is_ok());
+    if let Some(number) = find(Kind::Comment).map(|at| at + 1) {
+        tracing::warn!(
+            "{path}: line {number} is a comment, but earlier releases take it for a secret; begin it with `#` on all nodes"
+        );
+    }
+    if let Some(number) = find(Kind::Sentence).map(|at| at + 1) {
+        tracing::warn!("{path}: the secret in line {number} is a sentence, which can be guessed; {ADVICE}");
+    }
 }
 
 /// Refuses a file that was read while it was being rewritten. The first half of a secret would look like a new one.
 pub(super) fn check_not_truncated(file: &File, previous: &File) -> Result<(), TlsError> {
-    let Some(last) = file.lines().filter(|line| is_secret(line)).last() else { return Ok(()) };
+    let (first, others) = secrets(file)?;
+    let last = others.last().copied().unwrap_or(first);
     if previous.lines().any(|old| old.starts_with(last)) && previous.lines().all(|old| old != last) {
         return Err(file.invalid("the last secret is cut off"));
     }
@@ -46,10 +81,6 @@ pub(super) fn derive_key(secret: &str) -> Result<KeyPair, TlsError> {
     let extracted = Salt::new(HKDF_SHA256, SALT).extract(secret.as_bytes());
     extracted.expand(&[INFO], HKDF_SHA256).and_then(|key| key.fill(&mut seed)).map_err(TlsError::issue)?;
     KeyPair::try_from([PKCS8_PREFIX.as_slice(), &seed].concat()).map_err(TlsError::issue)
-}
-
-fn is_secret(line: &str) -> bool {
-    !line.is_empty() && !line.starts_with('#')
 }
 
 /// Catches mistakes. No check can tell whether a secret is random, and a handshake lets anyone test guesses offline.

@@ -2,11 +2,15 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 
+use super::config::Config;
+use super::trust::{Anchor, Diagnosis};
 use crate::error::ConnectionError;
 use crate::handshake::linger;
 use crate::network::Stream;
@@ -20,10 +24,10 @@ pub(super) fn buffered(stream: Box<dyn Stream>) -> impl Stream {
 }
 
 /// Ends a failed handshake so that our alert arrives, and explains the error.
-pub(super) async fn fail(error: io::Error, stream: &mut dyn Stream) -> io::Error {
-    if let Some(reason) = refusal(&error) {
+pub(super) async fn fail(error: io::Error, stream: &mut dyn Stream, config: &Config) -> io::Error {
+    if let Some(refusal) = refusal(&error, config) {
         linger(stream).await;
-        return denied(reason);
+        return refusal;
     }
     match error.kind() {
         kind @ (io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => io::Error::new(
@@ -38,14 +42,27 @@ pub(super) fn denied(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, ConnectionError::Tls(reason))
 }
 
-/// An established connection.
-pub(super) struct TlsStream<S>(pub(super) S);
+/// A refusal that names the CA, for which the constant text of its source has no room.
+#[derive(Debug, thiserror::Error)]
+#[error("TLS: {text}")]
+struct CaExpired {
+    text: String,
+    source: ConnectionError,
+}
+
+fn ca_expired(anchor: &Anchor) -> io::Error {
+    let source = ConnectionError::Tls("the CA has expired; renew or replace it, or check our clock");
+    io::Error::new(io::ErrorKind::PermissionDenied, CaExpired { text: anchor.to_string(), source })
+}
+
+/// An established connection, and the credentials with which it was made.
+pub(super) struct TlsStream<S>(pub(super) S, pub(super) Arc<Config>);
 
 impl<S: AsyncBufRead + Unpin> TlsStream<S> {
     /// A write fails if the server has refused us and closed the connection. Then its alert says why.
     fn written<T>(&mut self, cx: &mut Context<'_>, result: io::Result<T>) -> Poll<io::Result<T>> {
         Poll::Ready(result.map_err(|error| match Pin::new(&mut self.0).poll_fill_buf(cx) {
-            Poll::Ready(Err(alert)) => late_refusal(&alert).unwrap_or(error),
+            Poll::Ready(Err(alert)) => late_refusal(&alert, &self.1).unwrap_or(error),
             _ => error,
         }))
     }
@@ -59,7 +76,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TlsStream<S> {
     ) -> Poll<io::Result<()>> {
         Poll::Ready(match ready!(Pin::new(&mut self.0).poll_read(cx, buf)) {
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                Err(late_refusal(&error).unwrap_or(error))
+                Err(late_refusal(&error, &self.1).unwrap_or(error))
             }
             _ => Ok(()),
         })
@@ -139,38 +156,61 @@ impl AsyncWrite for Gathering {
     }
 }
 
+const OURS_INCOMPLETE: &str = "the other side refused our certificate, whose intermediate certificate is missing; append it to our certificate file";
 const TOO_OLD: &str = "the other side does not support TLS 1.3 with our algorithms";
 
 /// Why a handshake was refused, or `None` if it failed for another reason than credentials or configuration.
-fn refusal(error: &io::Error) -> Option<&'static str> {
-    match error.get_ref()?.downcast_ref()? {
+fn refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
+    Some(denied(match error.get_ref()?.downcast_ref()? {
         Error::InvalidCertificate(error) => {
             tracing::debug!(%error, "refused a certificate");
-            Some(certificate_reason(error))
+            match (config.trust.expired(error), Diagnosis::of(error)) {
+                (Some(anchor), _) => return Some(ca_expired(anchor)),
+                (_, Some(Diagnosis::Algorithm(text))) => text,
+                (_, Some(Diagnosis::MissingIntermediate)) => {
+                    "the other side's intermediate certificate is missing; append it to that side's certificate file"
+                }
+                _ => certificate_reason(error),
+            }
         }
-        Error::AlertReceived(alert) => alert_reason(*alert),
+        Error::AlertReceived(_) => return late_refusal(error, config),
         Error::NoCertificatesPresented => {
-            Some("the other side sent no certificate; it needs one from this cluster's CA")
+            "the other side sent no certificate; it needs one from this cluster's CA"
         }
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType
             | InvalidMessage::UnknownProtocolVersion
             | InvalidMessage::MessageTooLarge,
-        ) => Some("the other side does not speak TLS; check the port, and configure TLS on both sides"),
-        Error::PeerIncompatible(_) => Some(TOO_OLD),
-        _ => None,
-    }
+        ) => "the other side does not speak TLS; check the port, and configure TLS on both sides",
+        Error::PeerIncompatible(_) => TOO_OLD,
+        _ => return None,
+    }))
 }
 
-/// The server's refusal of our certificate, which arrives after our part of the handshake has ended.
-fn late_refusal(error: &io::Error) -> Option<io::Error> {
+/// The other side's refusal of our certificate. A server's arrives after our part of the handshake has ended.
+///
+/// An alert is only a number, so we verify our own certificate to learn more.
+fn late_refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
+    use AlertDescription::{CertificateExpired, CertificateUnknown, DecryptError, UnknownCA};
     let Error::AlertReceived(alert) = error.get_ref()?.downcast_ref()? else { return None };
-    alert_reason(*alert).map(denied)
+    let reason = alert_reason(*alert)?;
+    let Err(own) = config.verify_own(None, UnixTime::now()) else { return Some(denied(reason)) };
+    Some(match (alert, Diagnosis::of(&own)) {
+        (CertificateExpired, _) => config.trust.expired(&own).map_or_else(|| denied(reason), ca_expired),
+        (CertificateUnknown | DecryptError, Some(Diagnosis::Algorithm(text))) => denied(text),
+        (CertificateUnknown | UnknownCA, Some(Diagnosis::MissingIntermediate)) => denied(OURS_INCOMPLETE),
+        (CertificateUnknown, _) if own == CertificateError::UnknownIssuer => denied(OURS_INCOMPLETE),
+        _ => denied(reason),
+    })
 }
 
 fn certificate_reason(error: &CertificateError) -> &'static str {
     match error {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+        CertificateError::UnknownIssuer => {
+            "the other side's certificate is not from a CA that we trust, or its intermediate certificate is missing; both \
+             sides need the same CA or secret"
+        }
+        CertificateError::BadSignature => {
             "the other side's certificate is not from a CA that we trust; both sides need the same CA or secret"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -192,11 +232,16 @@ fn certificate_reason(error: &CertificateError) -> &'static str {
 
 fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
     Some(match alert {
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+        AlertDescription::UnknownCA => {
+            "the other side does not trust the CA of our certificate, or our intermediate certificate is missing; both sides \
+             need the same CA or secret"
+        }
+        AlertDescription::DecryptError => {
             "the other side does not trust the CA of our certificate; both sides need the same CA or secret"
         }
         AlertDescription::CertificateExpired => {
-            "the other side says that our certificate has expired or is not valid yet; renew it, or check the clocks"
+            "the other side says that our certificate has expired or is not valid yet, or that its CA has expired; renew it, \
+             or check the clocks"
         }
         AlertDescription::CertificateRequired => "the other side requires a certificate",
         AlertDescription::BadCertificate
@@ -204,7 +249,8 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
         | AlertDescription::CertificateRevoked
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => {
-            "the other side refused our certificate; check its role and extended key usage, and that it is not marked CA:TRUE"
+            "the other side refused our certificate; check its role, extended key usage, algorithms and \
+             intermediates, and that it is not marked CA:TRUE"
         }
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => TOO_OLD,
         _ => return None,

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use synod_tcp::{Authority, Credentials, Role, Tls, TlsError};
@@ -12,9 +13,13 @@ use super::files::{SECRET, assert_invalid};
 use super::fixtures::{DAY, Pki, accepted, assert_denied, issue, today};
 use crate::common::{loopback, within};
 
-const EC: &str = "ecparam -name prime256v1 -genkey";
-const CA: &str = "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign";
-const PEER: &str = "subjectAltName=DNS:client.synod,DNS:Peer.Synod";
+pub(super) const EC: &str = "ecparam -name prime256v1 -genkey";
+pub(super) const CA: &str = "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign";
+pub(super) const PEER: &str = "subjectAltName=DNS:client.synod,DNS:Peer.Synod";
+
+/// Two RSA keys for all tests, because they are slow to generate.
+pub(super) static RSA: LazyLock<[String; 2]> =
+    LazyLock::new(|| [(); 2].map(|()| openssl(&Pki::new(), "genpkey -algorithm RSA")));
 
 fn command(pki: &Pki, line: &str) -> Command {
     let mut words = line.split_whitespace();
@@ -23,14 +28,14 @@ fn command(pki: &Pki, line: &str) -> Command {
     command
 }
 
-fn openssl(pki: &Pki, arguments: &str) -> String {
+pub(super) fn openssl(pki: &Pki, arguments: &str) -> String {
     let output = command(pki, &format!("openssl {arguments}")).output().expect("openssl is installed");
     assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Creates `<name>.key` with `generate`, and `<name>.pem` for 2 days, signed by `<issuer>.key`.
-fn certify(pki: &Pki, [name, issuer]: [&str; 2], generate: &str, subject: &str, extensions: &str) {
+pub(super) fn certify(pki: &Pki, [name, issuer]: [&str; 2], generate: &str, subject: &str, extensions: &str) {
     pki.write(&format!("{name}.key"), openssl(pki, generate));
     pki.write("extensions", extensions);
     openssl(pki, &format!("req -new -key {name}.key -subj {subject} -out request"));
@@ -43,18 +48,18 @@ fn certify(pki: &Pki, [name, issuer]: [&str; 2], generate: &str, subject: &str, 
 }
 
 /// A directory whose CA was made by `openssl`.
-fn foreign() -> Pki {
+pub(super) fn foreign() -> Pki {
     let pki = Pki::new();
     certify(&pki, ["ca"; 2], EC, "/O=Example/CN=root", CA);
     pki
 }
 
-fn load(pki: &Pki, cert: &str, key: &str) -> Result<Tls, TlsError> {
+pub(super) fn load(pki: &Pki, cert: &str, key: &str) -> Result<Tls, TlsError> {
     Tls::from_pem_files(pki.path(cert), pki.path(key), pki.path("ca.pem"))
 }
 
 /// Serves one connection from a program, in which `PORT` stands for our port. Returns the program's output too.
-async fn serve(pki: &Pki, tls: &Tls, line: &str) -> (io::Result<Credentials>, String) {
+pub(super) async fn serve(pki: &Pki, tls: &Tls, line: &str) -> (io::Result<Credentials>, String) {
     let listener = TcpListener::bind(loopback(0)).await.unwrap();
     let mut command = command(pki, &line.replace("PORT", &listener.local_addr().unwrap().port().to_string()));
     let client = tokio::task::spawn_blocking(move || command.output().expect("the program is installed"));
@@ -78,12 +83,14 @@ async fn all_kinds_of_keys_work_for_nodes_and_cas() {
     for (generate, label) in [
         (EC, "EC PARAMETERS"),
         ("ecparam -name secp384r1 -genkey -noout", "EC PRIVATE KEY"),
-        ("genrsa -traditional 2048", "RSA PRIVATE KEY"),
-        ("genpkey -algorithm RSA", "PRIVATE KEY"),
+        ("rsa -traditional -in rsa", "RSA PRIVATE KEY"),
+        ("pkey -in rsa", "PRIVATE KEY"),
         ("genpkey -algorithm ED25519", "PRIVATE KEY"),
     ] {
         let pki = Pki::new();
+        pki.write("rsa", &RSA[0]);
         certify(&pki, ["ca"; 2], generate, "/C=DE/O=Example/CN=root", CA);
+        pki.write("rsa", &RSA[1]);
         certify(&pki, ["node", "ca"], generate, "/CN=node", PEER);
         assert!(pki.read("node.key").starts_with(&format!("-----BEGIN {label}-----")));
         let node = load(&pki, "node.pem", "node.key").unwrap();

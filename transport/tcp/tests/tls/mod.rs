@@ -5,5 +5,6 @@ mod files;
 mod fixtures;
 mod interop;
 mod reload;
+mod renewals;
 mod streams;
 mod transport;

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use synod_tcp::{Authority, Role, Tls};
 
 use super::fixtures::{Pki, accepted, issue, refused};
+use super::interop::serve;
 use crate::common::{Log, skip};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,6 +54,57 @@ async fn a_secret_is_rotated_one_node_at_a_time() {
     let [old, new] = [(); 2].map(|()| Authority::new_secret().unwrap());
     let steps = [old.clone(), format!("{old}\n{new}"), format!("{new}\n{old}"), new];
     rotate(steps, |path| Tls::from_secret_file(path).unwrap().with_host("node.test").unwrap()).await;
+}
+
+#[test]
+fn clients_with_certificates_do_not_notice_the_rotation_of_a_secret() {
+    let (log, pki) = (Log::start(), Pki::new());
+    let [old, new] = [(); 2].map(|()| Authority::new_secret().unwrap());
+    let certify = |name: &str, secrets: &str| {
+        let authority = Authority::from_secret_file(pki.write("issuer", secrets)).unwrap();
+        let issued = issue(&authority, name, Role::Client);
+        let all = [issued.certificate_pem(), issued.key_pem(), authority.certificate_pem()].concat();
+        let path = pki.write(name, all);
+        Tls::from_pem_files(&path, &path, &path).unwrap()
+    };
+    let load = |name, secrets: &str| Tls::from_secret_file(pki.write(name, secrets)).unwrap();
+    let (node, shop, forgotten) = (load("node", &old), certify("shop", &old), certify("forgotten", &old));
+    let step = |secrets: &str| {
+        pki.write("node", secrets);
+        assert!(node.reload().unwrap());
+    };
+    let [appended, moved] = [format!("{old}\n{new}"), format!("{new}\n{old}")];
+    log.runtime().block_on(async {
+        for secrets in [&appended, &moved] {
+            step(secrets);
+            accepted(&shop, &node).await;
+            accepted(&shop, &load("restarted", secrets)).await;
+            let curl = "curl -q -sS --noproxy * --cacert shop --cert shop https://127.0.0.1:PORT/";
+            assert_eq!(serve(&pki, &node, curl).await.1, "welcome");
+        }
+        let warnings = log.warnings();
+        assert!(
+            warnings.len() == 2 && warnings.iter().all(|it| it.contains("\"shop\"")),
+            "one per node: {warnings:?}"
+        );
+        certify("shop", &moved);
+        assert!(shop.reload().unwrap());
+        accepted(&shop, &node).await;
+        step(&new);
+        accepted(&shop, &node).await;
+        refused(&forgotten, &node, ["same CA"; 2]).await;
+    });
+}
+
+/// What a node presents is public, so it must not contain a certificate for the key of a CA.
+#[tokio::test]
+async fn no_secret_certifies_another() {
+    let pki = Pki::new();
+    let secrets = [(); 2].map(|()| Authority::new_secret().unwrap()).join("\n");
+    let node = Tls::from_secret_file(pki.write("secret", secrets)).unwrap();
+    let (_, output) = serve(&pki, &node, "openssl s_client -connect 127.0.0.1:PORT").await;
+    let subjects: Vec<_> = output.lines().filter(|line| line.contains(" s:")).collect();
+    assert!(subjects.len() == 3 && subjects.iter().all(|it| !it.contains("Synod CA")), "{output}");
 }
 
 /// Takes two nodes through these contents of their file. They always accept each other, and in the end nobody who stayed behind.

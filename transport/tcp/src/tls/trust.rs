@@ -1,0 +1,277 @@
+//! Verifies certificates with rustls's stock verifiers, and adds two things to them.
+//!
+//! webpki keeps only the name and the key of a CA, so it would trust one for ever. Here, a chain must also lead to a CA that
+//! hasn't expired. And where webpki's error hides the cause, a [`Diagnosis`] replaces it. Neither accepts more than webpki does.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
+};
+
+use super::{algorithms, pem};
+
+/// The CAs that we trust.
+#[derive(Debug)]
+pub(super) struct Trust {
+    anchors: Vec<Anchor>,
+    /// With all anchors, expired or not.
+    all: Stock,
+    /// Intermediates that we know. They serve only to recognise a chain that lacks one.
+    known: Vec<CertificateDer<'static>>,
+    provider: Arc<CryptoProvider>,
+}
+
+/// A CA that we trust. It displays as the statement that it has expired.
+#[derive(Debug)]
+pub(super) struct Anchor {
+    der: CertificateDer<'static>,
+    subject: String,
+    key: Vec<u8>,
+    not_after: UnixTime,
+}
+
+/// A certificate to verify.
+#[derive(Clone, Copy)]
+pub(super) struct Chain<'a> {
+    pub(super) leaf: &'a CertificateDer<'a>,
+    pub(super) intermediates: &'a [CertificateDer<'a>],
+    /// The name that a server must have. `None` for a client.
+    pub(super) server: Option<&'a ServerName<'a>>,
+}
+
+/// A cause for which rustls has no error.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(super) enum Diagnosis {
+    #[error("an intermediate certificate is missing")]
+    MissingIntermediate,
+    #[error("{0}")]
+    Algorithm(&'static str),
+}
+
+impl Trust {
+    pub(super) fn new(
+        authorities: Vec<CertificateDer<'static>>,
+        known: Vec<CertificateDer<'static>>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, Error> {
+        let anchors = authorities.into_iter().map(Anchor::new).collect::<Option<Vec<_>>>();
+        let anchors = anchors.ok_or(CertificateError::BadEncoding)?;
+        Ok(Self { all: Stock::new(&anchors, &provider)?, anchors, known, provider })
+    }
+
+    /// A chain whose CA has expired gets `ExpiredContext` with that CA's time, so the other side gets the alert for an expiry.
+    pub(super) fn verify(&self, chain: Chain<'_>, now: UnixTime) -> Result<(), Error> {
+        self.all
+            .verify(chain, now)
+            .map_err(|error| self.diagnose(&error, chain, now).map_or(error, Error::from))?;
+        let (valid, expired): (Vec<_>, Vec<_>) = self.anchors.iter().partition(|it| now <= it.not_after);
+        let leads_to = |anchors: &[&Anchor]| {
+            Stock::new(anchors.iter().copied(), &self.provider).and_then(|it| it.verify(chain, now)).is_ok()
+        };
+        if expired.is_empty() || leads_to(&valid) {
+            return Ok(());
+        }
+        let not_after = expired.into_iter().filter(|it| leads_to(&[it])).map(|it| it.not_after).max();
+        let error = not_after.map(|not_after| CertificateError::ExpiredContext { time: now, not_after });
+        Err(error.unwrap_or(CertificateError::Expired).into())
+    }
+
+    /// The CA whose expiry has caused this error.
+    pub(super) fn expired(&self, error: &CertificateError) -> Option<&Anchor> {
+        let CertificateError::ExpiredContext { not_after, .. } = error else { return None };
+        self.anchors.iter().find(|it| it.not_after == *not_after)
+    }
+
+    /// When the next CA expires that has no renewal in the same file. If all have expired, when the last one did.
+    pub(super) fn next_expiry(&self, now: UnixTime) -> Option<UnixTime> {
+        let is_renewed = |old: &Anchor| {
+            let mut all = self.anchors.iter();
+            all.any(|new| new.not_after > old.not_after && new.key == old.key && new.subject == old.subject)
+        };
+        let next = self.anchors.iter().filter(|it| now <= it.not_after && !is_renewed(it));
+        next.map(|it| it.not_after).min().or_else(|| self.anchors.iter().map(|it| it.not_after).max())
+    }
+
+    /// Whether we trust one of the keys that the other does.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.anchors.iter().any(|ours| other.anchors.iter().any(|theirs| ours.key == theirs.key))
+    }
+
+    fn diagnose(&self, error: &Error, chain: Chain<'_>, now: UnixTime) -> Option<Diagnosis> {
+        let Error::InvalidCertificate(error) = error else { return None };
+        match error {
+            CertificateError::UnknownIssuer if !self.known.is_empty() => {
+                let intermediates = &[chain.intermediates, &self.known].concat();
+                let completed = self.all.verify(Chain { intermediates, ..chain }, now);
+                completed.is_ok().then_some(Diagnosis::MissingIntermediate)
+            }
+            // ring reports a short RSA key like a wrong one.
+            CertificateError::BadSignature => self.unsupported_key(chain).map(Diagnosis::Algorithm),
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+                let name = self.unsupported_key(chain).or_else(|| {
+                    let mut signed = chain.parsed().filter(|it| it.subject() != it.issuer());
+                    signed.find_map(|it| algorithms::of_signature(&it))
+                });
+                Some(Diagnosis::Algorithm(name.unwrap_or(algorithms::UNKNOWN)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Looks at the keys of the chain's issuers.
+    fn unsupported_key(&self, chain: Chain<'_>) -> Option<&'static str> {
+        let issuers: Vec<_> = chain.parsed().map(|it| it.issuer().as_raw().to_vec()).collect();
+        let all = self.anchors.iter().filter_map(|it| pem::parse(&it.der)).chain(chain.parsed());
+        all.filter(|it| issuers.iter().any(|name| name == it.subject().as_raw()))
+            .find_map(|it| algorithms::of_key(&it))
+    }
+}
+
+impl Anchor {
+    fn new(der: CertificateDer<'static>) -> Option<Self> {
+        let parsed = pem::parse(&der)?;
+        let (subject, key) = (parsed.subject().to_string(), parsed.public_key().raw.to_vec());
+        let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
+        Some(Self { subject, key, not_after: UnixTime::since_unix_epoch(Duration::from_secs(seconds)), der })
+    }
+}
+
+impl fmt::Display for Anchor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (subject, date) = (&self.subject, pem::date(self.not_after));
+        write!(f, "the CA {subject:?} expired on {date}; renew or replace it, or check our clock")
+    }
+}
+
+impl<'a> Chain<'a> {
+    pub(super) fn parsed(self) -> impl Iterator<Item = x509_parser::prelude::X509Certificate<'a>> {
+        [self.leaf].into_iter().chain(self.intermediates).filter_map(|der| pem::parse(der))
+    }
+}
+
+impl Diagnosis {
+    pub(super) fn of(error: &CertificateError) -> Option<Self> {
+        let CertificateError::Other(OtherError(other)) = error else { return None };
+        other.downcast_ref().copied()
+    }
+}
+
+impl From<Diagnosis> for Error {
+    fn from(diagnosis: Diagnosis) -> Self {
+        CertificateError::Other(OtherError(Arc::new(diagnosis))).into()
+    }
+}
+
+impl ClientCertVerifier for Trust {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.all.clients.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify(Chain { leaf, intermediates, server: None }, now)
+            .map(|()| ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.all.clients.verify_tls12_signature(message, leaf, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.all.clients.verify_tls13_signature(message, leaf, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.all.clients.supported_verify_schemes()
+    }
+}
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let chain = Chain { leaf, intermediates, server: Some(name) };
+        self.verify(chain, now).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.all.servers.verify_tls12_signature(message, leaf, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.all.servers.verify_tls13_signature(message, leaf, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.all.servers.supported_verify_schemes()
+    }
+}
+
+/// rustls's verifiers for some anchors.
+#[derive(Debug)]
+struct Stock {
+    clients: Arc<dyn ClientCertVerifier>,
+    servers: Arc<WebPkiServerVerifier>,
+}
+
+impl Stock {
+    /// Fails without anchors.
+    fn new<'a>(
+        anchors: impl IntoIterator<Item = &'a Anchor>,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        anchors.into_iter().try_for_each(|it| roots.add(it.der.clone()))?;
+        let (roots, failed) = (Arc::new(roots), |error| Error::Other(OtherError(Arc::new(error))));
+        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider));
+        Ok(Self { clients: clients.build().map_err(failed)?, servers: servers.build().map_err(failed)? })
+    }
+
+    fn verify(&self, Chain { leaf, intermediates, server }: Chain<'_>, now: UnixTime) -> Result<(), Error> {
+        match server {
+            Some(name) => self.servers.verify_server_cert(leaf, intermediates, name, &[], now).map(drop),
+            None => self.clients.verify_client_cert(leaf, intermediates, now).map(drop),
+        }
+    }
+}
