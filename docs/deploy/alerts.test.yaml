@@ -30,7 +30,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: synod }
             exp_annotations:
-              summary: No node can be scraped. All are down, or still wait for their peers.
+              summary: No node is running. All are down, or still wait for their peers.
   - interval: 1m
     input_series:
       - series: up{job="synod", instance="a"}
@@ -232,3 +232,186 @@ tests:
           - exp_labels: { severity: warning, node: "1" }
             exp_annotations:
               summary: Snapshots fail, so logs grow until the disk is full. synodctl status names the cause.
+  # All pods of two clusters are deleted, and one cluster returns. A third keeps running, with another pod.
+  - interval: 1m
+    input_series:
+      - series: up{job="synod", namespace="a", instance="1"}
+        values: 1x9 stale
+      - series: up{job="synod", namespace="a", instance="2"}
+        values: 0x9 stale
+      - series: up{job="synod-b", instance="3"}
+        values: 1x9 stale
+      - series: up{job="synod-b", instance="4"}
+        values: _x20 1x20
+      - series: up{job="synod", namespace="c", instance="5"}
+        values: 1x9 stale
+      - series: up{job="synod", namespace="c", instance="6"}
+        values: _x10 1x30
+      - series: up{job="other"}
+        values: 1x9 stale
+    alert_rule_test:
+      - alertname: SynodClusterGone
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: SynodClusterGone
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod, namespace: a }
+            exp_annotations:
+              summary: Prometheus has no targets for this cluster. Check its pods and the service discovery.
+          - exp_labels: { severity: critical, job: synod-b }
+            exp_annotations:
+              summary: Prometheus has no targets for this cluster. Check its pods and the service discovery.
+      - alertname: SynodClusterGone
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod, namespace: a }
+            exp_annotations:
+              summary: Prometheus has no targets for this cluster. Check its pods and the service discovery.
+  # Prometheus has never seen a cluster, or not within a day.
+  - interval: 1m
+    input_series:
+      - series: up{job="other"}
+        values: 1x10
+    alert_rule_test:
+      - alertname: SynodClusterGone
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: Prometheus has no targets for this cluster. Check its pods and the service discovery.
+  # Some pods are deleted, and the last one loses its leader.
+  - interval: 1m
+    input_series:
+      - series: up{job="synod", instance="1"}
+        values: 1x9 stale
+      - series: up{job="synod", instance="2"}
+        values: 1x20
+      - series: synod_has_leader{job="synod", cluster_id="a", instance="1"}
+        values: 1x9 stale
+      - series: synod_has_leader{job="synod", cluster_id="a", instance="2"}
+        values: 1x9 0x10
+    alert_rule_test:
+      - alertname: SynodNoQuorum
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod, cluster_id: a }
+            exp_annotations:
+              summary: No node knows a leader, so writes fail. Bring back a majority of the voters.
+      - alertname: SynodClusterGone
+        eval_time: 12m
+        exp_alerts: []
+  # A node waits to start: alone in a, next to a node without a leader in b, and next to a working one in c.
+  - interval: 1m
+    input_series:
+      - series: up{job="synod", namespace="a", instance="1"}
+        values: 1x20
+      - series: synod_starting{job="synod", namespace="a", instance="1"}
+        values: 1x20
+      - series: up{job="synod", namespace="b", instance="1"}
+        values: 1x20
+      - series: synod_starting{job="synod", namespace="b", instance="1"}
+        values: 1x20
+      - series: up{job="synod", namespace="c", instance="1"}
+        values: 1x20
+      - series: synod_starting{job="synod", namespace="c", instance="1"}
+        values: 1x20
+      - series: synod_has_leader{job="synod", namespace="b", cluster_id="b", instance="2"}
+        values: 0x20
+      - series: synod_has_leader{job="synod", namespace="c", cluster_id="c", instance="2"}
+        values: 1x20
+      - series: synod_starting{job="synod", namespace="c", instance="2"}
+        values: 1x5 0x15
+    alert_rule_test:
+      - alertname: SynodClusterDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod, namespace: a }
+            exp_annotations:
+              summary: No node is running. All are down, or still wait for their peers.
+      - alertname: SynodNoQuorum
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: synod, cluster_id: b }
+            exp_annotations:
+              summary: No node knows a leader, so writes fail. Bring back a majority of the voters.
+      - alertname: SynodNodeStarting
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: SynodNodeStarting
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: synod, namespace: a, instance: "1" }
+            exp_annotations:
+              summary: A node has been starting for 10 minutes. Its /readyz says what it waits for.
+          - exp_labels: { severity: warning, job: synod, namespace: b, instance: "1" }
+            exp_annotations:
+              summary: A node has been starting for 10 minutes. Its /readyz says what it waits for.
+          - exp_labels: { severity: warning, job: synod, namespace: c, instance: "1" }
+            exp_annotations:
+              summary: A node has been starting for 10 minutes. Its /readyz says what it waits for.
+  - interval: 1m
+    input_series:
+      - series: synod_ca_expiry_timestamp_seconds{instance="a"}
+        values: 2500000x40
+      - series: synod_ca_expiry_timestamp_seconds{instance="b"}
+        values: 2700000x40
+      - series: synod_ca_expiry_timestamp_seconds{instance="c"}
+        values: 600x40
+      - series: synod_certificate_expiry_timestamp_seconds{instance="c"}
+        values: 600x40
+      - series: synod_certificate_expiry_timestamp_seconds{instance="d"}
+        values: 600x40
+      - series: synod_ca_expiry_timestamp_seconds{instance="e"}
+        values: 600x40
+    alert_rule_test:
+      - alertname: SynodCaExpires
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: A trusted CA expires within 30 days. Rotate it, or remove it from the CA file if nobody needs it.
+          - exp_labels: { severity: warning, instance: c }
+            exp_annotations:
+              summary: A trusted CA expires within 30 days. Rotate it, or remove it from the CA file if nobody needs it.
+          - exp_labels: { severity: warning, instance: e }
+            exp_annotations:
+              summary: A trusted CA expires within 30 days. Rotate it, or remove it from the CA file if nobody needs it.
+      - alertname: SynodCredentialsExpired
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: SynodCredentialsExpired
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: c }
+            exp_annotations:
+              summary: A certificate or its CA has expired, so new connections fail. Replace the files.
+          - exp_labels: { severity: critical, instance: d }
+            exp_annotations:
+              summary: A certificate or its CA has expired, so new connections fail. Replace the files.
+          - exp_labels: { severity: critical, instance: e }
+            exp_annotations:
+              summary: A certificate or its CA has expired, so new connections fail. Replace the files.
+  - interval: 1m
+    input_series:
+      - series: synod_tls_reload_failing{instance="a", reason="expired"}
+        values: 1x40
+      - series: synod_tls_reload_failing{instance="b", reason="wrong_key"}
+        values: 0x28 1 1 0x10
+      - series: synod_log_lines_dropped_total{instance="a"}
+        values: 0x25 7x15
+      - series: synod_log_lines_dropped_total{instance="b"}
+        values: 7x40
+    alert_rule_test:
+      - alertname: SynodTlsReloadFails
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, reason: expired }
+            exp_annotations:
+              summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why.
+      - alertname: SynodLogLinesDropped
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: A node drops log lines, because its log isn't read fast enough. Check the log collector.

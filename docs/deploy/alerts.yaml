@@ -1,4 +1,5 @@
 # Prometheus alert rules. Scrape each cluster in a job of its own, whose name begins with "synod".
+# In Kubernetes, clusters in different namespaces may share that name.
 groups:
   - name: synod
     rules:
@@ -9,11 +10,24 @@ groups:
         annotations:
           summary: No node knows a leader, so writes fail. Bring back a majority of the voters.
       - alert: SynodClusterDown
-        expr: max by (job) (up{job=~"synod.*"}) == 0
+        # A node that waits to start can be scraped, but may not report synod_has_leader yet.
+        expr: |
+          max by (job, namespace) (up{job=~"synod.*"}) == 0
+          or (max by (job, namespace) (synod_starting) == 1 unless max by (job, namespace) (synod_has_leader))
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node can be scraped. All are down, or still wait for their peers.
+          summary: No node is running. All are down, or still wait for their peers.
+      - alert: SynodClusterGone
+        # When a pod is deleted, its up series ends instead of becoming 0. A cluster is missed for a day, or for ever if no other
+        # is left. Silence this alert when you retire a cluster.
+        expr: |
+          (max by (job, namespace) (max_over_time(up{job=~"synod.*"}[1d])) unless max by (job, namespace) (up{job=~"synod.*"}))
+          or absent_over_time(up{job=~"synod.*"}[1d])
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus has no targets for this cluster. Check its pods and the service discovery.
       - alert: SynodGroupsWithoutQuorum
         expr: synod_groups_without_quorum > 0
         for: 1m
@@ -32,6 +46,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A node can't be scraped. Restart or replace it.
+      - alert: SynodNodeStarting
+        expr: synod_starting == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A node has been starting for 10 minutes. Its /readyz says what it waits for.
       - alert: SynodPeerUnreachable
         expr: synod_peer_up == 0
         for: 5m
@@ -91,6 +111,29 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A certificate expires within 14 days. Replace its files; no restart is needed.
+      - alert: SynodCaExpires
+        expr: synod_ca_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A trusted CA expires within 30 days. Rotate it, or remove it from the CA file if nobody needs it.
+      - alert: SynodCredentialsExpired
+        expr: synod_certificate_expiry_timestamp_seconds - time() < 0 or synod_ca_expiry_timestamp_seconds - time() < 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A certificate or its CA has expired, so new connections fail. Replace the files.
+      - alert: SynodTlsReloadFails
+        expr: synod_tls_reload_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why.
+      - alert: SynodLogLinesDropped
+        expr: increase(synod_log_lines_dropped_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A node drops log lines, because its log isn't read fast enough. Check the log collector.
       - alert: SynodClockSkew
         expr: abs(synod_peer_clock_skew_seconds) > 1
         for: 10m
