@@ -212,7 +212,9 @@ pub enum ConnectionError {
 impl ConnectionError {
     /// The refusal inside an error of a TLS stream, if there is one.
     pub(crate) fn from_tls(error: &io::Error) -> Option<Self> {
-        error.get_ref()?.downcast_ref().copied()
+        // A refusal with details, such as the name of an expired CA, has the plain one as its source.
+        let inner = error.get_ref()?;
+        inner.downcast_ref().or_else(|| inner.source()?.downcast_ref()).copied()
     }
 }
 
