@@ -41,7 +41,7 @@ struct Ring {
 
 impl Keys {
     /// Signs with this key and accepts no other. Use 32 random bytes, not a password. Fewer than 16 are
-    /// rejected.
+    /// rejected. All bytes are one key, so if you read it from a file, comments and line ends in it must match on all nodes.
     ///
     /// # Errors
     /// [`UdpError::ShortKey`].
