@@ -30,6 +30,10 @@ pub(crate) const GROUPS_DIVERGED: &str = "synod_group_replicas_diverged";
 pub(crate) const GROUP_LOG_BYTES: &str = "synod_group_log_bytes";
 pub(crate) const UNDER_REPLICATED: &str = "synod_groups_under_replicated";
 pub(crate) const WITHOUT_QUORUM: &str = "synod_groups_without_quorum";
+pub(crate) const CERTIFICATE_EXPIRY: &str = "synod_certificate_expiry_timestamp_seconds";
+pub(crate) const CA_EXPIRY: &str = "synod_ca_expiry_timestamp_seconds";
+pub(crate) const TLS_RELOAD_FAILING: &str = "synod_tls_reload_failing";
+pub(crate) const TLS_STALE_DIALS: &str = "synod_tls_stale_dials_total";
 
 const GAUGES: &[(&str, &str)] = &[
     (UNDER_REPLICATED, "On the leader: groups with fewer running voters than they should have."),
@@ -57,7 +61,9 @@ const GAUGES: &[(&str, &str)] = &[
     ("synod_sessions", "Client sessions in the replicated state."),
     ("synod_peer_up", "1 if this node is connected to the peer."),
     ("synod_peer_clock_skew_seconds", "How far the peer's wall clock is ahead of this node's."),
-    ("synod_certificate_expiry_timestamp_seconds", "When this node's certificate expires, in Unix time."),
+    (CERTIFICATE_EXPIRY, "When this node's certificate expires, in Unix time."),
+    (CA_EXPIRY, "When the next CA that this node trusts expires, in Unix time."),
+    (TLS_RELOAD_FAILING, "1 while this node refuses its TLS files for this reason."),
     ("synod_lock_claims", "On the leader: claims that hold or await a lock."),
 ];
 
@@ -70,6 +76,7 @@ const COUNTERS: &[(&str, &str)] = &[
         SCRUB_PASSES,
         "Complete passes of the scrub, over the default group's files or over those of all other groups.",
     ),
+    (TLS_STALE_DIALS, "Connections dialled with earlier credentials, because the TLS files were refused."),
     ("synod_refusals_total", "Refused connections and requests."),
     (LOG_LINES_DROPPED, "Log lines that could not be written in time."),
     ("synod_locks_total", "Leases of this process that were at risk or lost."),

@@ -6,7 +6,6 @@ mod route;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use synod_tcp::{Listener, Network, Stream, TcpError};
@@ -22,8 +21,6 @@ pub(crate) use route::{Accepted, Channel};
 
 /// How many connections may wait for a channel.
 const BACKLOG: usize = 64;
-/// How often the expiry of the certificate is reported.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Listens until it is dropped. Connections to a channel on which nobody listens are closed.
 pub(crate) struct Endpoint {
@@ -62,7 +59,7 @@ impl Endpoint {
         let (address, mut tasks) = (listener.local_addr().map_err(failed)?, JoinSet::new());
         let (network, routes) = (security.dialling(network), Arc::new(Routes::new(security.clone())));
         tasks.spawn(accept::accept(listener, Arc::clone(&routes), limits.handshakes));
-        tasks.spawn(report_expiry(security));
+        tasks.spawn(security.watch());
         Ok(Self { ports: Ports { network, address, routes, limits }, tasks })
     }
 
@@ -87,14 +84,6 @@ impl Ports {
         let (sender, accepted) = mpsc::channel(BACKLOG);
         self.routes.set_clients(sender);
         Clients { accepted, limits: self.limits, refusals: Arc::clone(&self.routes.refusals) }
-    }
-}
-
-async fn report_expiry(security: Security) {
-    while let Some(expiry) = security.expires_at().await {
-        let since_1970 = expiry.duration_since(UNIX_EPOCH).unwrap_or_default();
-        metrics::gauge!("synod_certificate_expiry_timestamp_seconds").set(since_1970);
-        tokio::time::sleep(EXPIRY_INTERVAL).await;
     }
 }
 

@@ -3,16 +3,22 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::SystemTime;
+#[cfg(feature = "tls")]
+use std::time::{Duration, UNIX_EPOCH};
 
 use synod_tcp::{Network, Plaintext, Refusal, Role, Stream};
 #[cfg(feature = "tls")]
 use synod_tcp::{Tls, TlsMode};
 
+#[cfg(feature = "tls")]
+use crate::base::metrics::{CA_EXPIRY, CERTIFICATE_EXPIRY, TLS_RELOAD_FAILING, TLS_STALE_DIALS};
 use crate::base::options::NodeOptions;
 
 /// The first byte of a TLS handshake.
 pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
+/// How often the TLS files are checked without a handshake.
+#[cfg(feature = "tls")]
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Who is at the other end of a connection.
 #[derive(Clone, Debug)]
@@ -76,10 +82,32 @@ impl Security {
         self.tls.as_ref().is_none_or(|tls| tls.credentials().role() == Role::Peer)
     }
 
-    pub(crate) async fn expires_at(&self) -> Option<SystemTime> {
-        let tls = self.tls.clone()?;
-        // It may reload the files.
-        crate::base::environment::Environment::default().blocking(move || tls.expires_at()).await
+    /// Keeps a server's credentials and their metrics up to date. Without credentials, it does nothing.
+    pub(crate) fn watch(&self) -> impl Future<Output = ()> + use<> {
+        let tls = self.tls.clone().inspect(Tls::mark_as_server);
+        async move {
+            let Some(tls) = tls else { return };
+            // A series must exist before the first failure, so that queries can tell "none" from "unknown".
+            let mut reason = "unreadable";
+            loop {
+                let files = tls.clone();
+                let read =
+                    move || [(CERTIFICATE_EXPIRY, files.expires_at()), (CA_EXPIRY, files.ca_expires_at())];
+                for (name, expiry) in crate::base::environment::Environment::default().blocking(read).await {
+                    if let Some(expiry) = expiry {
+                        metrics::gauge!(name).set(expiry.duration_since(UNIX_EPOCH).unwrap_or_default());
+                    }
+                }
+                let failure = tls.reload_failure();
+                metrics::gauge!(TLS_RELOAD_FAILING, "reason" => reason)
+                    .set(f64::from(failure == Some(reason)));
+                if let Some(failure) = failure {
+                    metrics::gauge!(TLS_RELOAD_FAILING, "reason" => failure).set(1);
+                    reason = failure;
+                }
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        }
     }
 
     /// Reads the TLS files now, and returns whether they have changed. After an error, the previous credentials stay in use.
@@ -115,8 +143,8 @@ impl Security {
         true
     }
 
-    pub(crate) async fn expires_at(&self) -> Option<SystemTime> {
-        None
+    pub(crate) fn watch(&self) -> impl Future<Output = ()> + use<> {
+        std::future::ready(())
     }
 
     pub(crate) fn dialling(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
@@ -149,7 +177,12 @@ impl Network for Encrypted {
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
-        self.tls.connect(self.network.connect(address).await?).await
+        let stream = self.tls.connect(self.network.connect(address).await?).await;
+        // A client has no task that could keep a gauge up to date.
+        if let Some(reason) = self.tls.reload_failure() {
+            metrics::counter!(TLS_STALE_DIALS, "reason" => reason).increment(1);
+        }
+        stream
     }
 
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {

@@ -3,12 +3,13 @@
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
+use metrics_exporter_prometheus::PrometheusBuilder;
 use synod::{
     Authority, ChangeError, MemoryStorage, Registers, Remote, Role, Start, Tls, TlsMode, WatchError,
 };
 use tempfile::TempDir;
 
-use super::{FOREVER, Sum, SumNode, Total, assert_says, builder, soon};
+use super::{FOREVER, Sum, SumNode, Total, assert_says, builder, pass, soon};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -96,6 +97,55 @@ async fn wrong_credentials_are_refused_at_once_with_the_cause_and_change_nothing
         assert_says(soon(joiner.start(Start::join(&seeds))).await.unwrap_err(), expected);
     }
     assert_eq!((node.status().committed, node.members().iter().count()), (before, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_renewal_has_a_metric_until_it_is_repaired() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let reported = async |line: &str| {
+        let is_there = || recorder.handle().render().lines().any(|it| it.starts_with(line));
+        soon(async {
+            while !is_there() {
+                pass(Duration::from_secs(1)).await;
+            }
+        })
+        .await;
+    };
+    let (pki, network, now) = (Pki::new(), synod::testing::MemoryNetwork::new(), SystemTime::now());
+    let start = |tls, address| {
+        builder(&MemoryStorage::new()).network(network.host()).listen(address).tls(tls).start(Start::Found)
+    };
+    let node = start(pki.tls("node", Role::Peer), "127.0.0.1:7001").await.unwrap();
+    reported("synod_ca_expiry_timestamp_seconds 253402300799").await;
+    // The node has accepted no connection yet, and knows all the same that it needs the role of a server.
+    pki.tls("other", Role::Client);
+    std::fs::copy(pki.files.path().join("other-client.pem"), pki.files.path().join("node-peer.pem")).unwrap();
+    reported(r#"synod_tls_reload_failing{reason="role"} 1"#).await;
+    pki.issue("node", Role::Peer, now - DAY * 2..now - DAY, &pki);
+    reported(r#"synod_tls_reload_failing{reason="expired"} 1"#).await;
+    reported(r#"synod_tls_reload_failing{reason="role"} 0"#).await;
+    pki.tls("node", Role::Peer);
+    reported(r#"synod_tls_reload_failing{reason="expired"} 0"#).await;
+    node.stop().await;
+
+    let _node = start(pki.secret(), "127.0.0.1:7002").await.unwrap();
+    pass(Duration::from_secs(1)).await;
+    std::fs::write(pki.files.path().join("secret"), "// cluster secret for production, do not share")
+        .unwrap();
+    reported(r#"synod_tls_reload_failing{reason="invalid"} 1"#).await;
+}
+
+#[tokio::test]
+async fn a_client_keeps_working_after_a_bad_renewal_and_counts_it() {
+    let (pki, recorder) = (Pki::new(), PrometheusBuilder::new().build_recorder());
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let (node, tls, now) = (pki.node().await, pki.tls("shop", Role::Client), SystemTime::now());
+    pki.issue("shop", Role::Client, now + DAY..now + DAY * 2, &pki);
+    assert_says(tls.reload().unwrap_err(), "not valid before");
+    let remote = Remote::connect_tls(tls, [node.address().to_string()]);
+    assert_eq!(remote.client::<Sum>().call(&1).await, Ok(1));
+    assert_says(recorder.handle().render(), r#"synod_tls_stale_dials_total{reason="not_yet_valid"}"#);
 }
 
 #[tokio::test]
