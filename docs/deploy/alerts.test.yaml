@@ -306,14 +306,20 @@ tests:
     input_series:
       - series: up{job="synod", namespace="a", instance="1"}
         values: 1x20
+      - series: synod_has_leader{job="synod", namespace="a", instance="1"}
+        values: 0x20
       - series: synod_starting{job="synod", namespace="a", instance="1"}
         values: 1x20
       - series: up{job="synod", namespace="b", instance="1"}
         values: 1x20
+      - series: synod_has_leader{job="synod", namespace="b", instance="1"}
+        values: 0x20
       - series: synod_starting{job="synod", namespace="b", instance="1"}
         values: 1x20
       - series: up{job="synod", namespace="c", instance="1"}
         values: 1x20
+      - series: synod_has_leader{job="synod", namespace="c", instance="1"}
+        values: 0x20
       - series: synod_starting{job="synod", namespace="c", instance="1"}
         values: 1x20
       - series: synod_has_leader{job="synod", namespace="b", cluster_id="b", instance="2"}

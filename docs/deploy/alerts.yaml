@@ -4,16 +4,17 @@ groups:
   - name: synod
     rules:
       - alert: SynodNoQuorum
-        expr: max by (job, cluster_id) (synod_has_leader) == 0
+        # A node that waits to start reports 0 without a cluster_id, even if its cluster is healthy.
+        expr: max by (job, cluster_id) (synod_has_leader{cluster_id!=""}) == 0
         for: 15s
         labels: { severity: critical }
         annotations:
           summary: No node knows a leader, so writes fail. Bring back a majority of the voters.
       - alert: SynodClusterDown
-        # A node that waits to start can be scraped, but may not report synod_has_leader yet.
+        # A node that waits to start can be scraped, but belongs to no cluster yet.
         expr: |
           max by (job, namespace) (up{job=~"synod.*"}) == 0
-          or (max by (job, namespace) (synod_starting) == 1 unless max by (job, namespace) (synod_has_leader))
+          or (max by (job, namespace) (synod_starting) == 1 unless max by (job, namespace) (synod_has_leader{cluster_id!=""}))
         for: 1m
         labels: { severity: critical }
         annotations:

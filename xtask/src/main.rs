@@ -93,7 +93,8 @@ struct Forward {
 const DEMO: Tool = Tool::of("synod-rig", "a minute")
     .program("synod-demo")
     .options(&["--no-default-features", "--config=profile.dev.package.synod-sim.opt-level=0"]);
-const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
+const DEPLOY: Tool =
+    Tool::of("synod-rig", "two minutes").program("synod-deploy").companions(&["synod-kv", "synodctl"]);
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");

@@ -167,20 +167,41 @@ impl Tls {
     /// [`io::ErrorKind::PermissionDenied`] if either side refuses the other, or the client doesn't speak TLS 1.3. Errors of the
     /// stream keep their kind.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Credentials)> {
+        self.accept_with(stream, |config| &config.server, |credentials| credentials.ok_or(NO_ROLE)).await
+    }
+
+    /// Like [`accept`](Self::accept), but also accepts a client that has no certificate, such as a health check. That client has no
+    /// credentials, so the caller must restrict what it may do. A client with an invalid certificate is still refused.
+    ///
+    /// # Errors
+    /// As for `accept`.
+    pub async fn accept_optional(
+        &self,
+        stream: Box<dyn Stream>,
+    ) -> io::Result<(Box<dyn Stream>, Option<Credentials>)> {
+        self.accept_with(stream, |config| &config.open_server, Ok).await
+    }
+
+    async fn accept_with<T>(
+        &self,
+        stream: Box<dyn Stream>,
+        server: fn(&config::Config) -> &Arc<rustls::ServerConfig>,
+        admit: fn(Option<Credentials>) -> Result<T, &'static str>,
+    ) -> io::Result<(Box<dyn Stream>, T)> {
         self.mark_as_server();
         let config = self.reloader.refresh().await;
-        let acceptor = TlsAcceptor::from(Arc::clone(&config.server));
+        let acceptor = TlsAcceptor::from(Arc::clone(server(&config)));
         let stream = match acceptor.accept(buffered(stream)).into_fallible().await {
             Ok(stream) => stream,
             Err((error, mut stream)) => return Err(fail(error, &mut stream, &config).await),
         };
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let credentials = leaf.map_or(Err(NO_ROLE), |leaf| Credentials::from_der(leaf));
-        if let (Some(leaf), Ok(credentials)) = (leaf, &credentials) {
+        let credentials = leaf.map(|leaf| Credentials::from_der(leaf)).transpose();
+        if let (Some(leaf), Ok(Some(credentials))) = (leaf, &credentials) {
             config.note_client(leaf, credentials.name());
         }
         let mut stream = TlsStream(stream, config);
-        match credentials {
+        match credentials.and_then(admit) {
             Ok(credentials) => Ok((Box::new(stream), credentials)),
             Err(reason) => {
                 linger(&mut stream).await;

@@ -18,7 +18,7 @@ use super::error::TlsError;
 use super::files::File;
 use super::flaw::{Cause, Flaw};
 use super::pem::{self, Identity};
-use super::trust::{Chain, Diagnosis, Trust};
+use super::trust::{Chain, Diagnosis, Optional, Trust};
 use crate::role::Role;
 
 /// How many of a file's secrets certify the node. Each adds a certificate to the handshake.
@@ -56,6 +56,8 @@ impl Source {
 /// Everything that handshakes need.
 pub(super) struct Config {
     pub(super) server: Arc<ServerConfig>,
+    /// Also accepts clients without a certificate.
+    pub(super) open_server: Arc<ServerConfig>,
     pub(super) client: Arc<ClientConfig>,
     pub(super) credentials: Credentials,
     pub(super) contents: Contents,
@@ -97,10 +99,21 @@ impl Config {
         let trust = Trust::new(authorities, known.collect(), Arc::clone(&provider))
             .map(Arc::new)
             .map_err(|error| ca.invalid(format!("a CA certificate is unusable: {error}")))?;
-        let (server, client) =
+        let ([server, open_server], client) =
             configure(&identity, &trust, provider).map_err(|error| origin.invalid(error.to_string()))?;
-        let (server, client, named) = (Arc::new(server), Arc::new(client), Mutex::default());
-        Ok(Self { server, client, credentials, contents, trust, identity, signers, retiring, named })
+        let (client, named) = (Arc::new(client), Mutex::default());
+        Ok(Self {
+            server,
+            open_server,
+            client,
+            credentials,
+            contents,
+            trust,
+            identity,
+            signers,
+            retiring,
+            named,
+        })
     }
 
     /// When the first certificate of our chain expires, in Unix time. `None` with a secret.
@@ -213,15 +226,19 @@ fn configure(
     identity: &Identity,
     trust: &Arc<Trust>,
     provider: Arc<CryptoProvider>,
-) -> Result<(ServerConfig, ClientConfig), Error> {
+) -> Result<([Arc<ServerConfig>; 2], ClientConfig), Error> {
     let own = CertifiedKey::new(identity.chain(), Arc::clone(&identity.signer));
     let own = Arc::new(SingleCertAndKey::from(own));
-    let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(Arc::clone(trust) as _)
-        .with_cert_resolver(Arc::clone(&own) as _);
-    server.session_storage = Arc::new(NoServerSessionStorage {});
-    server.send_tls13_tickets = 0;
+    let server = |verifier| {
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::clone(&own) as _);
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
+        Ok::<_, Error>(Arc::new(server))
+    };
+    let servers = [server(Arc::clone(trust) as _)?, server(Arc::new(Optional(Arc::clone(trust))) as _)?];
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         // rustls calls every verifier of ours dangerous. This one runs the stock verifier first.
@@ -229,5 +246,5 @@ fn configure(
         .with_custom_certificate_verifier(Arc::clone(trust) as _)
         .with_client_cert_resolver(own);
     client.resumption = Resumption::disabled();
-    Ok((server, client))
+    Ok((servers, client))
 }

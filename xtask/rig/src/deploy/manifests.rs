@@ -32,7 +32,7 @@ pub(crate) fn run(out: &Path) -> Result<()> {
                 "no test for {alert}"
             );
         }
-        files.check("alerts.yaml", ("has_leader) == 0", "has_leader) == 1"), |_| {
+        files.check("alerts.yaml", (r#"!=""}) == 0"#, r#"!=""}) == 1"#), |_| {
             output(Command::new(&promtool).args(["test", "rules", "alerts.test.yaml"]).current_dir(out))
                 .map(drop)
         })
