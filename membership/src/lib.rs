@@ -5,5 +5,6 @@ pub mod configuration;
 pub mod detector;
 pub mod gossip;
 pub mod placement;
+pub mod preference;
 pub mod quorum;
 pub mod redundancy;

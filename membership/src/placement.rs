@@ -12,7 +12,8 @@
 //! 4. Give each group a majority on nodes that aren't [optional](Node::is_optional).
 //! 5. Spread each group evenly over as many zones as possible.
 //! 6. Even out the replicas per node, but never at the expense of a group's spread.
-//! 7. Even out the preferred leaders per node.
+//! 7. Let each group be led by one of its replicas with the highest [rank](Node::rank).
+//! 8. Even out the preferred leaders per node, among replicas of the same rank.
 //!
 //! Every step improves one of these goals and harms no earlier one, so the steps eventually stop. Both functions are
 //! deterministic. The caller carries out a move with the safe changes of [`configuration`](crate::configuration).
@@ -43,6 +44,7 @@ mod moves;
 mod types;
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 
 use synod_transport::ids::NodeId;
 
@@ -91,7 +93,10 @@ impl Placement {
         if chosen.len() < wanted {
             return Err(PlacementError::Full { wanted, available: chosen.len() });
         }
-        chosen.sort_by_key(|&id| (self.cluster.state(id) != State::Up, self.cluster.leaders(id)));
+        chosen.sort_by_key(|&id| {
+            let (is_up, rank) = (self.cluster.state(id) == State::Up, self.cluster.leader_rank(id));
+            (!is_up, !rank.is_eligible(), Reverse(rank.claim()), self.cluster.leaders(id))
+        });
         for &id in &chosen {
             self.cluster.shift_replica(None, id);
         }

@@ -5,6 +5,7 @@ mod configuration;
 mod detector;
 mod gossip;
 mod placement;
+mod preference;
 mod quorum;
 mod redundancy;
 mod rules;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use synod_transport::ids::NodeId;
 
 use super::types::{Group, Node, State};
+use crate::preference;
 
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
@@ -22,6 +23,7 @@ pub(super) struct Load {
     pub(super) replicas: usize,
     pub(super) leaders: usize,
     pub(super) is_optional: bool,
+    leader_rank: preference::Rank,
 }
 
 /// Orders nodes by their replicas, fewest first.
@@ -35,12 +37,13 @@ pub(super) struct Rank {
 impl Cluster {
     pub(super) fn new(nodes: impl IntoIterator<Item = Node>) -> Self {
         let mut zones = BTreeMap::new();
-        let nodes =
-            nodes.into_iter().map(|Node { id, zone, state, capacity, replicas, leaders, is_optional }| {
+        let nodes = nodes.into_iter().map(
+            |Node { id, zone, state, capacity, replicas, leaders, is_optional, rank }| {
                 let next = zones.len();
                 let zone = *zones.entry(zone).or_insert(next);
-                (id, Load { id, zone, state, capacity, replicas, leaders, is_optional })
-            });
+                (id, Load { id, zone, state, capacity, replicas, leaders, is_optional, leader_rank: rank })
+            },
+        );
         Self { nodes: nodes.collect::<BTreeMap<_, _>>().into_values().collect() }
     }
 
@@ -58,6 +61,10 @@ impl Cluster {
 
     pub(super) fn leaders(&self, id: NodeId) -> usize {
         self.get(id).map_or(0, |node| node.leaders)
+    }
+
+    pub(super) fn leader_rank(&self, id: NodeId) -> preference::Rank {
+        self.get(id).map(|node| node.leader_rank).unwrap_or_default()
     }
 
     pub(super) fn is_live(&self, id: NodeId) -> bool {

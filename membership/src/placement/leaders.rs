@@ -39,12 +39,14 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Replaces a leader that isn't up, or isn't a replica.
+    /// Replaces a leader that isn't up, isn't a replica, has failed lately, or is outranked.
     fn evacuate(&mut self, group: &Group) {
         if self.has_valid_leader(group) || (self.is_up(group.leader) && !self.may_give(group.leader)) {
             return;
         }
-        let candidates = group.replicas.iter().copied().filter(|&id| self.is_up(id) && self.may_gain(id));
+        let claim = |id| self.cluster.leader_rank(id).claim();
+        let highest = self.eligible(group).map(claim).max();
+        let candidates = self.eligible(group).filter(|&id| Some(claim(id)) == highest && self.may_gain(id));
         if let Some(to) = candidates.min_by_key(|&id| self.cluster.leaders(id)) {
             self.apply(group, to);
         }
@@ -84,7 +86,9 @@ impl Planner<'_> {
         for (index, group) in groups.iter().enumerate() {
             if !group.is_moving && self.has_valid_leader(group) && self.cluster.may_have_majority(group) {
                 let edges = handovers.edges.entry(group.leader).or_default();
-                for &to in group.replicas.iter().filter(|&&id| id != group.leader && self.is_up(id)) {
+                let rank = self.cluster.leader_rank(group.leader);
+                let is_peer = |id| id != group.leader && rank.may_yield_to(self.cluster.leader_rank(id));
+                for to in self.eligible(group).filter(|&id| is_peer(id)) {
                     edges.entry(to).or_default().push((index, group));
                 }
             }
@@ -100,7 +104,20 @@ impl Planner<'_> {
     }
 
     fn has_valid_leader(&self, group: &Group) -> bool {
-        self.is_up(group.leader) && group.replicas.contains(&group.leader)
+        let rank = self.cluster.leader_rank(group.leader);
+        self.is_up(group.leader)
+            && group.replicas.contains(&group.leader)
+            && !rank.has_failed()
+            && !self.eligible(group).any(|id| rank.must_yield_to(self.cluster.leader_rank(id)))
+    }
+
+    /// The replicas that may take over.
+    fn eligible(&self, group: &Group) -> impl Iterator<Item = NodeId> {
+        group
+            .replicas
+            .iter()
+            .copied()
+            .filter(|&id| self.is_up(id) && self.cluster.leader_rank(id).is_eligible())
     }
 
     fn is_up(&self, id: NodeId) -> bool {

@@ -2,6 +2,8 @@
 
 use synod_transport::ids::NodeId;
 
+use crate::preference::Rank;
+
 /// What a node can do for its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -36,6 +38,8 @@ pub struct Node {
     pub leaders: usize,
     /// Whether every group must keep a majority without the nodes that have this flag.
     pub is_optional: bool,
+    /// Its claim to leadership. It decides which replica of a group leads, but not where the replicas are.
+    pub rank: Rank,
 }
 
 impl Node {
@@ -49,6 +53,7 @@ impl Node {
             replicas: 0,
             leaders: 0,
             is_optional: false,
+            rank: Rank::default(),
         }
     }
 }

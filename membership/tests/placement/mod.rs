@@ -1,6 +1,7 @@
 //! Placement, one rule at a time.
 
 mod properties;
+mod ranks;
 mod world;
 
 use std::collections::BTreeSet;
