@@ -173,6 +173,23 @@ fn half_a_secret_is_not_a_new_secret() {
     assert!(log.text().contains("cut off") && !log.text().contains(&secret[..16]), "{}", log.text());
 }
 
+#[test]
+fn doubtful_secrets_are_used_with_a_warning() {
+    let (log, pki) = (Log::start(), Pki::new());
+    let comment =
+        format!("// cluster secret for production, do not share\n{}", Authority::new_secret().unwrap());
+    let tls = Tls::from_secret_file(pki.write("secret", comment)).unwrap();
+    pki.write("secret", "\nMy grandmother's parrot, Otto, speaks in Latin.");
+    assert!(tls.reload().unwrap());
+    let (warnings, expected) =
+        (log.warnings(), ["line 1 is a comment", "line 2 is a sentence", "none of the previous"]);
+    assert!(
+        warnings.len() == 3 && warnings.iter().zip(expected).all(|(it, words)| it.contains(words)),
+        "{warnings:?}"
+    );
+    assert!(!log.text().contains("Otto"));
+}
+
 #[cfg(unix)]
 #[tokio::test]
 async fn a_volume_of_kubernetes_is_followed() {

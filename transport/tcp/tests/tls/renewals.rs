@@ -9,12 +9,12 @@ use super::fixtures::{Pki, accepted, assert_denied, exchange, issue, refused};
 use super::interop::{CA, EC, PEER, RSA, certify, foreign, load, openssl};
 use crate::common::Log;
 
-const PAST: &str = "-startdate 20000101000000Z -enddate 20010101000000Z";
+pub(super) const PAST: &str = "-startdate 20000101000000Z -enddate 20010101000000Z";
 const PRESENT: &str = "-startdate 20000101000000Z -enddate 21000101000000Z";
 const FUTURE: &str = "-startdate 21000101000000Z -enddate 21010101000000Z";
 
 /// Signs the key `<key>.key` into `<name>.pem`. Only `openssl ca` can set dates in OpenSSL 3.0.
-fn sign(pki: &Pki, [name, key, issuer]: [&str; 3], dates: &str, extensions: &str) {
+pub(super) fn sign(pki: &Pki, [name, key, issuer]: [&str; 3], dates: &str, extensions: &str) {
     let config = "[ca]\ndefault_ca=it\n[it]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\ndefault_md=sha256\n\
         policy=any\n[any]\ncommonName=supplied";
     pki.write("config", config);

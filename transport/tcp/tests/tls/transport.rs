@@ -6,6 +6,8 @@ use synod_transport::net::{Class, Frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::fixtures::Pki;
+use super::interop::{CA, EC, PEER, certify, foreign, load};
+use super::renewals::{PAST, sign};
 use crate::common::{A, B, Hello, connect, options, pair, receive, send, text, within};
 
 fn with(id: NodeId, tls: Option<Tls>) -> TcpOptions {
@@ -59,6 +61,16 @@ async fn a_node_of_another_cluster_learns_why_it_is_refused() {
     let [a, b] = [(); 2].map(|()| Some(Pki::new().tls("node", Role::Peer)));
     let error = dial(a, b).await.unwrap_err();
     assert!(matches!(error, ConnectionError::Tls(reason) if reason.contains("same CA")), "{error}");
+}
+
+#[tokio::test]
+async fn an_expired_ca_is_a_refusal_of_tls() {
+    let pki = foreign();
+    sign(&pki, ["ca"; 3], PAST, CA);
+    certify(&pki, ["node", "ca"], EC, "/CN=node", PEER);
+    let [a, b] = [(); 2].map(|()| Some(load(&pki, "node.pem", "node.key").unwrap()));
+    let error = dial(a, b).await.unwrap_err();
+    assert!(matches!(error, ConnectionError::Tls(reason) if reason.contains("CA has expired")), "{error}");
 }
 
 #[tokio::test]
