@@ -71,6 +71,9 @@ fn unmarked(line: &str) -> Kind {
     let is_token = |part: &str| part.is_ascii() && part.len() >= MIN_TOKEN_BYTES && !is_mostly_words(part);
     let is_spaced = line.contains(char::is_whitespace) || line.contains(['，', '。']);
     let has_words = line.split_whitespace().filter(|part| is_mostly_words(part)).count() >= 3;
+    if !is_spaced && (line.starts_with("https://") || line.starts_with("http://")) {
+        return Kind::Sentence;
+    }
     if !is_spaced || !(has_words || is_mostly_words(line)) || line.split_whitespace().any(is_token) {
         return Kind::Secret;
     }
@@ -144,7 +147,9 @@ mod tests {
             ("%", &printable, 31, ""),
         ] {
             for _ in 0..500 {
-                let random = (0..length).map(|_| alphabet[rng.next_u64() as usize % alphabet.len()] as char);
+                let random = (0..length).map(|_| {
+                    char::from(alphabet[usize::try_from(rng.next_u64() >> 40).unwrap() % alphabet.len()])
+                });
                 let line = format!("{start}{}{end}", random.collect::<String>());
                 assert_eq!(classify([line.as_str()].into_iter()), Ok(vec![(Kind::Secret, line.as_str())]));
             }

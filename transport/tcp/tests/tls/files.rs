@@ -109,6 +109,7 @@ fn a_comment_never_becomes_a_secret() {
         "ask alice before you touch any of it",
         "Geheimnis für die Produktion, nicht weitergeben",
         "Last rotated on 2026-03-01 by Alice (OPS-1234)",
+        "https://wiki.example.com/operations/synod",
         "* written at noon by our installer *",
         "这是生产集群的密钥，请不要与任何人分享，也不要提交到代码仓库里面去。",
     ] {
