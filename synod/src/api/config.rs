@@ -78,6 +78,7 @@ impl Config {
             options.consensus.heartbeat_interval = self.heartbeat_interval;
             options.votes = self.votes;
             options.limits = self.limits;
+            self.leader.apply(options);
             (options.disk, options.groups) = (self.disk, self.groups.clone());
             options.driver.max_frame_bytes = self.request_bytes;
             if self.allow_plaintext {

@@ -83,6 +83,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
             is_full: true,
             is_stalled: true,
             contender: None,
+            candidacy: Some(Default::default()),
             program: Some(Program::new(None, [].into_iter())),
             id: Some(1),
             connected: vec![2],

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::message::backup::BackupRequest;
 use super::message::catalog::CatalogRequest;
 use super::message::catalog_change::Key;
-use super::message::program::Program;
+use super::message::program::{Candidacy, Program};
 
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -183,6 +183,9 @@ pub(crate) struct Description {
     /// What it runs, once it is a member. Earlier releases don't say.
     #[serde(default)]
     pub(crate) program: Option<Program>,
+    /// Set if it is preferred as a leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) candidacy: Option<Candidacy>,
 }
 
 /// A node that is about to start as the only member of its cluster. If several meet, the least one goes on.

@@ -1,6 +1,7 @@
 //! The settings of a node.
 
 pub(crate) mod groups;
+pub(crate) mod leader;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -60,6 +61,13 @@ pub struct NodeOptions {
     pub disk: DiskOptions,
     /// The zone and the limits of a node with [groups](crate::groups).
     pub groups: GroupOptions,
+    /// Every group is led by one of its healthy voters with the highest priority: see `docs/configuration.md`. Default 0.
+    pub leader_priority: u8,
+    /// The preferred leaders among nodes of the same priority, best first. Each entry is the `host:port` that a node advertises, its host, or
+    /// the first labels of that host name. A node looks only for itself here, so use the same list on all nodes. Default empty.
+    pub leader_nodes: Vec<String>,
+    /// The [zones](GroupOptions::zone) of the preferred leaders, best first. They decide if the two options above don't. Default empty.
+    pub leader_zones: Vec<String>,
 }
 
 /// How a node looks after its disk.
@@ -102,6 +110,9 @@ impl NodeOptions {
             trace: None,
             disk: DiskOptions::default(),
             groups: GroupOptions::default(),
+            leader_priority: 0,
+            leader_nodes: Vec::new(),
+            leader_zones: Vec::new(),
         }
     }
 

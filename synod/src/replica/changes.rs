@@ -18,6 +18,7 @@ use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::connected::{Operate, View, point_to};
 use super::names::Names;
+use super::priorities::Priorities;
 use crate::base::error::OperationError;
 use crate::net::rpc::{Roster, Target};
 
@@ -53,6 +54,7 @@ pub(crate) struct Changes {
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) peers: Peers,
     pub(crate) names: Names,
+    pub(crate) priorities: Priorities,
     /// A bare service has none, and no other groups.
     pub(crate) guard: OnceLock<Weak<dyn Guard>>,
 }

@@ -31,6 +31,8 @@ pub(crate) struct View {
     pub(crate) matched: BTreeMap<NodeId, LogIndex>,
     /// On a leader with an autopilot: what to do next, in the order of preference.
     pub(super) advice: Vec<Action>,
+    /// On a leader: the other voters that answer and have caught up. A change of these wakes nobody.
+    pub(super) caught_up: Vec<NodeId>,
 }
 
 /// Tells the network where a member is.
@@ -46,11 +48,17 @@ pub(crate) fn point_to(peers: &Peers, id: NodeId, address: SocketAddr) {
 
 /// Who takes over from a stalled leader. That member may be stalled too, so the leadership goes round in the order of the ids.
 pub(crate) fn successor(protocol: &impl ReplicatedLog<History>) -> Option<NodeId> {
-    let (now, (_, members)) = (protocol.situation()?, protocol.history().latest());
+    caught_up(protocol).into_iter().min_by_key(|id| (*id < protocol.id(), *id))
+}
+
+/// The voters that could take over from this leader.
+fn caught_up(protocol: &impl ReplicatedLog<History>) -> Vec<NodeId> {
+    let Some(now) = protocol.situation() else { return Vec::new() };
+    let (_, members) = protocol.history().latest();
     let fit = now.live.slots().filter(|slot| now.caught_up.contains(*slot));
     let others =
         fit.filter_map(|slot| members.ids().id(slot)).filter(|id| *id != now.leader && members.votes(*id));
-    others.min_by_key(|id| (*id < now.leader, *id))
+    others.collect()
 }
 
 /// A protocol, connected to the network's address book.
@@ -90,7 +98,12 @@ impl<L: ReplicatedLog<History>> Connected<L> {
     ) -> (Self, watch::Receiver<View>) {
         let (at, configuration) = protocol.history().latest();
         let members = (at, configuration.clone());
-        let (view, reader) = watch::channel(View { members, matched: BTreeMap::new(), advice: Vec::new() });
+        let (view, reader) = watch::channel(View {
+            members,
+            matched: BTreeMap::new(),
+            advice: Vec::new(),
+            caught_up: Vec::new(),
+        });
         let mut connected = Self { protocol, peers, view, leaving: Vec::new(), autopilot, meter, stored };
         connected.reach_members();
         (connected, reader)
@@ -132,7 +145,7 @@ impl<L: ReplicatedLog<History>> Connected<L> {
         let matched = ids.into_iter().zip(matched).collect();
         self.view.send_if_modified(|view| {
             let is_new = view.matched != matched || view.advice != advice;
-            (view.matched, view.advice) = (matched, advice);
+            (view.matched, view.advice, view.caught_up) = (matched, advice, caught_up(&self.protocol));
             is_new
         });
     }

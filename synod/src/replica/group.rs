@@ -19,7 +19,7 @@ use super::space::Space;
 use super::versions::Versions;
 use crate::base::environment::wall_time;
 use crate::base::error::OperationError;
-use crate::base::message::program::NodeDetails;
+use crate::base::message::program::{Candidacy, NodeDetails};
 use crate::net::rpc::{
     Beacon, Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
 };
@@ -158,9 +158,27 @@ impl Group {
             id: self.place.id.get(),
             versions: self.versions.list(&self.changes),
             stall: self.stall().or_else(|| self.other_failure.borrow().clone()),
+            preferred_leaders: self.changes.priorities.most_preferred(&self.members()),
             failing_snapshots: failure.iter().count(),
             snapshot_failure: failure.map(|why| format!("the default group: {why}")),
         }
+    }
+
+    /// `None` unless this node has a priority.
+    pub(super) fn candidacy(&self) -> Option<Candidacy> {
+        let priorities = &self.changes.priorities;
+        if priorities.own == 0 {
+            return None;
+        }
+        let is_ready = *self.is_joined.borrow() && self.unready.borrow().is_none();
+        let is_impaired = self.stall().is_some() || self.space.is_full(self.store.0);
+        let status = self.status.borrow();
+        Some(Candidacy {
+            priority: priorities.own,
+            incarnation: self.incarnation.get(),
+            can_lead: is_ready && !is_impaired && !status.stopped && !priorities.is_draining(),
+            applied: status.applied_index.get(),
+        })
     }
 
     fn overview(&self) -> Response {
@@ -195,6 +213,7 @@ impl Group {
             is_stalled: self.stall().is_some(),
             contender: None,
             program: self.versions.own(),
+            candidacy: self.candidacy(),
         }))
     }
 

@@ -25,16 +25,17 @@ use super::group::Group;
 use super::lifecycle::Lifecycle;
 use super::metrics::{self, meter::ProtocolMeter};
 use super::names::Names;
+use super::priorities::Priorities;
 use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
 use super::upkeep::compaction::Stored;
 use super::versions::Versions;
-use super::{beacon, introduction, notes, peers, probe, trace_file};
+use super::{beacon, handover, introduction, notes, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
-use crate::base::options::NodeOptions;
+use crate::base::options::{NodeOptions, leader};
 use crate::base::protocol::{Mark, Protocol};
 use crate::base::retry::Retry;
 use crate::net::endpoint::{Channel, Endpoint, Ports};
@@ -240,9 +241,9 @@ impl Launch {
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
 
         let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
-        let (status, guard) = (handle.watch(), OnceLock::new());
+        let (status, guard, priorities) = (handle.watch(), OnceLock::new(), self.priorities(place));
         let group = Group {
-            changes: Changes { id: place.id, control, view, status, peers, names, guard },
+            changes: Changes { id: place.id, control, view, status, peers, names, priorities, guard },
             status: handle.watch(),
             handle,
             place,
@@ -268,6 +269,16 @@ impl Launch {
         let driver = Box::pin(async move { drop(driver.run().await) });
         let record = SharedRecord::new(record, self.environment.clone());
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) })
+    }
+
+    fn priorities(&self, place: Place) -> Priorities {
+        let options = &self.options;
+        let own = leader::priority(
+            options.leader_priority,
+            (&options.leader_nodes, self.name.as_deref(), self.address),
+            (&options.leader_zones, &options.groups.zone),
+        );
+        Priorities::new(place.id, own, options)
     }
 
     fn tcp_options(
@@ -331,6 +342,7 @@ impl Launch {
             environment: environment.clone(),
         };
         launched.upkeep.spawn(&launched.lifecycle, stored, launched.router(Vec::new()));
+        launched.follow_preference();
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
             for task in [driver, notes] {
@@ -355,6 +367,11 @@ impl Launched {
     /// Reaches the other members, and these seeds.
     pub(crate) fn router(&self, seeds: Vec<String>) -> Router {
         Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.place.cluster))
+    }
+
+    fn follow_preference(&self) {
+        let has_lists = !self.options.leader_nodes.is_empty() || !self.options.leader_zones.is_empty();
+        self.lifecycle.spawn(handover::run(Arc::clone(&self.group), self.router(Vec::new()), has_lists));
     }
 }
 

@@ -138,6 +138,7 @@ impl Versions {
         };
         let announcement = Announcement { store: store.unwrap_or(member.store.0), program };
         if announcement.is_current(id.get(), &members) {
+            changes.priorities.discover(id, response);
             self.change(|state| {
                 state.known.retain(|id, it| it.is_current(*id, &members));
                 state.known.insert(id.get(), announcement);

@@ -5,6 +5,7 @@ mod failover;
 mod groups;
 mod lifecycle;
 mod parts;
+mod preference;
 mod services;
 mod slow_disks;
 mod slow_links;

@@ -181,3 +181,18 @@ async fn a_group_that_is_stalled_everywhere_leaves_its_nodes_ready_for_the_other
     }
     assert_eq!(default.call(&1).await, Ok(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_node_is_not_preferred() {
+    let started = AtomicU64::new(0);
+    let build = move |storage| {
+        let is_broken = started.fetch_add(1, Relaxed) == 0;
+        Node::builder(storage, Sum { sum: 0, is_broken }).options(|it| it.leader_priority = is_broken.into())
+    };
+    let cluster = Cluster::start_with(3, build).await.unwrap();
+    assert_eq!(cluster.remote().client::<Sum>().call(&FATAL).await, Ok(FATAL));
+    let term = cluster.node(1).status().term;
+    pass(Duration::from_secs(15)).await;
+    assert_ne!(cluster.leader().await, 0);
+    assert_eq!(cluster.node(1).status().term, term);
+}

@@ -7,7 +7,7 @@ use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::keys::{self, SECTIONS};
-use super::settings::Config;
+use super::settings::{Config, LeaderSettings};
 use super::value::Value;
 
 impl<'de> Deserialize<'de> for Config {
@@ -58,6 +58,10 @@ impl Serialize for Config {
         map.serialize_entry("limits", &limits)?;
         map.serialize_entry("disk", &disk)?;
         map.serialize_entry("groups", &groups)?;
+        // Earlier releases refuse this section.
+        if self.leader != LeaderSettings::default() {
+            map.serialize_entry("leader", &self.leader)?;
+        }
         map.end()
     }
 }

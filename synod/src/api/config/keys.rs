@@ -1,8 +1,8 @@
 //! The names of the settings, and suggestions for names that are almost right.
 
-pub(super) const SECTIONS: [&str; 4] = ["tls", "limits", "disk", "groups"];
+pub(super) const SECTIONS: [&str; 5] = ["tls", "limits", "disk", "groups", "leader"];
 
-pub(super) const KEYS: [&str; 31] = [
+pub(super) const KEYS: [&str; 34] = [
     "data",
     "listen",
     "advertise",
@@ -34,6 +34,9 @@ pub(super) const KEYS: [&str; 31] = [
     "groups.max_log_bytes",
     "groups.max_moves",
     "groups.replace_after",
+    "leader.priority",
+    "leader.nodes",
+    "leader.zones",
 ];
 
 /// A longer name is no misspelling, and may be a secret.
@@ -61,7 +64,11 @@ impl Variable {
         let is_meant = |key: &&str| {
             !key.contains('.') || strsim::osa_distance(&rest.to_ascii_lowercase(), split(key).1) != 1
         };
-        match closest(rest, KEYS.into_iter()).filter(is_meant) {
+        // Names such as `SYNOD_LEADER` and `SYNOD_NODES` were free before that section existed.
+        let is_candidate = |key: &&str| {
+            split(key).0 != "leader" || strsim::osa_distance(&name.to_ascii_uppercase(), &variable(key)) <= 2
+        };
+        match closest(rest, KEYS.into_iter().filter(is_candidate)).filter(is_meant) {
             Some(key) => Self::Misspelt(format!("unknown variable; did you mean {}?", variable(key))),
             // Ignoring it could leave the node without TLS.
             None if rest.split('_').next() == Some("TLS") => Self::Misspelt(

@@ -47,6 +47,14 @@ pub struct Config {
     pub(super) request_bytes: usize,
     pub(super) disk: DiskOptions,
     pub(super) groups: GroupOptions,
+    pub(super) leader: LeaderSettings,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize)]
+pub(super) struct LeaderSettings {
+    priority: u8,
+    nodes: Vec<String>,
+    zones: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize)]
@@ -84,6 +92,7 @@ impl Default for Config {
             request_bytes: options.driver.max_frame_bytes,
             disk: options.disk,
             groups: options.groups,
+            leader: LeaderSettings::default(),
         }
     }
 }
@@ -129,6 +138,9 @@ impl Config {
             "groups.max_log_bytes" => self.groups.max_log_bytes = value.size(1 << 20..=1 << 40)? as u64,
             "groups.max_moves" => self.groups.max_moves = value.count(0)?,
             "groups.replace_after" => self.groups.replace_after = value.duration()?,
+            "leader.priority" => self.leader.priority = value.priority()?,
+            "leader.nodes" => self.leader.nodes = value.words()?,
+            "leader.zones" => self.leader.zones = value.words()?,
             _ => return Err("expected a section with keys".to_owned()),
         }
         Ok(())
@@ -159,6 +171,13 @@ impl Config {
         consensus.check().map_err(|error| ConfigError::Inconsistent(error.to_string()))?;
         self.groups.check().map_err(|why| ConfigError::Inconsistent(why.to_owned()))?;
         self.tls.as_ref().map_or(Ok(()), |tls| tls.files().map(drop))
+    }
+}
+
+impl LeaderSettings {
+    pub(super) fn apply(&self, options: &mut NodeOptions) {
+        let Self { priority, nodes, zones } = self.clone();
+        (options.leader_priority, options.leader_nodes, options.leader_zones) = (priority, nodes, zones);
     }
 }
 

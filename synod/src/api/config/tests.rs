@@ -43,6 +43,11 @@ max_log_bytes = "1GiB"
 max_moves = 2
 replace_after = "1h"
 
+[leader]
+priority = 7
+nodes = ["db-0", "b.example:7000"]
+zones = ["eu-1a", "eu-1b"]
+
 [disk]
 reserve_bytes = "1GiB"
 scrub_rate = 0
@@ -77,6 +82,9 @@ fn every_key_reaches_the_options_of_the_node() {
         assert_eq!((&*groups.zone, groups.max_replicas, groups.max_moves), ("eu-1a", 500, 2));
         assert_eq!((groups.threads, groups.snapshot_threads, groups.replace_after.as_secs()), (3, 1, 3600));
         assert_eq!((groups.max_bytes_in_flight, groups.max_log_bytes), (8 << 20, 1 << 30));
+        assert_eq!(options.leader_priority, 7);
+        assert_eq!(options.leader_nodes, ["db-0", "b.example:7000"]);
+        assert_eq!(options.leader_zones, ["eu-1a", "eu-1b"]);
         let disk = options.disk;
         assert_eq!((disk.reserve_bytes, disk.scrub_bytes_per_second), (Some(1 << 30), 0));
         assert_eq!(disk.scrub_interval, Duration::from_secs(3600));
@@ -117,10 +125,22 @@ fn every_key_has_a_variable_that_overrides_the_file() {
         ("SYNOD_GROUPS_MAX_MOVES", "2"),
         ("SYNOD_GROUPS_REPLACE_AFTER", "1h"),
         ("SYNOD_DISK_SCRUB_INTERVAL", "60m"),
+        ("SYNOD_LEADER_PRIORITY", "7"),
+        ("SYNOD_LEADER_NODES", "db-0, b.example:7000"),
+        ("SYNOD_LEADER_ZONES", "eu-1a eu-1b"),
     ];
     assert_eq!(variables.len(), KEYS.len());
     let other = "data = 'other'\nbootstrap = 'z:1'\n[tls]\ncert = 'other'";
     assert_eq!(load(other, &variables).unwrap(), load(EVERYTHING, &[]).unwrap());
+}
+
+#[test]
+fn the_leader_section_leaves_unrelated_variables_alone() {
+    for name in ["SYNOD_LEADER", "SYNOD_NODES", "SYNOD_PRIORITY", "SYNOD_LEADER_NODES_FILE"] {
+        assert_eq!(load("", &[(name, "x")]), load("", &[]), "{name}");
+    }
+    assert!(load("", &[("SYNOD_LEADER_NODE", "x")]).unwrap_err().contains("SYNOD_LEADER_NODES?"));
+    assert!(load("leader.priority = 256", &[]).unwrap_err().contains("from 0 to 255"));
 }
 
 #[test]
@@ -230,7 +250,7 @@ fn no_error_quotes_a_misplaced_secret() {
         format!("listen = 'a.example:{SECRET}'"),
         format!("tls = {{ cert = '{SECRET}', key = '{SECRET}', ca = '{SECRET}' }}"),
     ];
-    let takes_any_text = |key: &str| ["data", "groups.zone"].contains(&key);
+    let takes_any_text = |key: &str| ["data", "groups.zone", "leader.nodes", "leader.zones"].contains(&key);
     files.extend(KEYS.iter().filter(|key| !takes_any_text(key)).map(|key| format!("{key} = '{SECRET}'")));
     for file in files {
         let error =

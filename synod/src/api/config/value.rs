@@ -50,6 +50,20 @@ impl Value {
         (1usize..).zip(split_addresses(items)).map(check).collect()
     }
 
+    /// A list, or a string with commas or spaces.
+    pub(super) fn words(self) -> Result<Vec<String>, String> {
+        match self {
+            Self::Text(text) => Ok(split_addresses([text])),
+            Self::List(items) if items.iter().all(|it| !it.is_empty()) => Ok(items),
+            _ => Err(expected("a list of names, such as [\"a\", \"b\"]")),
+        }
+    }
+
+    pub(super) fn priority(self) -> Result<u8, String> {
+        let priority = self.count(0).ok().and_then(|it| u8::try_from(it).ok());
+        priority.ok_or_else(|| expected("a whole number from 0 to 255"))
+    }
+
     pub(super) fn choice<T: FromStr>(self, choices: &str) -> Result<T, String> {
         match self {
             Self::Text(text) => text.to_ascii_lowercase().parse().map_err(|_| expected(choices)),

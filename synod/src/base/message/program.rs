@@ -30,6 +30,17 @@ pub(crate) struct AppVersion {
     pub(crate) variants: Option<Variants>,
 }
 
+/// What a node with a priority says about its ability to lead.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Candidacy {
+    pub(crate) priority: u32,
+    pub(crate) incarnation: u64,
+    pub(crate) can_lead: bool,
+    /// The last index of the default group that it has applied.
+    pub(crate) applied: u64,
+}
+
 impl Program {
     /// This version of Synod, with these applications.
     pub(crate) fn new(
@@ -64,6 +75,9 @@ pub struct NodeDetails {
     pub snapshot_failure: Option<String>,
     /// Why a replica on this node can't apply its next command, or has stopped. It names the group. Of several, it is the first.
     pub stall: Option<String>,
+    /// The voters that are [most preferred](crate::NodeOptions::leader_priority) as the leader, healthy or not. Empty without a preference.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub preferred_leaders: Vec<u64>,
 }
 
 /// What a member runs. One of release d5204a4 or earlier doesn't say, so it has only its id here.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use synod_membership::configuration::Configuration;
 use synod_membership::placement::{self, Placement, PlacementError, State, Step};
+use synod_membership::preference::Rank;
 use synod_membership::redundancy::Condition;
 use synod_transport::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};
@@ -141,9 +142,14 @@ async fn rebalance(host: &Host) -> bool {
     !changes.is_empty()
 }
 
-fn states(host: &Host) -> Vec<State> {
+fn states(host: &Host) -> Vec<(State, Rank)> {
     let members = host.default.members();
-    host.catalog.read(|catalog| catalog.hosts.iter().map(|(id, it)| state(host, &members, *id, it)).collect())
+    let each = |(id, it): (&u64, &catalog::Host)| (state(host, &members, *id, it), rank(host, it));
+    host.catalog.read(|catalog| catalog.hosts.iter().map(each).collect())
+}
+
+fn rank(host: &Host, known: &catalog::Host) -> Rank {
+    host.default.changes.priorities.policy().rank(NodeId::new(known.offer.node))
 }
 
 fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -> State {
@@ -171,7 +177,7 @@ pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
         let mut node = placement::Node::new(NodeId::new(*id));
         (node.zone, node.capacity) = (known.offer.zone.clone(), size(known.offer.capacity));
         (node.replicas, node.leaders) = (size(known.staying), size(known.leaders));
-        node.state = state(host, &members, *id, known);
+        (node.state, node.rank) = (state(host, &members, *id, known), rank(host, known));
         node.is_optional = host.is_optional(&members, NodeId::new(known.offer.node));
         node
     };

@@ -65,6 +65,8 @@ pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
             }
         }
         let Label { id, generation, .. } = stored.label;
+        let is_draining = host.catalog.read(|it| it.hosts.get(&id).is_some_and(|it| it.is_draining));
+        host.default.changes.priorities.is_draining.store(is_draining, Relaxed);
         let is_behind =
             host.catalog.read(|it| it.hosts.get(&id).is_some_and(|it| it.generation < generation));
         let advance = is_behind.then_some(Change::Advance { host: id, generation });

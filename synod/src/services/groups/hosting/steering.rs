@@ -71,7 +71,9 @@ async fn steer(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
             let record = catalog.groups.get(&group)?;
             record.replica(record.leader).and_then(|it| catalog.node_of(it)).filter(|node| host.is_up(*node))
         });
-        let can_lead = match preferred {
+        // The catalog may be out of date, or come from a release that knows no priorities.
+        let is_permitted = |node: &u64| host.default.changes.priorities.policy().permits(NodeId::new(*node));
+        let can_lead = match preferred.filter(is_permitted) {
             Some(node) => !stalls.has_one(host, node).await,
             None => false,
         };
