@@ -11,9 +11,9 @@
 #[doc(hidden)]
 pub(crate) mod command;
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
+use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -228,7 +228,7 @@ impl<'a> Migration<'a> {
         } else if to == LOG {
             ensure!(!exists(&data.join(from))?, "another program has created {to}; move it elsewhere");
         }
-        File::open(data).and_then(|data| data.sync_all()).context("syncing the directory")
+        open_dir(data).and_then(|data| data.sync_all()).context("syncing the directory")
     }
 }
 
@@ -237,7 +237,7 @@ fn check_movable(data: &Path) -> Result<()> {
     let log = data.join(LOG);
     let found = log.symlink_metadata().with_context(|| log.display().to_string())?;
     ensure!(
-        found.is_dir() && found.dev() == data.metadata()?.dev(),
+        found.is_dir() && !is_mount_point(&found, &data.metadata()?),
         "{} is a link or a mount point; copy its files into a plain directory for the migration",
         log.display()
     );
@@ -247,6 +247,31 @@ fn check_movable(data: &Path) -> Result<()> {
         ensure!(is_ours, "{} is in the way; move it elsewhere", path.display());
     }
     Ok(())
+}
+
+#[cfg(unix)]
+fn is_mount_point(dir: &Metadata, parent: &Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    dir.dev() != parent.dev()
+}
+
+/// Windows reports a mounted volume as a link.
+#[cfg(windows)]
+fn is_mount_point(dir: &Metadata, _parent: &Metadata) -> bool {
+    dir.is_symlink()
+}
+
+#[cfg(unix)]
+fn open_dir(dir: &Path) -> io::Result<File> {
+    File::open(dir)
+}
+
+/// Windows opens a directory only with this flag, and syncs it only with write access.
+#[cfg(windows)]
+fn open_dir(dir: &Path) -> io::Result<File> {
+    use std::os::windows::fs::OpenOptionsExt as _;
+    const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
+    File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(dir)
 }
 
 fn open_log(data: &Path, name: &str) -> Result<Wal> {

@@ -90,6 +90,7 @@ fn an_interrupted_creation_is_repeated_but_a_damaged_store_is_not_replaced() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn foreign_files_and_links_stay() {
     let folder = tempfile::tempdir().unwrap();
@@ -109,6 +110,7 @@ fn foreign_files_and_links_stay() {
 }
 
 /// A child has copies of all file descriptors until it executes its program.
+#[cfg(unix)]
 #[test]
 fn child_processes_do_not_keep_a_file_locked() {
     let folder = tempfile::tempdir().unwrap();

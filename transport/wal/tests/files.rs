@@ -1,8 +1,10 @@
 //! The stores next to other people's files, processes and file systems.
 
 use std::fs;
+#[cfg(unix)]
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
+#[cfg(unix)]
 use std::process::Command;
 
 use synod_transport::ids::{Position, Term};
@@ -60,6 +62,8 @@ fn foreign_files_directories_and_links_stay() {
         fs::write(files.join(name), "mine").unwrap();
         fs::write(empty.join(name), "").unwrap();
         fs::create_dir(folders.join(name)).unwrap();
+        // On Windows, creating a link needs a privilege.
+        #[cfg(unix)]
         symlink(&target, links.join(name)).unwrap();
     }
     for dir in [&files, &empty, &folders, &links] {
@@ -69,6 +73,7 @@ fn foreign_files_directories_and_links_stay() {
     for name in names() {
         assert_eq!(fs::read(files.join(name)).unwrap(), b"mine", "{name}");
         assert!(empty.join(name).is_file() && folders.join(name).is_dir(), "{name}");
+        #[cfg(unix)]
         assert!(links.join(name).is_symlink(), "{name}");
     }
     assert_eq!(fs::read(target).unwrap(), [0; 100]);
@@ -93,6 +98,7 @@ fn a_foreign_file_with_one_of_our_names_is_reported_and_stays() {
     check("0000000000000002.wal", &mut || roll_over(&wal));
 }
 
+#[cfg(unix)]
 #[test]
 fn a_link_to_one_of_our_files_is_never_replaced_or_taken_for_a_missing_file() {
     let (real, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -127,6 +133,7 @@ fn our_own_unfinished_files_are_removed() {
 }
 
 /// A child has copies of all file descriptors until it executes its program.
+#[cfg(unix)]
 #[test]
 fn child_processes_do_not_keep_a_directory_locked() {
     let dir = tempfile::tempdir().unwrap();
@@ -167,11 +174,13 @@ fn stores_stay_in_their_directories_when_the_working_directory_changes() {
     assert_eq!(fs::read_dir(&second).unwrap().count(), 0);
 }
 
+#[cfg(unix)]
 fn mode(path: &Path) -> u32 {
     path.metadata().unwrap().permissions().mode() & 0o7777
 }
 
 /// Asserts that only the owner can access anything in `dir`, and returns the names of the files.
+#[cfg(unix)]
 fn private_files(dir: &Path) -> Vec<String> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -186,6 +195,7 @@ fn private_files(dir: &Path) -> Vec<String> {
     names
 }
 
+#[cfg(unix)]
 #[test]
 fn new_files_and_directories_are_private_to_their_owner() {
     let root = tempfile::tempdir().unwrap();
@@ -199,6 +209,7 @@ fn new_files_and_directories_are_private_to_their_owner() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn existing_directories_keep_their_permissions() {
     let root = tempfile::tempdir().unwrap();
