@@ -104,7 +104,7 @@ impl Options {
         self.max_bytes_in_flight = self.max_bytes_in_flight.clamp(COST_BYTES + 1, most);
         self.max_batch = self.max_batch.max(1);
         self.max_batch_bytes = self.max_batch_bytes.max(1);
-        self.queue = self.queue.clamp(1, most);
+        self.queue = self.queue.clamp(1, most.min(tokio::sync::Semaphore::MAX_PERMITS));
         self.max_reads_in_flight = self.max_reads_in_flight.max(1);
         self.max_chunks = self.max_chunks.max(1);
         self.max_snapshot_rate = self.max_snapshot_rate.max(1);

@@ -125,8 +125,8 @@ impl Config {
             "limits.watchers" => self.limits.watchers = value.count(0)?,
             "limits.queued_bytes" => self.limits.queued_bytes = value.size(64 << 10..=1 << 40)?,
             "limits.request_bytes" => self.request_bytes = value.size(4 << 10..=1 << 30)?,
-            "disk.reserve_bytes" => self.disk.reserve_bytes = Some(value.size(0..=1 << 40)? as u64),
-            "disk.scrub_rate" => self.disk.scrub_bytes_per_second = value.size(0..=1 << 30)? as u64,
+            "disk.reserve_bytes" => self.disk.reserve_bytes = Some(value.disk_size(0..=1 << 40)?),
+            "disk.scrub_rate" => self.disk.scrub_bytes_per_second = value.disk_size(0..=1 << 30)?,
             "disk.scrub_interval" => self.disk.scrub_interval = value.duration()?,
             "groups.zone" => self.groups.zone = value.text()?,
             "groups.max_replicas" => self.groups.max_replicas = value.count(0)?,
@@ -135,7 +135,7 @@ impl Config {
             "groups.max_bytes_in_flight" => {
                 self.groups.max_bytes_in_flight = value.size(64 << 10..=1 << 40)?;
             }
-            "groups.max_log_bytes" => self.groups.max_log_bytes = value.size(1 << 20..=1 << 40)? as u64,
+            "groups.max_log_bytes" => self.groups.max_log_bytes = value.disk_size(1 << 20..=1 << 40)?,
             "groups.max_moves" => self.groups.max_moves = value.count(0)?,
             "groups.replace_after" => self.groups.replace_after = value.duration()?,
             "leader.priority" => self.leader.priority = value.priority()?,

@@ -102,7 +102,12 @@ impl Value {
             .ok_or_else(|| format!("expected a whole number from {min} to {max}"))
     }
 
+    /// A limit of memory. One beyond the address space means no limit, so that 32-bit nodes can share a file with others.
     pub(super) fn size(self, range: RangeInclusive<u64>) -> Result<usize, String> {
+        self.disk_size(range).map(|size| usize::try_from(size).unwrap_or(usize::MAX))
+    }
+
+    pub(super) fn disk_size(self, range: RangeInclusive<u64>) -> Result<u64, String> {
         let size = match self {
             Self::Number(number) => Some(number),
             Self::Text(text) => bytes(&text),
@@ -111,7 +116,7 @@ impl Value {
         let size = size.ok_or_else(|| {
             expected("a whole number of bytes, or of KiB, MiB, GiB, kB, MB or GB, such as \"64MiB\"")
         })?;
-        let size = Some(size).filter(|size| range.contains(size)).and_then(|size| usize::try_from(size).ok());
+        let size = Some(size).filter(|size| range.contains(size));
         size.ok_or_else(|| format!("expected {} KiB to {} GiB", range.start() >> 10, range.end() >> 30))
     }
 }

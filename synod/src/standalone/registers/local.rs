@@ -56,7 +56,7 @@ impl Backend for Local {
         if operation.len() > self.largest {
             return Err(ChangeError::TooLarge(self.largest));
         }
-        let line = usize::try_from(self.hasher.hash_one(&operation.key)).unwrap_or(0) % LINES;
+        let line = usize::try_from(self.hasher.hash_one(&operation.key) % LINES as u64).unwrap_or(0);
         let _turn = match self.lines.get(line) {
             Some(line) => Some(line.lock().await),
             None => None,
