@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::credentials::{Credentials, Phase};
@@ -44,6 +44,7 @@ pub(crate) fn run(out: &Path) -> Result<()> {
         ensure!(page.count("connected") == 2 && page.count("unknown") == 0, "{page:?}");
         Ok(())
     })?;
+    step("the nodes refuse a certificate of another CA", || renew_badly(out, &prometheus))?;
     step("after two nodes are killed, SynodNoQuorum fires", || {
         nodes.truncate(1);
         prometheus.expect(r#"count(ALERTS{alertname="SynodNoQuorum", alertstate="firing"}) == 1"#)
@@ -57,7 +58,22 @@ pub(crate) fn run(out: &Path) -> Result<()> {
             "it is ready"
         );
         get(survivor, "/livez").map(drop)
+    })?;
+    step("after all targets are removed, SynodClusterGone is raised", || {
+        fs::write(&prometheus.targets, "[]")?;
+        prometheus.expect(r#"ALERTS{alertname="SynodClusterGone", job="synod"}"#)
     })
+}
+
+/// Replaces the certificate and the key that all nodes share, but not their CA.
+fn renew_badly(out: &Path, prometheus: &Prometheus) -> Result<()> {
+    let other = out.join("other-ca");
+    fs::create_dir_all(&other)?;
+    Credentials::pem()?.write(&other, "test", Role::Peer, Phase::OnlyOld)?;
+    for name in ["cert.pem", "key.pem"] {
+        fs::copy(other.join(name), out.join(name))?;
+    }
+    prometheus.expect(r#"count(ALERTS{alertname="SynodTlsReloadFails", reason="unknown_ca"}) == 3"#)
 }
 
 fn start_nodes(out: &Path, peers: [SocketAddr; 3], http: [SocketAddr; 3]) -> Result<Vec<Process>> {
@@ -99,23 +115,28 @@ fn get(address: SocketAddr, path: &str) -> Result<String> {
 struct Prometheus {
     web: SocketAddr,
     rules: String,
+    /// The file of the service discovery.
+    targets: PathBuf,
     _process: Process,
 }
 
 impl Prometheus {
-    fn start(out: &Path, web: SocketAddr, targets: &[SocketAddr]) -> Result<Self> {
+    fn start(out: &Path, web: SocketAddr, nodes: &[SocketAddr]) -> Result<Self> {
         let rules = workspace_root()?.join("docs/deploy/alerts.yaml");
+        let targets = out.join("targets.json");
+        fs::write(&targets, json!([{ "targets": nodes }]).to_string())?;
+        let discovery = json!({ "files": ["targets.json"], "refresh_interval": "1s" });
         let config = json!({
             "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },
             "rule_files": [rules],
-            "scrape_configs": [{ "job_name": "synod", "static_configs": [{ "targets": targets }] }],
+            "scrape_configs": [{ "job_name": "synod", "file_sd_configs": [discovery] }],
         });
         fs::write(out.join("prometheus.yaml"), config.to_string())?;
         let mut command = Command::new(tools::prometheus("prometheus")?);
         command.current_dir(out).args(["--config.file=prometheus.yaml", "--storage.tsdb.path=prometheus"]);
         let process =
             Process::start(command.arg(format!("--web.listen-address={web}")), &out.join("prometheus.log"))?;
-        Ok(Self { web, rules: fs::read_to_string(rules)?, _process: process })
+        Ok(Self { web, rules: fs::read_to_string(rules)?, targets, _process: process })
     }
 
     fn check_healthy(&self) -> Result<()> {
@@ -123,6 +144,8 @@ impl Prometheus {
         self.expect("count(rate(synod_commit_duration_seconds_count[5s]) > 0) == 1")?;
         self.expect("count(synod_follower_lag_entries >= 0) == 2")?;
         let words = self.rules.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+        // Only programs that use Synod's own log have this counter. The tests of synod-kv check it.
+        let words = words.filter(|word| *word != "synod_log_lines_dropped_total");
         for name in words.filter(|word| word.starts_with("synod_")).collect::<BTreeSet<_>>() {
             self.expect(name)?;
         }
