@@ -78,11 +78,17 @@ enum Task {
     /// Check that programs, data and clusters of the last release keep working.
     #[command(disable_help_flag = true)]
     Compat(Forward),
+    /// Build static programs and a container image of synod-kv and synodctl. `image --check` also runs a cluster from it, and needs root.
+    #[command(disable_help_flag = true)]
+    Image(Forward),
+    /// Run the stores' tests and a cluster on Arm, 32-bit x86, musl and Windows, and exchange their data.
+    #[command(disable_help_flag = true)]
+    Cross(Forward),
     /// Run everything that a change must pass (`.ci/run`).
     Ci(ci::Args),
 }
 
-/// Arguments for the package that does the task.
+/// Arguments for the package or script that does the task.
 #[derive(clap::Args)]
 struct Forward {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
@@ -93,8 +99,7 @@ struct Forward {
 const DEMO: Tool = Tool::of("synod-rig", "a minute")
     .program("synod-demo")
     .options(&["--no-default-features", "--config=profile.dev.package.synod-sim.opt-level=0"]);
-const DEPLOY: Tool =
-    Tool::of("synod-rig", "two minutes").program("synod-deploy").companions(&["synod-kv", "synodctl"]);
+const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");
@@ -132,6 +137,8 @@ fn main() -> ExitCode {
         Task::Browser(args) => browser::run(&args),
         Task::Tidy(it) => TIDY.run(&it.args),
         Task::Compat(it) => COMPAT.run(&it.args),
+        Task::Image(it) => tool::run_script("image", &it.args),
+        Task::Cross(it) => tool::run_script("cross", &it.args),
         Task::Ci(args) => ci::run(&args),
     })
 }

@@ -29,6 +29,17 @@ pub(crate) fn run_optimised(program: &str, feature: &str, args: &[OsString]) -> 
     Err(cargo.exec()).context("cannot start cargo")
 }
 
+/// Replaces this process with a script of `.ci`.
+pub(crate) fn run_script(name: &str, args: &[OsString]) -> Result<Verdict> {
+    let path = workspace_root()?.join(".ci").join(name);
+    let mut script = Command::new(&path);
+    // The script starts cargo, which must not see the variables of this package either.
+    for (variable, _) in xtask::cargo().get_envs() {
+        script.env_remove(variable);
+    }
+    Err(script.args(args).exec()).with_context(|| format!("cannot start {}", path.display()))
+}
+
 impl Tool {
     /// The program with the name of its package.
     pub(crate) const fn of(package: &'static str, first_build: &'static str) -> Self {
