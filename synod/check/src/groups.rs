@@ -5,6 +5,7 @@
 //! - each group is linearizable and applies each write once, also with leases and while it is deleted
 //! - idle groups fall asleep, and serve although a node fails meanwhile
 //! - moves finish: each group has its active replicas on distinct nodes and its preferred leader, and the nodes have about as many replicas
+//! - with a preference, the most preferred voter leads each group in the end
 //! - each node stores and runs exactly the replicas in the catalog, so nothing is left of a deleted group
 //! - a replica that was erased or lost never runs again, and a new group begins empty under a new id
 //! - no replica fails unless it is damaged
@@ -34,13 +35,22 @@ use crate::world::RECOVERY;
 use cluster::Cluster;
 pub(crate) use episodes::Episode;
 pub(crate) use gauges::Gauges;
-use settle::{await_preferred_leaders, settle};
+use settle::{await_preference, await_preferred_leaders, settle};
 use tenants::{NAMES, Tenants};
 
-pub(crate) async fn simulate(seed: u64, gauges: Gauges) -> Result<Report, String> {
+/// Like [`run_groups`](crate::run_groups), with two nodes that are preferred as leaders.
+///
+/// # Errors
+/// The first violation.
+pub fn run_with_preference(seed: u64) -> Result<Report, String> {
+    crate::with_groups(seed, 2, None)
+}
+
+pub(crate) async fn simulate(seed: u64, preferred_hosts: usize, gauges: Gauges) -> Result<Report, String> {
     shard::forget();
     let history = History::new();
     let mut cluster = Cluster::new(seed, Episode::has_autopilot(seed), history.clone(), gauges);
+    cluster.settings.preferred_hosts = preferred_hosts;
     let mut tenants = Tenants::new(&mut cluster);
     let episodes = [Episode::first_of(seed), Episode::second_of(seed)];
     let ended = timeout(RECOVERY * 20, play(&mut cluster, &mut tenants, episodes))
@@ -62,6 +72,7 @@ async fn play(cluster: &mut Cluster, tenants: &mut Tenants, episodes: [Episode; 
         operator::await_autopilot(cluster).await?;
     }
     settle(cluster, tenants).await?;
+    await_preference(cluster).await?;
     await_preferred_leaders(cluster).await?;
     tenants.audit(&cluster.history).await
 }

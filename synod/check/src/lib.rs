@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 
 use episodes::Episode;
 pub use fault::Fault;
+pub use groups::run_with_preference;
 pub use synod_service::Fault as ServiceFault;
 
 /// The faults of `synod-service` that the simulation with timers must find.
@@ -48,10 +49,13 @@ pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
 /// # Errors
 /// The first violation.
 pub fn run_groups(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
+    with_groups(seed, 0, fault)
+}
+
+fn with_groups(seed: u64, preferred_hosts: usize, fault: Option<Fault>) -> Result<Report, String> {
     let gauges = groups::Gauges::default();
-    metrics::with_local_recorder(&gauges, || {
-        block_on(seed, fault.map(number), groups::simulate(seed, gauges.clone()))
-    })
+    let simulation = groups::simulate(seed, preferred_hosts, gauges.clone());
+    metrics::with_local_recorder(&gauges, || block_on(seed, fault.map(number), simulation))
 }
 
 /// Runs one simulation with timers and local errors.

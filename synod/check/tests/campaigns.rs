@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use synod_node_check::{Fault, TIMER_FAULTS, episodes, find, find_with_timers, run, run_timers};
+use synod_node_check::{
+    Fault, TIMER_FAULTS, episodes, find, find_with_timers, run, run_timers, run_with_preference,
+};
 
 #[test]
 fn real_nodes_survive_every_kind_of_episode() {
@@ -12,6 +14,12 @@ fn real_nodes_survive_every_kind_of_episode() {
     }
     let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
     assert!(missing.is_empty(), "no run had {missing:?}");
+}
+
+#[test]
+fn leadership_returns_to_the_preferred_nodes() {
+    let failed: Vec<_> = (0..8).filter_map(|seed| Some((seed, run_with_preference(seed).err()?))).collect();
+    assert!(failed.is_empty(), "{failed:#?}");
 }
 
 #[cfg(tokio_unstable)]

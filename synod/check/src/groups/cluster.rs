@@ -268,6 +268,7 @@ impl Cluster {
         };
         Node::builder(host.storage.clone(), Ledger::default())
             .options(|it| settings.apply(it, host.votes))
+            .options(|it| it.leader_nodes = (0..settings.preferred_hosts).map(address_of).collect())
             .group_kind(KIND, new_shard)
             .network(host.network.clone())
             .listen(address_of(at))

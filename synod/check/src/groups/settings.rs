@@ -26,6 +26,8 @@ pub(super) struct Settings {
     pub(super) has_autopilot: bool,
     /// Whether the nodes start with `bootstrap`, as in the manual, or with `Start`.
     pub(super) has_list: bool,
+    /// How many of the first hosts are preferred as leaders, in their order.
+    pub(super) preferred_hosts: usize,
 }
 
 impl Settings {
@@ -38,6 +40,7 @@ impl Settings {
             has_single_moves: rng.below(4) == 0,
             has_autopilot,
             has_list: rng.below(2) == 0,
+            preferred_hosts: 0,
         };
         tracing::info!(?settings);
         if settings.has_leases {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +32,37 @@ pub(super) async fn settle(cluster: &mut Cluster, tenants: &mut Tenants) -> Resu
     tenants.serve(1).await
 }
 
+/// Each group, the default one too, is led by its most preferred voter, if it has one.
+pub(super) async fn await_preference(cluster: &mut Cluster) -> Result<(), String> {
+    let mut preferred = Vec::new();
+    for at in 0..cluster.settings.preferred_hosts {
+        preferred.push(cluster.id(at).await?);
+    }
+    if preferred.is_empty() {
+        return Ok(());
+    }
+    let (groups, admin) = (cluster.groups(), cluster.operator.admin());
+    let require = |name: &str, leader: u64, voters: Vec<u64>| match preferred
+        .iter()
+        .find(|id| voters.contains(id))
+    {
+        Some(best) if *best != leader => Err(format!("node {leader} leads {name} instead of node {best}")),
+        _ => Ok(()),
+    };
+    // A node that has failed several times waits longer than a recovery takes.
+    within(RECOVERY * 6, async || {
+        let overview = admin.overview().await.map_err(|error| error.to_string())?;
+        let voters = overview.members.iter().filter(|it| it.votes).map(|it| it.id);
+        require("the default group", overview.leader, voters.collect())?;
+        for group in groups.list().await.map_err(|error| error.to_string())? {
+            let leader = groups.leader(&group.name).await.map_err(|error| error.to_string())?;
+            require(&group.name, leader, group.replicas.iter().filter_map(|it| it.node).collect())?;
+        }
+        Ok(())
+    })
+    .await
+}
+
 /// Each group is led by the replica that the catalog prefers.
 pub(super) async fn await_preferred_leaders(cluster: &Cluster) -> Result<(), String> {
     let groups = cluster.groups();
@@ -57,8 +89,12 @@ pub(super) async fn await_sleep(cluster: &Cluster, tenants: &Tenants, ids: &[u64
 }
 
 /// Returns the last error if the time is up.
-pub(super) async fn eventually(mut check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
-    let deadline = Instant::now() + RECOVERY;
+pub(super) async fn eventually(check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+    within(RECOVERY, check).await
+}
+
+async fn within(limit: Duration, mut check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+    let deadline = Instant::now() + limit;
     loop {
         match check().await {
             Err(why) if Instant::now() < deadline => tracing::debug!("waiting: {why}"),
