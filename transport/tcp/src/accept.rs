@@ -10,6 +10,7 @@ use std::time::Duration;
 use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,7 +20,8 @@ use crate::error::{ConnectionError, Refusal};
 use crate::guard::Guard;
 use crate::handshake::{Hello, MAGIC, TLS_HANDSHAKE, connection_error, linger, read_hello, send_answer};
 use crate::inbound::Incoming;
-use crate::inquiry::{CLAIM, PROBE, address_record, write_record};
+use crate::inquiry::{CHECK, CLAIM, PROBE, address_record, write_record};
+use crate::liveness::Question;
 use crate::network::{Listener, Stream};
 use crate::options::TcpOptions;
 use crate::peek::Peekable;
@@ -87,6 +89,7 @@ pub(crate) struct Acceptor {
     pub(crate) admission: Arc<Admission<Incoming, Outgoing>>,
     pub(crate) status: Arc<Status>,
     pub(crate) guard: Arc<Guard>,
+    pub(crate) questions: mpsc::Sender<Question>,
     /// When the last warning was logged, and how many were suppressed since.
     pub(crate) warnings: Mutex<Option<(Instant, u64)>>,
 }
@@ -233,7 +236,17 @@ impl Acceptor {
         hello: &Hello,
         address: SocketAddr,
     ) -> Result<bool, Failure> {
-        if !self.guard.is_enabled() || (hello.cluster, hello.to) != (self.options.cluster, self.options.id) {
+        if (hello.cluster, hello.to) != (self.options.cluster, self.options.id) {
+            return Ok(false);
+        }
+        if let Some(class) = hello.class.checked_sub(CHECK).and_then(Class::from_number) {
+            // After a pause of this process, the caller has given up long ago.
+            if let Err(error) = self.answer_check(stream, hello.from, class).await {
+                tracing::debug!(peer = ?hello.from, ?class, "cannot answer a check: {error}");
+            }
+            return Ok(true);
+        }
+        if !self.guard.is_enabled() {
             return Ok(false);
         }
         if hello.class == PROBE {
@@ -264,6 +277,20 @@ impl Acceptor {
             return Err((Some(hello.from), ConnectionError::Refused(Refusal::Incarnation)));
         }
         self.guard.accept_claim(stream, hello).await.map(|()| true).map_err(failed)
+    }
+
+    /// A receiver that doesn't answer in time is slow to read, which explains the silence.
+    async fn answer_check(
+        &self,
+        stream: &mut dyn Stream,
+        peer: NodeId,
+        class: Class,
+    ) -> Result<(), ConnectionError> {
+        let (is_stalled, answer) = oneshot::channel();
+        let is_stalled = self.questions.try_send(Question { peer, class, is_stalled }).is_ok()
+            && timeout(self.options.handshake_timeout / 4, answer).await == Ok(Ok(true));
+        send_answer(stream, Ok(())).await?;
+        write_record(stream, [is_stalled.into(), 0, 0, 0]).await
     }
 
     fn check(&self, hello: &Hello, address: SocketAddr) -> Result<(Class, Pass), (Option<NodeId>, Refusal)> {

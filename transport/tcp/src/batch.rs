@@ -53,6 +53,12 @@ impl Batch {
         Poll::Ready(())
     }
 
+    /// Makes this a batch of bytes that are no frame.
+    pub(crate) fn fill_with(&mut self, bytes: &'static [u8]) {
+        self.encode();
+        self.chunks.push_back(Chunk::Shared(Bytes::from_static(bytes)));
+    }
+
     /// Encodes the frames as they are sent.
     fn encode(&mut self) {
         self.count = self.frames.len() as u64;

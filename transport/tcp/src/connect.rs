@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::error::ConnectionError;
 use crate::guard::Guard;
-use crate::handshake::send_hello;
+use crate::handshake::negotiate;
 use crate::inquiry::{hello, open};
 use crate::network::Stream;
 use crate::options::TcpOptions;
@@ -26,6 +26,7 @@ const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 pub(crate) struct Connected {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) address: SocketAddr,
+    pub(crate) understands_pings: bool,
     /// Set if the peer was found although its name didn't resolve.
     pub(crate) lookup_error: Option<ConnectionError>,
 }
@@ -123,15 +124,15 @@ impl Connector {
 
     async fn dial(&self, address: SocketAddr) -> Result<Connected, ConnectionError> {
         self.guard.clear(self.peer, address).await?;
-        let stream = timeout(self.options.handshake_timeout, self.handshake(address)).await;
-        let stream = stream.unwrap_or(Err(ConnectionError::HandshakeTimeout))?;
-        Ok(Connected { stream, address, lookup_error: None })
+        let connected = timeout(self.options.handshake_timeout, self.handshake(address)).await;
+        connected.unwrap_or(Err(ConnectionError::HandshakeTimeout))
     }
 
-    async fn handshake(&self, address: SocketAddr) -> Result<Box<dyn Stream>, ConnectionError> {
+    async fn handshake(&self, address: SocketAddr) -> Result<Connected, ConnectionError> {
         let mut stream = open(&*self.guard.network, &self.options, address).await?;
-        send_hello(&mut *stream, &hello(&self.options, self.peer, self.class.number())).await?;
-        Ok(stream)
+        let hello = hello(&self.options, self.peer, self.class.number());
+        let understands_pings = negotiate(&mut *stream, &hello).await?;
+        Ok(Connected { stream, address, understands_pings, lookup_error: None })
     }
 }
 

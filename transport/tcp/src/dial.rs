@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,7 +11,6 @@ use std::time::Duration;
 use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 use synod_transport::rng::Rng;
-use tokio::io::ReadBuf;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -21,6 +21,7 @@ use crate::down::Reporter;
 use crate::error::ConnectionError;
 use crate::guard::Guard;
 use crate::handshake::connection_error;
+use crate::liveness::{Alarm, Monitor, PING, Subject, poll_input};
 use crate::network::Stream;
 use crate::options::TcpOptions;
 use crate::route::Route;
@@ -47,13 +48,13 @@ impl Outgoing {
         let (frames, bytes) = (options.queue_frames, options.queue_bytes);
         let queues = Class::ALL.map(|class| Arc::new(SendQueue::new(peer, class, frames, bytes)));
         let mut tasks = JoinSet::new();
-        for queue in &queues {
+        for (queue, alarm) in queues.iter().zip(Alarm::for_each_class()) {
             let (queue, options, status) = (Arc::clone(queue), Arc::clone(options), Arc::clone(status));
             let (route, guard) = (Arc::clone(route), Arc::clone(guard));
             let connector =
                 Connector { peer, class: queue.class, route, options: Arc::clone(&options), guard };
             let down = (queue.class == Class::Control).then(|| down.clone());
-            tasks.spawn_on(Dialler { queue, connector, options, status, down }.run(), runtime);
+            tasks.spawn_on(Dialler { queue, connector, options, status, down }.run(alarm), runtime);
         }
         Self { queues, tasks }
     }
@@ -84,7 +85,7 @@ struct Dialler {
 
 impl Dialler {
     /// Connects again and again until the task is aborted.
-    async fn run(self) {
+    async fn run(self, mut alarm: Alarm) {
         let (peer, class) = (self.queue.peer, self.queue.class);
         let number = peer.get().wrapping_mul(3).wrapping_add(class.number().into());
         let mut rng = Rng::new(self.options.seed).fork(number);
@@ -94,8 +95,9 @@ impl Dialler {
         let (mut warned, mut last, mut failures) = (None, None, 0_usize);
         let mut was_connected = false;
         loop {
+            let mut is_reported = false;
             let error = match self.connector.connect(last, failures).await {
-                Ok(Connected { mut stream, address, lookup_error }) => {
+                Ok(Connected { mut stream, address, understands_pings, lookup_error }) => {
                     (wait, last, was_connected) = (shortest, Some(address), true);
                     if let Some(error) = lookup_error {
                         self.log(error, &mut warned);
@@ -103,7 +105,12 @@ impl Dialler {
                     }
                     self.status.dialled(peer, class, address);
                     tracing::debug!(?peer, ?class, %address, "connected");
-                    self.send_frames(&mut *stream, &mut batch).await
+                    let mut monitor =
+                        understands_pings.then(|| Monitor::new(self.subject(address), &mut alarm));
+                    let error = self.send_frames(&mut *stream, &mut batch, &mut monitor).await;
+                    is_reported =
+                        error == ConnectionError::Stalled && monitor.is_some_and(|it| it.is_alarmed());
+                    error
                 }
                 Err(error) => {
                     failures = failures.wrapping_add(1);
@@ -113,17 +120,28 @@ impl Dialler {
                     error
                 }
             };
-            self.log(error, &mut warned);
+            if is_reported {
+                tracing::debug!(?peer, ?class, "{error}");
+            } else {
+                self.log(error, &mut warned);
+            }
             self.status.failed(peer, class, error);
             sleep(jittered(wait, &mut rng)).await;
             wait = wait.saturating_mul(2).min(longest);
         }
     }
 
-    /// Warns of an error that points to a wrong configuration, unless the last warning was of the same kind.
+    fn subject(&self, address: SocketAddr) -> Subject {
+        let (network, options) = (Arc::clone(&self.connector.guard.network), Arc::clone(&self.options));
+        Subject { network, options, peer: self.queue.peer, class: self.queue.class, address }
+    }
+
+    /// Warns of a connection that has fallen silent. Also warns of an error that points to a wrong configuration, unless the last warning was of
+    /// the same kind.
     fn log(&self, error: ConnectionError, warned: &mut Option<ConnectionError>) {
         let (peer, class, name) = (self.queue.peer, self.queue.class, self.connector.route.name.as_deref());
         let is_news = match (error, *warned) {
+            (ConnectionError::Stalled | ConnectionError::Lost(io::ErrorKind::TimedOut), _) => true,
             // Round-robin DNS gives another address each time.
             (ConnectionError::NotLoopback(_), Some(ConnectionError::NotLoopback(_))) => false,
             (
@@ -145,12 +163,18 @@ impl Dialler {
     }
 
     /// Sends batches until the connection ends, and returns the reason.
-    async fn send_frames(&self, stream: &mut dyn Stream, batch: &mut Batch) -> ConnectionError {
+    async fn send_frames(
+        &self,
+        stream: &mut dyn Stream,
+        batch: &mut Batch,
+        monitor: &mut Option<Monitor<'_>>,
+    ) -> ConnectionError {
         loop {
-            if let Err(error) = poll_fn(|cx| self.poll_next_batch(cx, stream, batch)).await {
+            if let Err(error) = poll_fn(|cx| self.poll_next_batch(cx, stream, batch, monitor)).await {
                 return error;
             }
-            match self.write(stream, batch).await {
+            match self.write(stream, batch, monitor).await {
+                Ok(_) if batch.count == 0 => {} // a ping
                 Ok(writes) => self.status.count(|stats| {
                     stats.frames_sent += batch.count;
                     stats.writes += writes;
@@ -166,51 +190,69 @@ impl Dialler {
         }
     }
 
-    /// Ready when there is a batch to send, or when the connection has ended. The acceptor sends nothing after its answer, so
-    /// any further byte is an error.
+    /// Ready when there is a batch or a ping to send, or when the connection has ended. An acceptor that gets no pings sends nothing after its
+    /// answer, so any further byte is an error.
     fn poll_next_batch(
         &self,
         cx: &mut Context<'_>,
         stream: &mut dyn Stream,
         batch: &mut Batch,
+        monitor: &mut Option<Monitor<'_>>,
     ) -> Poll<Result<(), ConnectionError>> {
-        if batch.poll_fill(cx, &self.queue).is_ready() {
-            return Poll::Ready(Ok(()));
+        let Some(monitor) = monitor else {
+            if batch.poll_fill(cx, &self.queue).is_ready() {
+                return Poll::Ready(Ok(()));
+            }
+            ready!(poll_input(cx, stream, &mut [0]))?;
+            return Poll::Ready(Err(ConnectionError::Unexpected));
+        };
+        if !monitor.take_ping() {
+            if batch.poll_fill(cx, &self.queue).is_ready() {
+                monitor.note_write();
+                return Poll::Ready(Ok(()));
+            }
+            monitor.poll(cx, stream)?;
+            if !monitor.take_ping() {
+                return Poll::Pending;
+            }
         }
-        let mut byte = [0];
-        let mut read = ReadBuf::new(&mut byte);
-        ready!(Pin::new(stream).poll_read(cx, &mut read)).map_err(connection_error)?;
-        Poll::Ready(Err(if read.filled().is_empty() {
-            ConnectionError::Closed
-        } else {
-            ConnectionError::Unexpected
-        }))
+        batch.fill_with(&PING);
+        Poll::Ready(Ok(()))
     }
 
     /// Writes a complete batch. Returns the number of system calls.
-    async fn write(&self, stream: &mut dyn Stream, batch: &mut Batch) -> Result<u64, ConnectionError> {
+    async fn write(
+        &self,
+        stream: &mut dyn Stream,
+        batch: &mut Batch,
+        monitor: &mut Option<Monitor<'_>>,
+    ) -> Result<u64, ConnectionError> {
         let mut writes = 0;
         while !batch.is_written() {
-            self.within_timeout(|cx| batch.poll_write(cx, stream)).await?;
+            self.within_timeout(stream, monitor, |cx, stream| batch.poll_write(cx, stream)).await?;
             writes += 1;
         }
-        self.within_timeout(|cx| Pin::new(&mut *stream).poll_flush(cx)).await?;
+        self.within_timeout(stream, monitor, |cx, stream| Pin::new(stream).poll_flush(cx)).await?;
         Ok(writes)
     }
 
-    /// Starts a timer only if the first poll doesn't finish.
+    /// Starts a timer only if the first poll doesn't finish. The monitor keeps running meanwhile.
     async fn within_timeout(
         &self,
-        mut poll: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>,
+        stream: &mut dyn Stream,
+        monitor: &mut Option<Monitor<'_>>,
+        mut poll: impl FnMut(&mut Context<'_>, &mut dyn Stream) -> Poll<io::Result<()>>,
     ) -> Result<(), ConnectionError> {
-        let result = match poll_fn(|cx| Poll::Ready(poll(cx))).await {
-            Poll::Ready(result) => result,
-            Poll::Pending => {
-                let finished = timeout(self.options.write_timeout, poll_fn(poll)).await;
-                finished.map_err(|_| ConnectionError::WriteTimeout)?
+        if let Poll::Ready(result) = poll_fn(|cx| Poll::Ready(poll(cx, stream))).await {
+            return result.map_err(connection_error);
+        }
+        let monitored = poll_fn(|cx| {
+            if let Some(monitor) = monitor {
+                monitor.poll(cx, stream)?;
             }
-        };
-        result.map_err(connection_error)
+            poll(cx, stream).map_err(connection_error)
+        });
+        timeout(self.options.write_timeout, monitored).await.unwrap_or(Err(ConnectionError::WriteTimeout))
     }
 }
 

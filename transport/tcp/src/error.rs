@@ -207,6 +207,11 @@ pub enum ConnectionError {
     /// One side refused the other's credentials, or doesn't speak TLS. The text is for people, and may change.
     #[error("TLS: {0}")]
     Tls(&'static str),
+    /// The connection has stopped delivering, although the peer answers on a new one. It is replaced.
+    #[error(
+        "the connection has stopped delivering while new ones work, so it is replaced; a firewall or NAT may have dropped its state"
+    )]
+    Stalled,
 }
 
 impl ConnectionError {

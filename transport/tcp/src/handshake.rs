@@ -22,6 +22,8 @@ const PREFIX_BYTES: usize = 10;
 pub(crate) const HELLO_BYTES: usize = 86;
 const ANSWER_BYTES: usize = 12;
 const ACCEPTED: u8 = 0;
+/// In the version of an answer: the acceptor understands [pings](crate::liveness). Earlier releases don't look at that version.
+const OFFERS_PINGS: u16 = 1 << 8;
 /// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1).
 pub(crate) const TLS_HANDSHAKE: u8 = 22;
 /// How long a refused caller has to read the reason. Longer than a round trip.
@@ -99,13 +101,20 @@ impl Hello {
 
 /// Introduces this node to an acceptor and waits for the answer.
 pub(crate) async fn send_hello(stream: &mut dyn Stream, hello: &Hello) -> Result<(), ConnectionError> {
+    negotiate(stream, hello).await.map(drop)
+}
+
+/// Like [`send_hello`], and returns whether the acceptor understands pings.
+pub(crate) async fn negotiate(stream: &mut dyn Stream, hello: &Hello) -> Result<bool, ConnectionError> {
     stream.write_all(&hello.encode()).await.map_err(connection_error)?;
     stream.flush().await.map_err(connection_error)?;
     let mut answer = [0; ANSWER_BYTES];
     stream.read_exact(&mut answer).await.map_err(connection_error)?;
     let invalid = ConnectionError::InvalidAnswer;
     match answer {
-        [magic @ .., _, _, ACCEPTED, 0] if magic == MAGIC => Ok(()),
+        [magic @ .., low, high, ACCEPTED, 0] if magic == MAGIC => {
+            Ok(u16::from_le_bytes([low, high]) & OFFERS_PINGS != 0)
+        }
         [magic @ .., _, _, code, 0] if magic == MAGIC => {
             Err(Refusal::from_number(code).map_or(invalid, ConnectionError::RefusedByPeer))
         }
@@ -143,7 +152,7 @@ pub(crate) async fn send_answer(
     let Some(code) = code else { return Ok(()) };
     let mut writer = Writer::with_capacity(ANSWER_BYTES);
     writer.raw(&MAGIC);
-    writer.u16(PROTOCOL_VERSION);
+    writer.u16(if answer.is_ok() { PROTOCOL_VERSION | OFFERS_PINGS } else { PROTOCOL_VERSION });
     writer.u8(code);
     writer.u8(0);
     stream.write_all(&writer.take()).await.map_err(connection_error)?;

@@ -13,6 +13,7 @@ use crate::admission::{Connection, Pass};
 use crate::batch::HEADER_BYTES;
 use crate::error::ConnectionError;
 use crate::handshake::{Hello, connection_error};
+use crate::liveness::{Acknowledger, PING};
 use crate::network::Stream;
 use crate::options::TcpOptions;
 
@@ -26,6 +27,7 @@ pub(crate) struct Incoming {
     pub(crate) incarnation: Incarnation,
     pass: Pass,
     stream: Box<dyn Stream>,
+    acknowledger: Acknowledger,
     buffer: BytesMut,
     /// Length of the frame that is being received, including its header, as far as it is known.
     frame_len: usize,
@@ -47,6 +49,7 @@ impl Incoming {
             incarnation: hello.incarnation,
             pass,
             stream,
+            acknowledger: Acknowledger::new(options),
             buffer: BytesMut::new(),
             frame_len: 0,
             limit: options.max_frame_bytes,
@@ -61,9 +64,35 @@ impl Incoming {
         out: &mut Vec<Received>,
         max: usize,
     ) -> Result<usize, ConnectionError> {
+        let mut has_read = false;
+        let count = self.read_frames(cx, out, max, &mut has_read)?;
+        if has_read || count > 0 {
+            self.acknowledger.note_progress();
+        }
+        self.acknowledger.send(cx, &mut *self.stream);
+        Ok(count)
+    }
+
+    /// Whether nothing has arrived for a while. Meaningful only just after [`poll_frames`](Self::poll_frames).
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.acknowledger.is_stalled()
+    }
+
+    fn read_frames(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut Vec<Received>,
+        max: usize,
+        has_read: &mut bool,
+    ) -> Result<usize, ConnectionError> {
         let mut count = 0;
         loop {
             while count < max {
+                if self.buffer.first_chunk() == Some(&PING) {
+                    self.buffer.advance(PING.len());
+                    self.acknowledger.note_ping();
+                    continue;
+                }
                 match next_frame(&mut self.buffer, &mut self.frame_len, self.limit) {
                     Ok(Some(bytes)) => out.push(Received { from: self.peer, class: self.class, bytes }),
                     Ok(None) => break,
@@ -79,7 +108,7 @@ impl Incoming {
             match pin!(self.stream.read_buf(&mut self.buffer)).poll(cx) {
                 Poll::Pending => return Ok(0),
                 Poll::Ready(Ok(0)) => return Err(ConnectionError::Closed),
-                Poll::Ready(Ok(_)) => {}
+                Poll::Ready(Ok(_)) => *has_read = true,
                 Poll::Ready(Err(error)) => return Err(connection_error(error)),
             }
         }

@@ -11,6 +11,9 @@ use crate::handshake::{Hello, connection_error};
 use crate::network::{Network, Stream};
 use crate::options::TcpOptions;
 
+/// Plus the number of a class: asks whether the sender's connection of that class has [stalled](crate::liveness). The answer is followed by a
+/// record that begins with 1 if it has, and otherwise with 0.
+pub(crate) const CHECK: u8 = 240;
 /// Asks which process listens at an address. The answer is followed by a [`Process`].
 pub(crate) const PROBE: u8 = 254;
 /// Asks whether the sender may act under its id. A refusal as a copy is followed by the original's address. An acceptance is followed

@@ -14,6 +14,7 @@ mod handshake;
 mod inbound;
 mod inquiry;
 mod introduction;
+mod liveness;
 mod network;
 mod options;
 mod peek;

@@ -82,6 +82,11 @@ pub struct TcpOptions {
     /// Default 10 s. It only frees the socket, because protocols notice failures earlier. On Linux, it also applies to
     /// unacknowledged data. TCP keep-alive finds dead idle connections within minutes.
     pub write_timeout: Duration,
+    /// If the peer acknowledges nothing for this long, it is asked over a new connection whether the old one has stalled, and only then is that
+    /// replaced. Data and Bulk wait three times as long, unless another connection to the peer has stalled. From 2 ms to an hour.
+    ///
+    /// Default 500 ms: half an election timeout, and longer than TCP needs to repeat a lost packet.
+    pub silence_timeout: Duration,
     /// Shortest and longest wait before connecting again. The wait doubles with each failure and has jitter.
     ///
     /// Default 10 ms to 1 s, which finds a restarted peer within a second.
@@ -126,6 +131,7 @@ impl TcpOptions {
             send_buffer_bytes: None,
             handshake_timeout: Duration::from_secs(2),
             write_timeout: Duration::from_secs(10),
+            silence_timeout: Duration::from_millis(500),
             reconnect: (Duration::from_millis(10), Duration::from_secs(1)),
             max_handshakes: 64,
             seed: id.get().rotate_left(32) ^ incarnation.get(),
@@ -140,6 +146,11 @@ impl TcpOptions {
     #[doc(hidden)]
     pub fn tcp(&self) -> Tcp {
         Tcp { send_buffer_bytes: self.send_buffer_bytes, write_timeout: self.write_timeout }
+    }
+
+    /// The time between pings, and between acknowledgements.
+    pub(crate) fn tick(&self) -> Duration {
+        self.silence_timeout / 2
     }
 
     pub(crate) fn check(&self) -> Result<(), TcpError> {
@@ -164,6 +175,9 @@ impl TcpOptions {
         }
         if self.reconnect.0.is_zero() || self.reconnect.1 < self.reconnect.0 {
             return wrong("reconnect", "must start above zero and not get shorter");
+        }
+        if !(Duration::from_millis(2)..=Duration::from_secs(3600)).contains(&self.silence_timeout) {
+            return wrong("silence_timeout", "must be between 2 ms and an hour");
         }
         if self.peers.contains_key(&self.id) {
             return wrong("peers", "must not name this node itself");

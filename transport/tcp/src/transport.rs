@@ -8,6 +8,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::accept::{Acceptor, Source};
@@ -17,11 +18,15 @@ use crate::down::Suspects;
 use crate::error::{ConnectionError, TcpError};
 use crate::guard::Guard;
 use crate::inbound::Incoming;
+use crate::liveness::Question;
 use crate::network::Network;
 use crate::options::TcpOptions;
 use crate::peers::Peers;
 use crate::senders::Senders;
 use crate::status::{Stats, Status};
+
+/// How many checks of silent connections wait for the receiver. Further ones are told that it is slow.
+const QUESTIONS: usize = 256;
 
 /// Connects a node to its peers over TCP, and sends and receives frames.
 ///
@@ -40,6 +45,7 @@ pub struct TcpTransport {
     incoming: Vec<Incoming>,
     senders: Senders,
     suspects: Suspects,
+    questions: mpsc::Receiver<Question>,
     turn: usize,
     closed: bool,
 }
@@ -86,11 +92,13 @@ impl TcpTransport {
         };
         let admission = Admission::new(Arc::clone(&status), options.max_learned_peers, Box::new(start));
         let admission = Arc::new(admission);
+        let (asking, questions) = mpsc::channel(QUESTIONS);
         let acceptor = Acceptor {
             options: Arc::clone(&options),
             admission: Arc::clone(&admission),
             status: Arc::clone(&status),
             guard: Arc::clone(&guard),
+            questions: asking,
             warnings: Mutex::default(),
         };
         let mut transport = Self {
@@ -101,6 +109,7 @@ impl TcpTransport {
             incoming: Vec::new(),
             senders: Senders::default(),
             suspects,
+            questions,
             turn: 0,
             closed: false,
             options,
@@ -219,7 +228,19 @@ impl TcpTransport {
             tracing::debug!(?peer, ?class, "an incoming connection has ended: {error}");
             self.status.ended(peer, error);
         }
+        if taken < max {
+            self.answer_questions(cx);
+        }
         taken
+    }
+
+    /// Every connection must just have been polled. One that we don't have delivers nothing either.
+    fn answer_questions(&mut self, cx: &mut Context<'_>) {
+        while let Poll::Ready(Some(Question { peer, class, is_stalled })) = self.questions.poll_recv(cx) {
+            let connection = self.incoming.iter().find(|it| (it.peer, it.class) == (peer, class));
+            // The acceptor may have stopped waiting.
+            let _ = is_stalled.send(connection.is_none_or(Incoming::is_stalled));
+        }
     }
 }
 

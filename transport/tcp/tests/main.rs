@@ -8,4 +8,5 @@ mod connections;
 mod handshake;
 mod names;
 mod peers;
+mod stalls;
 mod tls;

@@ -1,0 +1,254 @@
+//! Connections that silently stop delivering, and healthy ones that only look like it. The network is in memory, and time is virtual.
+
+use std::collections::BTreeMap;
+use std::future::{pending, poll_fn};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_tcp::{ConnectionError, Listener, Network, Stream, TcpOptions, TcpTransport};
+use synod_transport::net::{Class, Frame, Inbound, Received, Transport};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::common::{A, B, Hello, Log, loopback, options, text, wire, within};
+
+const BUFFER_BYTES: usize = 4096;
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default)]
+struct Middlebox(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    listeners: BTreeMap<SocketAddr, mpsc::UnboundedSender<DuplexStream>>,
+    /// For each connection so far: the class in its hello if that is plaintext, and what happens to its bytes.
+    connections: Vec<(Option<u8>, Fate)>,
+    /// How long each piece of up to [`BUFFER_BYTES`] takes.
+    delay: Duration,
+    /// Nothing passes before this.
+    partitioned_until: Option<Instant>,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Fate {
+    Forwarded,
+    /// Nothing is acknowledged, so the sender's buffer fills up.
+    Dropped,
+    /// A proxy acknowledges everything, and forwards nothing.
+    Swallowed,
+    /// The same, but the acceptor's bytes still pass.
+    SwallowedOneWay,
+}
+
+impl Middlebox {
+    fn forget(&self, fate: Fate, class: Option<Class>) {
+        for connection in &mut self.0.lock().unwrap().connections {
+            if class.is_none_or(|class| connection.0 == Some(class.number())) {
+                connection.1 = fate;
+            }
+        }
+    }
+
+    fn connections(&self) -> usize {
+        self.0.lock().unwrap().connections.len()
+    }
+
+    async fn carry(
+        self,
+        (index, is_forward): (usize, bool),
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+    ) {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let piece = from.read(&mut buffer).await.map(|len| &buffer[..len]).unwrap();
+            let (fate, arrival) = {
+                let mut state = self.0.lock().unwrap();
+                if is_forward && piece.starts_with(b"SYNODTCP") {
+                    state.connections[index].0 = Some(piece[10]);
+                }
+                let arrival = Instant::now() + state.delay;
+                (state.connections[index].1, state.partitioned_until.map_or(arrival, |it| it.max(arrival)))
+            };
+            sleep_until(arrival).await;
+            let passes = fate == Fate::Forwarded || (fate == Fate::SwallowedOneWay && !is_forward);
+            if !passes && (fate == Fate::Dropped || piece.is_empty()) {
+                pending::<()>().await;
+            }
+            if passes && (piece.is_empty() || to.write_all(piece).await.is_err()) {
+                return drop(to.shutdown().await);
+            }
+        }
+    }
+
+    /// A sends to B, which has no connections of its own to A.
+    async fn pair(&self, change: impl Fn(&mut TcpOptions)) -> (TcpTransport, TcpTransport) {
+        let [mut a, mut b] = [A, B].map(options);
+        (a.listen, b.listen) = (loopback(1), loopback(2));
+        (a.advertise, a.peers) = (Some(loopback(9)), [(B, b.listen)].into());
+        b.reconnect = (SECOND * 3600, SECOND * 3600);
+        change(&mut a);
+        change(&mut b);
+        let mut b = TcpTransport::bind_on(Arc::new(self.clone()), b).await.unwrap();
+        let a = TcpTransport::bind_on(Arc::new(self.clone()), a).await.unwrap();
+        assert_eq!(receive_for(&mut b, SECOND * 3).await, []);
+        assert_eq!(a.stats().dialled, 3);
+        (a, b)
+    }
+}
+
+#[async_trait]
+impl Network for Middlebox {
+    async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        let (sender, accepted) = mpsc::unbounded_channel();
+        self.0.lock().unwrap().listeners.insert(address, sender);
+        Ok(Box::new(Backlog(address, accepted)))
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        let ((client, near), (server, far)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
+        let mut state = self.0.lock().unwrap();
+        let listener = state.listeners.get(&address).ok_or(io::ErrorKind::ConnectionRefused)?;
+        listener.send(server).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        let (index, (from_near, to_near), (from_far, to_far)) =
+            (state.connections.len(), split(near), split(far));
+        state.connections.push((None, Fate::Forwarded));
+        tokio::spawn(self.clone().carry((index, true), from_near, to_far));
+        tokio::spawn(self.clone().carry((index, false), from_far, to_near));
+        Ok(Box::new(client))
+    }
+}
+
+struct Backlog(SocketAddr, mpsc::UnboundedReceiver<DuplexStream>);
+
+#[async_trait]
+impl Listener for Backlog {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0)
+    }
+
+    async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
+        Ok((Box::new(self.1.recv().await.unwrap()), loopback(0)))
+    }
+}
+
+async fn receive_for(at: &mut TcpTransport, time: Duration) -> Vec<Received> {
+    let mut frames = Vec::new();
+    let receive = async { while poll_fn(|cx| at.poll_recv(cx, &mut frames, 64)).await.is_ok() {} };
+    timeout(time, receive).await.unwrap_err();
+    frames
+}
+
+async fn assert_all_classes_work(a: &mut TcpTransport, b: &mut TcpTransport) {
+    for class in Class::ALL {
+        a.try_send(B, class, text("after")).unwrap();
+    }
+    assert_eq!(receive_for(b, SECOND / 100).await.len(), 3);
+}
+
+async fn forgotten_connections_are_replaced(change: impl Fn(&mut TcpOptions)) {
+    for (fate, is_busy) in [Fate::Dropped, Fate::Swallowed, Fate::SwallowedOneWay]
+        .into_iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
+        let (log, network) = (Log::start(), Middlebox::default());
+        let (mut a, mut b) = network.pair(&change).await;
+        network.forget(fate, None);
+        if is_busy {
+            a.try_send(B, Class::Data, text("lost")).unwrap();
+            a.try_send(B, Class::Bulk, Frame::new(vec![0; 32 * BUFFER_BYTES].into())).unwrap();
+        }
+        assert_eq!(receive_for(&mut b, SECOND * 13 / 10).await, []);
+        assert_eq!((a.stats().dialled, a.last_error(B)), (6, Some(ConnectionError::Stalled)), "{fate:?}");
+        assert_all_classes_work(&mut a, &mut b).await;
+        let warnings = log.warnings();
+        assert!(warnings.len() == 1 && warnings[0].contains("firewall"), "{warnings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn forgotten_connections_are_replaced_whether_idle_or_busy() {
+    forgotten_connections_are_replaced(|_| ()).await;
+}
+
+#[cfg(feature = "tls")]
+#[tokio::test(start_paused = true)]
+async fn forgotten_connections_are_replaced_with_tls() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "5c1e9a07d3b84f62a1c0e7953d28b6f4097ae1c35b8d2f6047e9a3c1d5b80f72").unwrap();
+    let tls = synod_tcp::Tls::from_secret_file(&secret).unwrap();
+    forgotten_connections_are_replaced(|options| options.tls = Some(tls.clone())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_forgotten_idle_connection_is_replaced_at_its_next_use_and_the_others_stay() {
+    let network = Middlebox::default();
+    let (mut a, mut b) = network.pair(|_| ()).await;
+    network.forget(Fate::Dropped, Some(Class::Data));
+    a.try_send(B, Class::Data, text("lost")).unwrap();
+    assert_eq!(receive_for(&mut b, SECOND * 16 / 10).await, []);
+    assert_all_classes_work(&mut a, &mut b).await;
+    receive_for(&mut b, SECOND * 3).await;
+    assert_eq!((a.stats().dialled, a.stats().failed), (4, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_frame_on_a_slow_link_needs_no_check() {
+    let network = Middlebox::default();
+    let (mut a, mut b) = network.pair(|_| ()).await;
+    network.0.lock().unwrap().delay = SECOND / 5;
+    a.try_send(B, Class::Bulk, Frame::new(vec![0; 40 * BUFFER_BYTES].into())).unwrap();
+    assert_eq!(receive_for(&mut b, SECOND * 10).await.len(), 1);
+    assert_eq!((a.stats().failed, network.connections()), (0, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn connections_outlast_a_slow_reader_a_long_round_trip_and_a_partition() {
+    for case in ["reader", "round trip", "partition"] {
+        let (log, network) = (Log::start(), Middlebox::default());
+        let (mut a, mut b) = network.pair(|_| ()).await;
+        for class in Class::ALL {
+            a.try_send(B, class, Frame::new(vec![0; 4 * BUFFER_BYTES].into())).unwrap();
+        }
+        match case {
+            "reader" => sleep(SECOND * 8).await,
+            "round trip" => network.0.lock().unwrap().delay = SECOND * 9 / 10,
+            _ => network.0.lock().unwrap().partitioned_until = Some(Instant::now() + SECOND * 3 / 2),
+        }
+        assert_eq!(receive_for(&mut b, SECOND * 8).await.len(), 3, "{case}");
+        assert!(network.connections() > 3, "{case}: the silence was never checked");
+        assert_eq!((a.stats().failed, log.warnings()), (0, vec![]), "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn earlier_releases_get_no_new_bytes() {
+    let network = Middlebox::default();
+    let mut old = network.listen(loopback(1)).await.unwrap();
+    let mut new = options(B);
+    (new.listen, new.peers) = (loopback(2), [(A, loopback(1))].into());
+    let mut b = TcpTransport::bind_on(Arc::new(network.clone()), new).await.unwrap();
+    let mut streams = Vec::new();
+    for _ in Class::ALL {
+        let (mut stream, _) = within("a connection", old.accept()).await.unwrap();
+        stream.read_exact(&mut [0; 86]).await.unwrap();
+        stream.write_all(b"SYNODTCP\x03\0\0\0").await.unwrap();
+        streams.push(stream);
+    }
+    let mut dialled = network.connect(loopback(2)).await.unwrap();
+    dialled.write_all(&Hello { address: loopback(1), ..Hello::good() }.bytes()).await.unwrap();
+    dialled.read_exact(&mut [0; 12]).await.unwrap();
+    for _ in 0..3 {
+        dialled.write_all(&wire(b"frame")).await.unwrap();
+        assert_eq!(receive_for(&mut b, SECOND).await.len(), 1);
+    }
+    streams.push(dialled);
+    for stream in &mut streams {
+        timeout(SECOND, stream.read_u8()).await.unwrap_err();
+    }
+    assert_eq!(network.connections(), 4);
+}
