@@ -3,6 +3,7 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_blocking::{ConnectionError, PlaintextTcp, Refusal};
@@ -77,6 +78,27 @@ fn a_sender_reconnects_to_a_peer_that_has_restarted() {
         });
         assert_eq!(a.errors().outgoing(B), None);
     }
+}
+
+/// The old connections stay open and silent. Without the early replacement, each would be used for another 10 s.
+#[test]
+fn connections_that_a_firewall_has_forgotten_are_replaced() {
+    let (listener, address) = listen();
+    let (mut a, mut forgotten) = (dialling(CLUSTER, A, address), Vec::new());
+    let mut missing = vec![Class::Control, Class::Data];
+    for class in &missing {
+        a.try_send(B, *class, frame("lost")).unwrap();
+        let (mut stream, _) = listener.accept().unwrap();
+        stream.write_all(b"SYNODBL1\0\0\0\0").unwrap();
+        forgotten.push(stream);
+    }
+    let (mut b, begun) = (listening(B, &listener), Instant::now());
+    until(|| {
+        missing.iter().for_each(|class| a.try_send(B, *class, frame("again")).unwrap());
+        std::iter::from_fn(|| next(&mut b)).for_each(|it| missing.retain(|class| *class != it.class));
+        missing.is_empty().then_some(())
+    });
+    assert!(begun.elapsed() < Duration::from_secs(10));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Received};
@@ -14,7 +14,7 @@ use crate::error::ConnectionError;
 use crate::sync::{lock, wait_while};
 
 /// How long a write, a read of the handshake or the answer to a probe may take.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Link {
     pub(super) cluster: ClusterId,
@@ -23,6 +23,8 @@ pub(super) struct Link {
     /// In the order of [`Class::ALL`].
     pub(super) incoming: [Queue<Received>; 3],
     pub(super) errors: Mutex<Errors>,
+    /// When a connection to each peer was last found to have stalled.
+    pub(super) stalls: Mutex<BTreeMap<NodeId, Instant>>,
     sockets: Mutex<Sockets>,
     closed: Condvar,
 }
@@ -54,8 +56,8 @@ pub(super) struct Connection<'a> {
 
 impl Link {
     pub(super) fn new(cluster: ClusterId, id: NodeId, peers: BTreeSet<NodeId>) -> Self {
-        let (incoming, errors, sockets, closed) = Default::default();
-        Self { cluster, id, peers, incoming, errors, sockets, closed }
+        let (incoming, errors, stalls, sockets, closed) = Default::default();
+        Self { cluster, id, peers, incoming, errors, stalls, sockets, closed }
     }
 
     pub(super) fn register(&self, stream: TcpStream) -> io::Result<Connection<'_>> {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Frame};
 
-use super::link::{Connection, Link};
+use super::link::{Connection, Link, TIMEOUT};
 use super::queue::Queue;
 use super::wire::{self, Hello};
 use crate::error::ConnectionError;
@@ -20,6 +20,10 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(50);
 /// A write succeeds even if the peer has restarted or can't be reached, and the standard library has no TCP keepalive. So a connection that the
 /// peer hasn't confirmed for this long is probed before it is used again.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
+/// How much longer than expected the answer to a probe may take before a new connection is tried. Linux repeats a lost packet after 200 ms.
+const LATE_AFTER: Duration = Duration::from_millis(250);
+/// How long the answer may still take once that has succeeded, besides two round trips.
+const GRACE: Duration = Duration::from_millis(100);
 
 pub(super) struct Sender {
     pub(super) link: Arc<Link>,
@@ -29,8 +33,23 @@ pub(super) struct Sender {
     pub(super) address: String,
 }
 
-/// A connection, and when the peer last answered on it.
-type Confirmed<'a> = (Connection<'a>, Instant);
+/// A connection, when the peer last answered on it, and how long that took.
+struct Confirmed<'a> {
+    connection: Connection<'a>,
+    at: Instant,
+    round_trip: Duration,
+}
+
+impl<'a> Confirmed<'a> {
+    fn new(connection: Connection<'a>, asked: Instant) -> Self {
+        Self { connection, at: Instant::now(), round_trip: asked.elapsed() }
+    }
+
+    fn is_answered_within(&self, time: Duration) -> io::Result<bool> {
+        self.connection.stream.set_read_timeout(Some(time))?;
+        wire::read_probe_answer(&*self.connection.stream)
+    }
+}
 
 impl Sender {
     /// Runs until the queue is closed. Frames that can't be sent are dropped, so a peer that returns gets no backlog of outdated ones.
@@ -54,21 +73,70 @@ impl Sender {
         last: Option<Confirmed<'a>>,
         frames: &[Frame],
     ) -> Result<Confirmed<'a>, ConnectionError> {
-        let (connection, confirmed) = match last {
-            Some((connection, at)) if at.elapsed() < PROBE_AFTER => (connection, at),
-            Some((connection, _)) if wire::probe(&*connection.stream).is_ok() => (connection, Instant::now()),
-            _ => (self.connect()?, Instant::now()),
+        let confirmed = match last {
+            Some(last) if last.at.elapsed() < PROBE_AFTER => Some(last),
+            Some(last) => self.probe(last).inspect_err(|error| self.note_loss(error)).ok(),
+            None => None,
         };
-        let mut writer = BufWriter::new(&*connection.stream);
+        let confirmed = confirmed.map_or_else(|| self.introduce(self.dial()?), Ok)?;
+        let mut writer = BufWriter::new(&*confirmed.connection.stream);
         let written = frames.iter().try_for_each(|frame| wire::write_frame(&mut writer, frame));
         let written = written.and_then(|()| writer.flush());
         // After an error, dropping the writer would wait for the socket once more.
         drop(writer.into_parts());
         written?;
-        Ok((connection, confirmed))
+        Ok(confirmed)
     }
 
-    fn connect(&self) -> Result<Connection<'_>, ConnectionError> {
+    /// Waits for the answer to a probe. A firewall that has lost its state drops the packets of open connections, while new ones work. So if the
+    /// answer is late without a reason, and a new connection overtakes it, that one is returned instead.
+    fn probe<'a>(&'a self, old: Confirmed<'a>) -> Result<Confirmed<'a>, ConnectionError> {
+        let asked = Instant::now();
+        wire::write_probe(&*old.connection.stream)?;
+        while asked.elapsed() < TIMEOUT {
+            if old.is_answered_within(LATE_AFTER)? {
+                return Ok(Confirmed::new(old.connection, asked));
+            }
+            if self.may_have_backlog(&old) || asked.elapsed() < old.round_trip.min(CONNECT_TIMEOUT) * 2 {
+                continue;
+            }
+            let dialled = Instant::now();
+            // If that fails, the network or the peer is down, and the old connection may outlast it.
+            let Ok(new) = self.dial() else { continue };
+            if old.is_answered_within(dialled.elapsed() * 2 + GRACE)? {
+                return Ok(Confirmed::new(old.connection, asked));
+            }
+            let new = self.introduce(new)?;
+            // A peer that was paused has answered or closed the old connection by now.
+            if matches!(old.is_answered_within(Duration::from_millis(1)), Ok(false)) {
+                self.note_stall(old.at);
+            }
+            return Ok(new);
+        }
+        Err(io::Error::from(io::ErrorKind::TimedOut).into())
+    }
+
+    /// Whether the probe may be waiting behind long frames, on a slow link or at a peer that is slow to read.
+    fn may_have_backlog(&self, old: &Confirmed<'_>) -> bool {
+        let has_stalled = lock(&self.link.stalls).get(&self.peer).is_some_and(|at| *at > old.at);
+        self.class != Class::Control && !has_stalled && old.at.elapsed() < PROBE_AFTER + TIMEOUT
+    }
+
+    /// Warns, unless another connection to the peer has stalled since this one last worked.
+    fn note_stall(&self, confirmed: Instant) {
+        if lock(&self.link.stalls).insert(self.peer, Instant::now()).is_none_or(|at| at < confirmed) {
+            tracing::warn!(
+                node = %self.link.id, peer = %self.peer, address = self.address,
+                "replaced a connection that had stopped delivering; a firewall or NAT may have dropped its state"
+            );
+        }
+    }
+
+    fn note_loss(&self, error: &ConnectionError) {
+        tracing::debug!(node = %self.link.id, peer = %self.peer, %error, "a probe has failed");
+    }
+
+    fn dial(&self) -> Result<Connection<'_>, ConnectionError> {
         let mut dialled = Err(io::Error::new(io::ErrorKind::NotFound, "the host name has no address"));
         for address in self.address.to_socket_addrs()? {
             if dialled.is_err() && self.link.is_open() {
@@ -80,10 +148,15 @@ impl Sender {
         if connection.stream.local_addr()? == connection.stream.peer_addr()? {
             return Err(io::Error::from(io::ErrorKind::ConnectionRefused).into());
         }
+        Ok(connection)
+    }
+
+    fn introduce<'a>(&self, connection: Connection<'a>) -> Result<Confirmed<'a>, ConnectionError> {
+        let asked = Instant::now();
         let hello =
             Hello { class: self.class, cluster: self.link.cluster, from: self.link.id, to: self.peer };
         wire::introduce(&*connection.stream, &hello)?;
         lock(&self.link.errors).outgoing.remove(&self.peer);
-        Ok(connection)
+        Ok(Confirmed::new(connection, asked))
     }
 }

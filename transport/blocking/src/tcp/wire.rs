@@ -88,10 +88,19 @@ pub(super) fn write_frame(to: &mut impl Write, frame: &Frame) -> io::Result<()> 
     pieces().try_for_each(|piece| to.write_all(piece))
 }
 
-/// Returns once the peer has read everything that was sent before.
-pub(super) fn probe(mut stream: impl Read + Write) -> io::Result<()> {
-    stream.write_all(&u64::from(PROBE).to_le_bytes())?;
-    read::<1>(&mut stream).map(drop)
+/// The peer answers once it has read everything that was sent before.
+pub(super) fn write_probe(mut to: impl Write) -> io::Result<()> {
+    to.write_all(&u64::from(PROBE).to_le_bytes())
+}
+
+/// False if the read has timed out.
+pub(super) fn read_probe_answer(mut from: impl Read) -> io::Result<bool> {
+    match read::<1>(&mut from) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+            Ok(false)
+        }
+        answer => answer.map(|_| true),
+    }
 }
 
 /// Reads the next frame, or answers a probe and returns `None`.
