@@ -117,6 +117,12 @@ impl MemoryNetwork {
         self.shared.links.send_modify(|links| links.rejected.extend(both));
     }
 
+    /// Silently drops all further bytes of the connections that are open on the whole network, as a firewall does that has lost its state. New
+    /// connections work.
+    pub fn forget_connections(&self) {
+        self.shared.links.send_modify(|links| links.generation += 1);
+    }
+
     /// Ends all partitions of the whole network.
     pub fn heal(&self) {
         self.shared
@@ -145,7 +151,8 @@ impl MemoryNetwork {
     }
 
     fn link(&self, from: u64, to: u64) -> Link {
-        Link { links: self.shared.links.subscribe(), from, to }
+        let generation = self.shared.links.borrow().generation;
+        Link { links: self.shared.links.subscribe(), from, to, generation }
     }
 }
 

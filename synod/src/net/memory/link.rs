@@ -22,6 +22,8 @@ pub(super) struct Links {
     pub(super) cut: BTreeSet<(u64, u64)>,
     /// Pairs of hosts that can have no connection.
     pub(super) rejected: BTreeSet<(u64, u64)>,
+    /// Connections of earlier generations are forgotten.
+    pub(super) generation: u64,
     uplinks: Mutex<BTreeMap<u64, Uplink>>,
 }
 
@@ -56,6 +58,7 @@ pub(super) struct Link {
     pub(super) links: watch::Receiver<Links>,
     pub(super) from: u64,
     pub(super) to: u64,
+    pub(super) generation: u64,
 }
 
 impl Link {
@@ -115,13 +118,14 @@ impl Link {
     }
 
     async fn arrive(&mut self, at: Instant) {
-        let (from, to) = (self.from, self.to);
+        let (from, to, generation) = (self.from, self.to, self.generation);
         if at > Instant::now() {
             sleep_until(at).await;
         }
         let is_open = |it: &Links| {
-            from == to
-                || !it.isolated.contains(&from) && !it.isolated.contains(&to) && !it.cut.contains(&(from, to))
+            let is_cut =
+                it.isolated.contains(&from) || it.isolated.contains(&to) || it.cut.contains(&(from, to));
+            from == to || (!is_cut && it.generation == generation)
         };
         // An error means that all hosts are gone.
         drop(self.links.wait_for(is_open).await);

@@ -41,30 +41,51 @@ pub(crate) struct Unsent {
 
 type Caller = oneshot::Sender<Result<Response, Unsent>>;
 
+/// What a connection does while it has no requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WhenIdle {
+    /// It sends nothing.
+    Rest,
+    /// It asks for a heartbeat every other interval, so that it fails before a request needs it.
+    Ping,
+}
+
 /// The way to the task. That ends when the connection fails, is idle, or all clones of this are dropped.
 #[derive(Clone)]
 pub(crate) struct Connection(mpsc::Sender<(Request, Caller)>);
 
 impl Connection {
-    /// Starts to connect. No request is sent unless `check` accepts the greeting. `ended` is called even if no caller waits any more.
+    /// Starts to connect. No request is sent unless `check` accepts the greeting. `ended` is called even if no caller waits any more, and
+    /// is told whether the connection had worked and then fell silent.
     pub(crate) fn open(
         network: Arc<dyn Network>,
         target: Target,
+        when_idle: WhenIdle,
         check: impl Fn(&Target, &Greeting) -> io::Result<()> + Send + Sync + 'static,
-        ended: impl FnOnce(&Target) + Send + 'static,
+        ended: impl FnOnce(&Target, bool) + Send + 'static,
     ) -> Self {
         let (sender, mut requests) = mpsc::channel::<(Request, Caller)>(QUEUE);
         tokio::spawn(async move {
+            let mut fell_silent = false;
             let error = match dial(&*network, &target, |greeting| check(&target, greeting)).await {
                 Ok((wire, greeting, address)) if greeting.version == compat::VERSION => {
                     run_old(&*network, (address, greeting.cluster), wire, &mut requests).await
                 }
                 Ok((wire, greeting, _)) => {
-                    Multiplexer::new(wire, &greeting).run(&target, &mut requests).await
+                    let error =
+                        Multiplexer::new(wire, &greeting, when_idle).run(&target, &mut requests).await;
+                    fell_silent = error.kind() == io::ErrorKind::TimedOut;
+                    error
                 }
                 Err(error) => error,
             };
-            ended(&target);
+            ended(&target, fell_silent);
+            if fell_silent {
+                tracing::warn!(
+                    node = %target,
+                    "a connection has fallen silent, and is replaced; the node may be down, or a firewall or NAT may have dropped its state"
+                );
+            }
             let unsent = Unsent { kind: error.kind(), why: format!("{target}: {error}") };
             requests.close();
             while let Some((_, caller)) = requests.recv().await {
@@ -109,10 +130,13 @@ struct Multiplexer {
     quiet_ticks: u32,
     /// Whether something was sent that the node hasn't reacted to.
     expects_input: bool,
+    when_idle: WhenIdle,
+    /// For how many ticks there has been no request.
+    idle_ticks: u32,
 }
 
 impl Multiplexer {
-    fn new(wire: Wire, greeting: &Greeting) -> Self {
+    fn new(wire: Wire, greeting: &Greeting, when_idle: WhenIdle) -> Self {
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (max_frame_bytes, received, waiting) =
@@ -126,6 +150,8 @@ impl Multiplexer {
             received,
             quiet_ticks: 0,
             expects_input: false,
+            when_idle,
+            idle_ticks: 0,
         }
     }
 
@@ -193,6 +219,7 @@ impl Multiplexer {
             self.quiet_ticks = 0;
         }
         self.waiting.insert(self.next_id, caller);
+        self.idle_ticks = 0;
         Ok(())
     }
 
@@ -216,8 +243,14 @@ impl Multiplexer {
         if self.expects_input && self.quiet_ticks > MAX_SILENT_TICKS {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the node has stopped responding"));
         }
-        if self.quiet_ticks > MAX_IDLE_TICKS {
+        self.idle_ticks = if self.waiting.is_empty() { self.idle_ticks + 1 } else { 0 };
+        if self.idle_ticks > MAX_IDLE_TICKS {
             return Err(closed());
+        }
+        if self.when_idle == WhenIdle::Ping && !self.expects_input && self.quiet_ticks > 0 {
+            // No request has this id, and a node answers every cancellation with a heartbeat.
+            self.wire.queue_frame(&Frame::Cancel { id: 0 })?;
+            (self.expects_input, self.quiet_ticks) = (true, 0);
         }
         let cancelled: Vec<u64> =
             self.waiting.iter().filter(|(_, it)| it.is_closed()).map(|(id, _)| *id).collect();

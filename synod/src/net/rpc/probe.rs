@@ -6,7 +6,7 @@ use std::sync::Arc;
 use synod_tcp::Network;
 use synod_transport::ids::ClusterId;
 
-use super::connection::{Connection, Unsent};
+use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::Target;
 use crate::base::message::{Description, Greeting, Request, Response};
 
@@ -44,7 +44,9 @@ impl Probe {
             let is_fine = it.is_starting || expected.is_empty() || expected.contains(&cluster);
             if is_fine { Ok(()) } else { Err(Self::OTHER_CLUSTER.into()) }
         };
-        let open = || Connection::open(Arc::clone(&self.network), self.target.clone(), check, |_| ());
+        let open = || {
+            Connection::open(Arc::clone(&self.network), self.target.clone(), WhenIdle::Rest, check, |_, _| ())
+        };
         self.connection.get_or_insert_with(open).request(request).await
     }
 

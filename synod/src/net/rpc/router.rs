@@ -15,7 +15,7 @@ use tokio::runtime;
 use tokio::time::timeout;
 
 use super::Rpc;
-use super::connection::{Connection, Unsent};
+use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::{Target, is_permanent};
 use super::known::Known;
 use crate::base::message::{Greeting, Request, Response};
@@ -34,6 +34,9 @@ pub(crate) struct Router {
     known: Arc<Mutex<Known>>,
     /// For each runtime, because a task doesn't run while nobody drives its runtime.
     connections: Mutex<Vec<(runtime::Id, Target, Connection)>>,
+    /// Set when one of them has fallen silent. If a firewall has forgotten it, then also the others, and each would cost another timeout.
+    has_silence: Arc<AtomicBool>,
+    when_idle: WhenIdle,
     /// What is wrong with a seed.
     malformed: Option<String>,
     /// Whether the seeds have been compared. Requests wait for that in turn.
@@ -53,6 +56,9 @@ impl Router {
             has_met: AtomicBool::new(cluster.is_some() || seeds.len() < 2),
             known: Arc::new(Mutex::new(Known::new(seeds, cluster))),
             connections: Mutex::default(),
+            has_silence: Arc::default(),
+            // Only a node knows its cluster in advance. It may need a connection right after an election, when the timeout would add to the outage.
+            when_idle: if cluster.is_some() { WhenIdle::Ping } else { WhenIdle::Rest },
             meeting: tokio::sync::Mutex::default(),
         }
     }
@@ -217,15 +223,23 @@ impl Router {
 
     fn connection(&self, target: &Target) -> Connection {
         let (mut connections, own) = (lock(&self.connections), runtime::Handle::current().id());
+        if self.has_silence.swap(false, Ordering::Relaxed) {
+            // A request in progress keeps its connection open.
+            connections.clear();
+        }
         connections.retain(|(.., connection)| !connection.is_closed());
         if let Some((.., connection)) = connections.iter().find(|(id, to, _)| (*id, to) == (own, target)) {
             return connection.clone();
         }
         let known = Arc::clone(&self.known);
         let check = move |target: &Target, greeting: &Greeting| lock(&known).learn(target, greeting);
-        let known = Arc::clone(&self.known);
-        let ended = move |target: &Target| lock(&known).avoid(target);
-        let connection = Connection::open(Arc::clone(&self.network), target.clone(), check, ended);
+        let (known, has_silence) = (Arc::clone(&self.known), Arc::clone(&self.has_silence));
+        let ended = move |target: &Target, fell_silent| {
+            has_silence.fetch_or(fell_silent, Ordering::Relaxed);
+            lock(&known).avoid(target);
+        };
+        let connection =
+            Connection::open(Arc::clone(&self.network), target.clone(), self.when_idle, check, ended);
         connections.push((own, target.clone(), connection.clone()));
         connection
     }
