@@ -3,7 +3,7 @@
 //! | Part | Files |
 //! |---|---|
 //! | load | `load` starts `clients`, `locks`, `watches`, `groups`, which write to the `journal` |
-//! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, and `accidents` those that lose data or members |
+//! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, `stalls` those during which writes must resume, and `accidents` those that lose data or members |
 //! | with `--operator` | `maintenance` schedules the procedures of the `operator`, who sees the cluster only through a `site`; a `disaster` costs groups their majority |
 //! | result | `checks`, `report` |
 
@@ -24,6 +24,7 @@ mod operator;
 mod report;
 mod scene;
 mod site;
+mod stalls;
 mod watches;
 
 use std::collections::BTreeSet;

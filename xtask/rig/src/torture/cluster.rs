@@ -1,7 +1,7 @@
 //! Nodes on hosts of their own, and what systemd does for them: a process that ends is started again.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -141,11 +141,17 @@ impl Cluster {
 
     /// Kills the node first, if it runs.
     pub(crate) fn start(&mut self, host: Host) -> Result<()> {
+        self.start_with_stderr(host, append(&self.log(host))?)
+    }
+
+    /// Like [`start`](Self::start). A later restart logs to the file again.
+    pub(crate) fn start_with_stderr(&mut self, host: Host, stderr: File) -> Result<()> {
         self.kill(host);
         let (mut command, log) = (self.command(host)?, self.log(host));
         let node = self.node(host);
         node.log_offset = append(&log)?.metadata()?.len();
-        node.process = Some(Process::start(&mut command, &log)?);
+        node.process =
+            Some(Process::attached(command.stdout(append(&log)?).stderr(stderr), &log.to_string_lossy())?);
         Ok(())
     }
 
@@ -261,7 +267,7 @@ impl Cluster {
             return Ok(());
         };
         (node.process, node.restart_at) = (None, Some(Instant::now() + RESTART_DELAY));
-        let (mut file, mut output) = (fs::File::open(log)?, String::new());
+        let (mut file, mut output) = (File::open(log)?, String::new());
         file.seek(SeekFrom::Start(node.log_offset))?;
         file.read_to_string(&mut output)?;
         // An error of the node gives status 2. Anything else is a crash.

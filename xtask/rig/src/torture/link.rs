@@ -1,6 +1,8 @@
 //! The link between a host and the switch, and how it breaks.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::network::Network;
@@ -15,7 +17,10 @@ use crate::torture::host::Host;
 const QUEUE: &str = "100ms";
 
 pub(crate) fn check_tools() -> Result<()> {
-    installed("tc", "iproute2").and(installed("iptables", "iptables")).map(drop)
+    installed("tc", "iproute2")
+        .and(installed("ss", "iproute2"))
+        .and(installed("iptables", "iptables"))
+        .map(drop)
 }
 
 /// A rule in the firewall of a host.
@@ -51,6 +56,57 @@ impl Rule {
         let mut iptables = network.command(&self.host.to_string(), "iptables");
         output(iptables.args(["-t", self.table, verb]).args(self.words.split(' '))).map(drop)
     }
+}
+
+/// A firewall that has lost its state: it drops the packets of the connections that were open, and lets new ones pass.
+pub(crate) struct Firewall {
+    /// For each host, one rule for each of its ends of a connection.
+    rules: Vec<(Host, Vec<String>)>,
+}
+
+impl Firewall {
+    pub(crate) fn forget(network: &Network, hosts: &[Host]) -> Result<Self> {
+        let rules = |host: &Host| {
+            let mut ss = network.command(&host.to_string(), "ss");
+            let sockets = output(ss.args(["--no-header", "--tcp", "--numeric", "state", "established"]))?;
+            Ok((*host, sockets.lines().map(rule_for).collect::<Result<_>>()?))
+        };
+        let firewall = Self { rules: hosts.iter().map(rules).collect::<Result<_>>()? };
+        ensure!(firewall.connections() > 0, "ss lists no connections");
+        firewall.change(network, "-A").map(|()| firewall)
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.rules.iter().map(|(_, rules)| rules.len()).sum::<usize>() / 2
+    }
+
+    pub(crate) fn remove(self, network: &Network) -> Result<()> {
+        self.change(network, "-D")
+    }
+
+    /// On all hosts at once, so that none has a head start.
+    fn change(&self, network: &Network, verb: &str) -> Result<()> {
+        let change = |(host, rules): &(Host, Vec<String>)| {
+            let (name, lines) = (host.to_string(), rules.iter().map(|rule| format!("{verb} {rule}\n")));
+            let path = network.directory(&name).join("firewall.rules");
+            fs::write(&path, format!("*filter\n{}COMMIT\n", String::from_iter(lines)))?;
+            output(network.command(&name, "iptables-restore").args(["--wait", "--noflush"]).arg(path))
+                .map(drop)
+        };
+        std::thread::scope(|scope| {
+            let threads = Vec::from_iter(self.rules.iter().map(|it| scope.spawn(move || change(it))));
+            threads.into_iter().try_for_each(|it| it.join().ok().context("a thread has panicked")?)
+        })
+    }
+}
+
+/// A line of `ss` has the lengths of two queues, the local address, and that of the peer.
+fn rule_for(socket: &str) -> Result<String> {
+    let mut addresses = socket.split_whitespace().skip(2).map_while(|it| it.parse::<SocketAddr>().ok());
+    let (own, peer) =
+        addresses.next().zip(addresses.next()).with_context(|| format!("ss says {socket:?}"))?;
+    let (source, from, to) = (peer.ip().to_canonical(), peer.port(), own.port());
+    Ok(format!("INPUT -p tcp -s {source} --sport {from} --dport {to} -j DROP"))
 }
 
 /// A link with a limited rate in both directions, and a longer round trip.

@@ -45,7 +45,7 @@ enum Running {
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(settings: &Settings) -> Result<()> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let _logging = synod::process::init_logging()?;
     let mut terminate = signal(SignalKind::terminate())?;
     let tls = settings.secret.as_ref().map(Tls::from_secret_file).transpose()?;
     let running = match settings.options.engine {

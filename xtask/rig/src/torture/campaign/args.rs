@@ -119,6 +119,9 @@ impl Args {
         let fits = |it: &Kind| match (it, self.setup()) {
             // These need a spare host, which the operator may be using.
             (Kind::Copy | Kind::Replace, Some(_)) => false,
+            (kind, Some(_)) if kind.is_timed() => false,
+            // Registers have no elections.
+            (Kind::BlockedLog, None) => self.engine() != Engine::Registers,
             (Kind::FullDisk, Some(setup)) => setup.has_full_disks || self.faults.contains(it),
             _ => true,
         };

@@ -38,6 +38,10 @@ pub(super) enum Kind {
     Copy,
     /// A node on another host replaces a member.
     Replace,
+    /// All open connections lose all their packets, while new ones work. Writes must resume.
+    ForgetfulFirewall,
+    /// Nobody reads the pipes with the logs, and the leader is killed. Writes must resume.
+    BlockedLog,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -78,7 +82,12 @@ impl Kind {
 
     /// A copy whose original is unreachable can't be told from a node that has moved.
     pub(super) fn allows_second(self) -> bool {
-        !matches!(self, Self::KillAll | Self::Copy)
+        !matches!(self, Self::KillAll | Self::Copy) && !self.is_timed()
+    }
+
+    /// Whether it measures how soon writes resume, so that nothing else may disturb the cluster.
+    pub(super) fn is_timed(self) -> bool {
+        matches!(self, Self::ForgetfulFirewall | Self::BlockedLog)
     }
 
     /// Whether it leaves all data and all members in place.

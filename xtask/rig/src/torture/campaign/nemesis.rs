@@ -12,7 +12,7 @@ use super::args::name;
 use super::journal::Recorder;
 use super::kind::{Fault, Kind};
 use super::scene::{Heal, Injected, RECOVERY_TIMEOUT, Scene};
-use super::{accidents, faults, groups};
+use super::{accidents, faults, groups, stalls};
 use crate::torture::cluster::{Cluster, Formation, leader};
 use crate::torture::disk::pick;
 use crate::torture::host::Host;
@@ -95,7 +95,9 @@ impl<'a> Nemesis<'a> {
         rng: &mut Rng,
     ) -> Result<(Fault, Heal)> {
         let begin = self.recorder.stage.at();
-        let mut scene = Scene { cluster: self.cluster, formation, victim, rng: rng.fork(0) };
+        let (recorder, groups) = (self.recorder, self.groups);
+        let mut scene =
+            Scene { cluster: self.cluster, recorder, groups, formation, victim, rng: rng.fork(0) };
         let Injected { description, heal } =
             injector(kind)(&mut scene).with_context(|| format!("cannot begin {}", name(&kind)))?;
         self.recorder.stage.say(format_args!("{:13} {description}", name(&kind)));
@@ -180,5 +182,7 @@ fn injector(kind: Kind) -> fn(&mut Scene<'_>) -> Result<Injected> {
         Kind::Wipe => accidents::wipe,
         Kind::Copy => accidents::copy,
         Kind::Replace => accidents::replace,
+        Kind::ForgetfulFirewall => stalls::forgetful_firewall,
+        Kind::BlockedLog => stalls::blocked_log,
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use synod::transport::rng::Rng;
 
+use super::journal::Recorder;
 use crate::torture::cluster::{Cluster, Formation, leader};
 use crate::torture::disk::pick;
 use crate::torture::host::Host;
@@ -14,6 +15,9 @@ pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Scene<'a> {
     pub(super) cluster: &'a mut Cluster,
+    pub(super) recorder: &'a Recorder,
+    /// The further groups that the clients use.
+    pub(super) groups: &'a [String],
     /// From before the faults of this round.
     pub(super) formation: &'a Formation,
     pub(super) victim: Host,
