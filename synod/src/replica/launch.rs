@@ -296,6 +296,9 @@ impl Launch {
         }
         (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
         tcp.plaintext = Security::of(&self.options).for_transport();
+        // Linux repeats a lost packet after 200 ms, and one loss must not end a connection.
+        let (shortest, longest) = (Duration::from_millis(250), Duration::from_secs(60));
+        tcp.silence_timeout = (self.options.consensus.election_timeout / 2).clamp(shortest, longest);
         tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
         tcp
     }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod failover;
+mod firewall;
 mod groups;
 mod lifecycle;
 mod parts;
