@@ -5,10 +5,12 @@ pub(crate) mod bootstrap;
 pub(crate) mod entry;
 #[cfg(feature = "membership")]
 mod gossip;
+mod hairpin;
 #[cfg(feature = "http")]
 pub(crate) mod health;
 mod joining;
 mod lobby;
+pub(crate) mod progress;
 pub(crate) mod readiness;
 pub(crate) mod repair;
 mod rivals;

@@ -10,6 +10,8 @@ use synod_tcp::Network;
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::store::{LogStore, SnapshotStore};
 
+#[cfg(feature = "http")]
+use super::http::Monitoring;
 use super::node::Node;
 use crate::base::error::StartError;
 use crate::base::options::NodeOptions;
@@ -30,11 +32,19 @@ use crate::storage::{Storage, StoreContext};
 pub struct NodeBuilder<A> {
     app: A,
     pub(crate) spec: NodeSpec,
+    #[cfg(feature = "http")]
+    monitoring: Monitoring,
 }
 
 impl<A: App> NodeBuilder<A> {
     pub(crate) fn new(storage: Storage, app: A) -> Self {
-        Self { app, spec: NodeSpec::new(storage) }
+        let spec = NodeSpec::new(storage);
+        Self {
+            app,
+            #[cfg(feature = "http")]
+            monitoring: Monitoring::new(&spec.progress),
+            spec,
+        }
     }
 
     /// Listens on this `host:port` for clients and other nodes. Default: `127.0.0.1:7000`.
@@ -55,6 +65,20 @@ impl<A: App> NodeBuilder<A> {
     pub fn tls(mut self, tls: synod_tcp::Tls) -> Self {
         self.spec.options.tls = Some(tls);
         self
+    }
+
+    /// Serves [health checks, metrics and the status page](crate::http) at this `host:port`, from the beginning of the start until the node stops.
+    /// The start fails with [`StartError::Http`] if the address can't be used.
+    #[cfg(feature = "http")]
+    pub fn http(mut self, address: impl fmt::Display) -> Self {
+        self.monitoring.address = Some(address.to_string());
+        self
+    }
+
+    /// The same routes for a server of your own. They follow the node through its start, and don't keep it running.
+    #[cfg(feature = "http")]
+    pub fn http_router(&self) -> axum::Router {
+        self.monitoring.router()
     }
 
     /// Changes other options.
@@ -163,7 +187,11 @@ impl<A: App> NodeBuilder<A> {
     }
 
     async fn enter(self, entry: Entry) -> Result<Node<Replica<A>>, StartError> {
-        self.spec.start(AnyApp::new(self.app), entry).await.map(Node::new)
+        #[cfg(feature = "http")]
+        let start = self.monitoring.start(self.spec, AnyApp::new(self.app), entry);
+        #[cfg(not(feature = "http"))]
+        let start = self.spec.start(AnyApp::new(self.app), entry);
+        start.await.map(Node::new)
     }
 
     /// Changes the options of [`recover`](Self::recover) and [`restore`](Self::restore). A start doesn't use them.

@@ -56,7 +56,20 @@ impl Config {
     /// # Errors
     /// Those of [`builder`](Self::builder), and [`ConfigError::Start`].
     pub async fn start<A: App>(&self, app: A) -> Result<Node<Replica<A>>, ConfigError> {
-        let builder = self.builder(app)?;
+        self.enter(self.builder(app)?).await
+    }
+
+    /// Like [`start`](Self::start), and serves [health checks, metrics and the status page](crate::http) at the address of the key `http`, if that is
+    /// set. They answer from the beginning of the start, and say what the node waits for.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    #[cfg(feature = "http")]
+    pub async fn serve<A: App>(&self, app: A) -> Result<Node<Replica<A>>, ConfigError> {
+        self.enter(self.http.iter().fold(self.builder(app)?, NodeBuilder::http)).await
+    }
+
+    async fn enter<A: App>(&self, builder: NodeBuilder<A>) -> Result<Node<Replica<A>>, ConfigError> {
         Ok(match self.bootstrap.as_slice() {
             [] => builder.start(Start::Existing).await?,
             peers => builder.bootstrap(peers).await?,

@@ -3,18 +3,23 @@
 //! | Path | Response |
 //! |---|---|
 //! | `/metrics` | all metrics of the process, in the text format of Prometheus |
-//! | `/livez` | 200 until the node has stopped or failed. It needs no quorum |
-//! | `/readyz` | 200 if the node is [ready](Node::check_ready) |
+//! | `/livez` | 200 until the node has stopped or failed, also while it starts. It needs no quorum |
+//! | `/readyz` | 200 if the node is [ready](Node::check_ready). While the node starts, the body says what it waits for |
 //! | `/` | a page with the members, the leader, the lag, the groups at risk and the first 100 locks |
 //!
 //! A check that fails is a 503 whose body says why. Nothing here changes the node. There is no authentication, and the page shows addresses and the
 //! names of locks, so listen only where operators and probes can connect.
 //!
 //! ```no_run
-//! # async fn run<A: synod::App>(node: synod::Node<synod::Replica<A>>) -> std::io::Result<()> {
-//! synod::http::serve("127.0.0.1:7080", &node).await?;
+//! # async fn run<A: synod::App>(builder: synod::NodeBuilder<A>) -> Result<(), synod::StartError> {
+//! let node = builder.http("127.0.0.1:7080").bootstrap(["db-0:7000", "db-1:7000", "db-2:7000"]).await?;
 //! # Ok(()) }
 //! ```
+//!
+//! | | From the beginning of the start | For a node that has started |
+//! |---|---|---|
+//! | On a port of their own | [`NodeBuilder::http`](crate::NodeBuilder::http), or `Config::serve` | [`serve`] |
+//! | In your server | [`NodeBuilder::http_router`](crate::NodeBuilder::http_router) | [`router`] |
 //!
 //! # The recorder
 //!
@@ -30,7 +35,7 @@ mod server;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::extract::State;
@@ -38,14 +43,25 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use synod_service::{App, Replica};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use super::node::Node;
+use crate::base::error::StartError;
+use crate::base::metrics::HAS_LEADER;
+use crate::cluster::app::AnyApp;
+use crate::cluster::entry::Entry;
 use crate::cluster::health::Health;
+use crate::cluster::progress::Progress;
 use crate::cluster::running::RunningNode;
+use crate::cluster::spec::NodeSpec;
 use crate::replica::erased::AppType;
 use cached::Cached;
+
+const STARTING: &str = "synod_starting";
+const STARTING_HELP: &str = "1 until this node has started.";
 
 /// The [routes](self), to merge or nest into a server of your own. They don't keep the node running.
 pub fn router<A: App>(node: &Node<Replica<A>>) -> Router {
@@ -63,14 +79,17 @@ pub async fn serve<A: App>(address: impl ToString, node: &Node<Replica<A>>) -> i
 }
 
 fn routes(node: &RunningNode, app: AppType) -> Router {
+    router_of(Arc::new(Subject { step: None, outcome: OnceLock::from(Ok(Started::new(node, app))) }))
+}
+
+fn router_of(subject: Arc<Subject>) -> Router {
     recorder::install();
-    let routes = Routes { health: Health::new(node, app), read: Cached::default(), page: Cached::default() };
     Router::new()
         .route("/", get(status))
         .route("/livez", get(live))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
-        .with_state(Arc::new(routes))
+        .with_state(subject)
 }
 
 /// Unlike a `BoxFuture`, it keeps the future of [`serve`] `Sync`.
@@ -78,13 +97,94 @@ type Listening<'a> = Pin<Box<dyn Future<Output = io::Result<SocketAddr>> + Send 
 
 fn listen(address: String, node: &RunningNode, app: AppType) -> Listening<'_> {
     Box::pin(async move {
-        let listener = TcpListener::bind(&address).await.map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot serve HTTP at {address}: {error}"))
-        })?;
+        let listener = bind(&address).await?;
         let address = listener.local_addr()?;
-        node.lifecycle.spawn(server::run(listener, routes(node, app)));
+        let server = server::run(listener, routes(node, app));
+        node.lifecycle.spawn(async move { match server.await {} });
         Ok(address)
     })
+}
+
+async fn bind(address: &str) -> io::Result<TcpListener> {
+    let explain =
+        |error: io::Error| io::Error::new(error.kind(), format!("cannot serve HTTP at {address}: {error}"));
+    TcpListener::bind(address).await.map_err(explain)
+}
+
+/// The routes of a node that is about to start.
+pub(super) struct Monitoring {
+    /// Where the node serves them itself.
+    pub(super) address: Option<String>,
+    subject: Arc<Subject>,
+}
+
+impl Monitoring {
+    pub(super) fn new(progress: &Progress) -> Self {
+        let subject = Subject { step: Some(progress.subscribe()), outcome: OnceLock::new() };
+        Self { address: None, subject: Arc::new(subject) }
+    }
+
+    pub(super) fn router(&self) -> Router {
+        router_of(Arc::clone(&self.subject))
+    }
+
+    /// Starts the node, and tells the routes how that has ended.
+    pub(super) fn start(
+        self,
+        spec: NodeSpec,
+        app: AnyApp,
+        entry: Entry,
+    ) -> BoxFuture<'static, Result<RunningNode, StartError>> {
+        if self.address.is_none() && Arc::strong_count(&self.subject) == 1 {
+            return spec.start(app, entry);
+        }
+        Box::pin(async move {
+            // Without this clone, the start would look abandoned until its outcome is set.
+            let (_progress, app_type) = (spec.progress.clone(), app.app_type);
+            let started = self.serve_during(spec.start(app, entry)).await;
+            let outcome = started.as_ref().map(|node| Started::new(node, app_type));
+            self.subject
+                .outcome
+                .get_or_init(|| outcome.map_err(|why| format!("the node has failed to start: {why}")));
+            started
+        })
+    }
+
+    /// A node that has started takes the server over. After an error, the address is free.
+    async fn serve_during(
+        &self,
+        start: BoxFuture<'static, Result<RunningNode, StartError>>,
+    ) -> Result<RunningNode, StartError> {
+        recorder::install();
+        let _counted = recorder::is_foreign().then(CountedStart::new);
+        let Some(address) = &self.address else { return start.await };
+        let mut server = Box::pin(server::run(bind(address).await.map_err(StartError::Http)?, self.router()));
+        let node = tokio::select! {
+            biased;
+            node = start => node?,
+            never = &mut server => match never {},
+        };
+        node.lifecycle.spawn(async move { match server.await {} });
+        Ok(node)
+    }
+}
+
+/// Counts a start in the program's own recorder, until it is dropped.
+struct CountedStart(metrics::Gauge);
+
+impl CountedStart {
+    fn new() -> Self {
+        metrics::describe_gauge!(STARTING, STARTING_HELP);
+        let gauge = metrics::gauge!(STARTING);
+        gauge.increment(1);
+        Self(gauge)
+    }
+}
+
+impl Drop for CountedStart {
+    fn drop(&mut self) {
+        self.0.decrement(1);
+    }
 }
 
 /// Tests the example on this page.
@@ -92,13 +192,44 @@ fn listen(address: String, node: &RunningNode, app: AppType) -> Listening<'_> {
 #[doc = include_str!("../../../docs/operations.md")]
 struct Operations;
 
-struct Routes {
+/// The node that the routes describe.
+struct Subject {
+    /// What it does while it starts. `None` if the routes were made afterwards.
+    step: Option<watch::Receiver<String>>,
+    outcome: OnceLock<Result<Started, String>>,
+}
+
+enum Phase<'a> {
+    /// With the reason why the node isn't ready.
+    Starting(String),
+    Started(&'a Started),
+    Failed(String),
+}
+
+impl Subject {
+    fn phase(&self) -> Phase<'_> {
+        // The outcome is set before the channel closes, so the channel must be read first.
+        let step = self.step.as_ref().filter(|step| step.has_changed().is_ok());
+        match (self.outcome.get(), step) {
+            (Some(Ok(node)), _) => Phase::Started(node),
+            (Some(Err(why)), _) => Phase::Failed(why.clone()),
+            (None, Some(step)) => Phase::Starting(format!("the node is starting: {}", *step.borrow())),
+            (None, None) => Phase::Failed("the start of the node was abandoned".to_owned()),
+        }
+    }
+}
+
+struct Started {
     health: Health,
     read: Cached<Result<(), String>>,
     page: Cached<Result<Bytes, String>>,
 }
 
-impl Routes {
+impl Started {
+    fn new(node: &RunningNode, app: AppType) -> Self {
+        Self { health: Health::new(node, app), read: Cached::default(), page: Cached::default() }
+    }
+
     async fn readiness(&self) -> Result<(), String> {
         self.health.readiness.is_serving()?;
         self.read.get(self.health.readiness.read()).await
@@ -110,27 +241,49 @@ impl Routes {
     }
 }
 
-async fn status(State(routes): State<Arc<Routes>>) -> Response {
-    match routes.page.get(routes.render()).await {
+async fn status(State(subject): State<Arc<Subject>>) -> Response {
+    let page = match subject.phase() {
+        Phase::Starting(why) => Ok(page::StartingPage(&why).to_string().into()),
+        Phase::Started(node) => node.page.get(node.render()).await,
+        Phase::Failed(why) => Err(why),
+    };
+    match page {
         Ok(page) => respond(StatusCode::OK, Html(page)),
         Err(why) => check(Err(why)),
     }
 }
 
-async fn live(State(routes): State<Arc<Routes>>) -> Response {
-    check(routes.health.readiness.running().map(drop))
+async fn live(State(subject): State<Arc<Subject>>) -> Response {
+    check(match subject.phase() {
+        Phase::Starting(_) => Ok(()),
+        Phase::Started(node) => node.health.readiness.running().map(drop),
+        Phase::Failed(why) => Err(why),
+    })
 }
 
-async fn ready(State(routes): State<Arc<Routes>>) -> Response {
-    check(routes.readiness().await)
+async fn ready(State(subject): State<Arc<Subject>>) -> Response {
+    check(match subject.phase() {
+        Phase::Started(node) => node.readiness().await,
+        Phase::Starting(why) | Phase::Failed(why) => Err(why),
+    })
 }
 
-async fn metrics() -> Response {
+async fn metrics(State(subject): State<Arc<Subject>>) -> Response {
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    let has_started = matches!(subject.phase(), Phase::Started(_));
     match recorder::render() {
-        Ok(text) => respond(StatusCode::OK, (content_type, text)),
+        Ok(text) => respond(StatusCode::OK, (content_type, with_start_gauges(text, has_started))),
         Err(why) => respond(StatusCode::NOT_FOUND, format!("{why}\n")),
     }
+}
+
+/// A node has no labels before it has an id. The recorder can't remove a series, so these two bypass it.
+fn with_start_gauges(mut text: String, has_started: bool) -> String {
+    let gauge = |name, help, value| format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n");
+    if !has_started && !text.contains(&format!("# TYPE {HAS_LEADER} ")) {
+        text += &gauge(HAS_LEADER, "1 if this node knows a leader.", 0);
+    }
+    text + &gauge(STARTING, STARTING_HELP, u8::from(!has_started))
 }
 
 fn check(result: Result<(), String>) -> Response {

@@ -119,6 +119,9 @@ pub enum StartError {
     /// the remedy. The database is unchanged.
     #[error("{0}")]
     Database(String),
+    /// The address for health checks and metrics can't be used. Nothing was changed.
+    #[error(transparent)]
+    Http(std::io::Error),
 }
 
 /// Lets `Debug` show the message, because `main` prints an error in that way if it returns one.

@@ -12,7 +12,7 @@ use crate::storage::directory::Directory;
 
 /// An application of any type, before it is wrapped in a [`Replica`].
 pub(crate) struct AnyApp {
-    pub(super) app_type: AppType,
+    pub(crate) app_type: AppType,
     wrap: Box<Wrap>,
 }
 

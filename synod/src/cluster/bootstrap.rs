@@ -15,6 +15,7 @@ use synod_tcp::{parse_address, split_addresses};
 use tokio::time::{Instant, sleep};
 
 use super::lobby::Lobby;
+use super::progress::Progress;
 use crate::address::resolve_all;
 use crate::base::error::StartError;
 use crate::net::rpc::{Charter, Description, Probe, Request, Stage, Target};
@@ -33,7 +34,6 @@ const STALE_RECORDS: Duration = Duration::from_secs(60);
 const ROUNDS_PER_CONNECTION: u64 = 10;
 /// A member that is starting names no id for a moment, but not for this many rounds.
 const ROUNDS_TO_START: u32 = 20;
-const UNLOCATED: &str = "can't tell which peer this node is: each name in the list must lead to a node of its own, and a node outside it needs `advertise`";
 
 /// How an empty node gets into the cluster.
 pub(super) enum Decision {
@@ -62,6 +62,7 @@ pub(crate) fn sorted(peers: Vec<String>) -> Result<Vec<String>, StartError> {
 pub(super) struct Search<'a> {
     launch: &'a mut Launch,
     lobby: &'a Lobby,
+    progress: &'a Progress,
     store: u64,
     peers: &'a [String],
     probes: Vec<Probe>,
@@ -83,13 +84,16 @@ impl<'a> Search<'a> {
         lobby: &'a Lobby,
         store: u64,
         peers: &'a [String],
+        progress: &'a Progress,
     ) -> Result<Self, StartError> {
+        progress.report(&format!("looking for its peers {}", peers.join(", ")));
         let network = &launch.endpoint.ports().network;
         let probe = |peer: &String| Ok(Probe::new(network, Target::parse(peer)?));
         let probes = peers.iter().map(probe).collect::<Result<_, _>>().map_err(StartError::InvalidAddress)?;
         Ok(Self {
             launch,
             lobby,
+            progress,
             store,
             peers,
             probes,
@@ -118,7 +122,7 @@ impl<'a> Search<'a> {
         }
         self.round(false).await;
         while !self.locate().await? && self.launch.address.ip().is_unspecified() {
-            self.pause(UNLOCATED).await;
+            self.pause(self.why_unlocated()).await;
             self.round(false).await;
         }
         Ok(())
@@ -130,7 +134,7 @@ impl<'a> Search<'a> {
         loop {
             self.round(earlier.is_some()).await;
             if !self.locate().await? {
-                self.pause(UNLOCATED).await;
+                self.pause(self.why_unlocated()).await;
                 continue;
             }
             let founders = self.founders().filter(|_| self.is_unclaimed());
@@ -166,7 +170,7 @@ impl<'a> Search<'a> {
             }
             earlier = founders;
             if earlier.is_none() {
-                self.pause("waiting for a cluster, or for all peers to confirm that they are empty").await;
+                self.pause(&self.why_undecided()).await;
             }
         }
     }
@@ -327,6 +331,33 @@ impl<'a> Search<'a> {
         Ok(Decision::Found(Charter { cluster, founders, uses_cbor: options.format == Format::Cbor }))
     }
 
+    /// Why [`locate`](Self::locate) has returned false.
+    fn why_unlocated(&self) -> &'static str {
+        if self.own_seat().is_some() || self.launch.is_advertised() {
+            "can't tell which peer this node is: each name in the list for `bootstrap` must lead to a node of its own"
+        } else if self.answers.iter().all(Result::is_ok) {
+            "this node isn't in the list for `bootstrap`, so it needs `advertise`, the `host:port` at which the others reach it"
+        } else {
+            "can't tell which peer this node is, because no name in the list for `bootstrap` leads to it. If it is behind a NAT and can't reach its own public address, or isn't in the list, set `advertise`"
+        }
+    }
+
+    fn why_undecided(&self) -> String {
+        let address = self.launch.address;
+        match self.own_seat() {
+            Some(_) => "waiting for a cluster, or for all peers to confirm that they are empty".to_owned(),
+            None if self.launch.options.advertise.is_some()
+                || address != self.launch.endpoint.ports().address =>
+            {
+                "no entry in the list for `bootstrap` leads to this node, so it waits for a cluster to join"
+                    .to_owned()
+            }
+            None => format!(
+                "no entry in the list for `bootstrap` leads to this node, so it waits for a cluster to join as {address}. If it is behind a NAT and an entry is its public address, set `advertise` to that entry"
+            ),
+        }
+    }
+
     async fn pause(&mut self, state: &str) {
         let obstacle = |(peer, answer): (&String, &Result<Description, String>)| match answer
             .as_ref()
@@ -337,15 +368,23 @@ impl<'a> Search<'a> {
             Ok(Stage::Empty { peers, .. }) if peers != self.peers => {
                 Some(format!("{peer} has the list {}", peers.join(",")))
             }
-            Ok(Stage::Member { .. }) => Some(format!("{peer} belongs to a cluster that has no leader")),
+            Ok(Stage::Member { has_led: false, .. }) => {
+                Some(format!("{peer} belongs to a cluster, and hasn't seen a leader yet"))
+            }
             Ok(_) => None,
         };
+        let outsiders = self.outsiders.iter().map(|(member, answer)| (member, answer));
+        let answers = self.peers.iter().zip(&self.answers).chain(outsiders);
+        let obstacles: Vec<_> = answers.filter_map(obstacle).collect();
+        let step = if obstacles.is_empty() {
+            state.to_owned()
+        } else {
+            format!("{state}: {}", obstacles.join("; "))
+        };
+        self.progress.report(&step);
         if Instant::now() >= self.warn_at {
             self.warn_at = Instant::now() + WARNING_DELAY * 6;
-            let outsiders = self.outsiders.iter().map(|(member, answer)| (member, answer));
-            let answers = self.peers.iter().zip(&self.answers).chain(outsiders);
-            let obstacles: Vec<_> = answers.filter_map(obstacle).collect();
-            tracing::warn!("{state}: {}", obstacles.join("; "));
+            tracing::warn!("{step}");
         }
         sleep(PAUSE).await;
     }

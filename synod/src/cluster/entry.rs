@@ -4,8 +4,10 @@ use synod_tcp::{parse_address, split_addresses};
 use synod_transport::ids::{ClusterId, NodeId};
 
 use super::bootstrap::{Decision, Search};
+use super::hairpin::Hairpin;
 use super::joining::Joiner;
 use super::lobby::Lobby;
+use super::progress::Progress;
 use super::rivals::Rivals;
 use crate::base::error::StartError;
 use crate::replica::launch::Launch;
@@ -71,6 +73,8 @@ pub(super) async fn enter(
     directory: Directory,
     name: Option<String>,
     entry: Entry,
+    hairpin: &Hairpin,
+    progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let lobby = Lobby::open(launch.endpoint.ports(), directory.record.store().0);
     let read =
@@ -78,6 +82,7 @@ pub(super) async fn enter(
     let (stored, names, address, mut directory) = launch.environment.blocking(read).await;
     launch.last_address = address?;
     if let Some(name) = name {
+        progress.report(&format!("waiting for its own name {name} to resolve"));
         let port = launch.address.port();
         launch
             .advertise(name.strip_suffix(":0").map_or(name.clone(), |host| format!("{host}:{port}")))
@@ -86,31 +91,36 @@ pub(super) async fn enter(
     let peers = match entry {
         Entry::Start(start) => {
             let seeds = if let Start::Join(seeds) = &start { seeds.clone() } else { Vec::new() };
-            let directory = exclude_rivals(launch, &lobby, directory, None, seeds).await?;
-            return begin(launch, directory, start, stored?).await;
+            let directory = exclude_rivals(launch, &lobby, directory, None, seeds, progress).await?;
+            return begin(launch, directory, start, stored?, progress).await;
         }
         Entry::Bootstrap(peers) => peers,
     };
     launch.list.clone_from(&peers);
     let (stored, store) = (stored?, directory.record.store().0);
-    let search = Search::new(launch, &lobby, store, &peers)?;
     if directory.record.place.is_some() || stored.is_some() {
-        search.relocate(names?.remove(&store).flatten()).await?;
-        let directory = exclude_rivals(launch, &lobby, directory, Some(peers.clone()), Vec::new()).await?;
+        Search::new(launch, &lobby, store, &peers, progress)?
+            .relocate(names?.remove(&store).flatten())
+            .await?;
+        let directory =
+            exclude_rivals(launch, &lobby, directory, Some(peers.clone()), Vec::new(), progress).await?;
         // A beacon may have added seeds to the list.
         let has_list = |seeds: &&Vec<String>| seeds.starts_with(&peers);
         let seeds = stored.as_ref().map(|it| Some(&it.seeds).filter(has_list).unwrap_or(&peers).clone());
         let start = seeds.clone().map_or(Start::Existing, Start::Join);
-        let (directory, plan, joiner) = begin(launch, directory, start, stored).await?;
+        let (directory, plan, joiner) = begin(launch, directory, start, stored, progress).await?;
         return Ok((directory, Plan { seeds: seeds.unwrap_or(peers), ..plan }, joiner));
     }
-    let charter = match search.decide().await? {
+    hairpin.enable(launch.address, launch.endpoint.ports().address);
+    let decision = Search::new(launch, &lobby, store, &peers, progress)?.decide().await?;
+    hairpin.disable();
+    let charter = match decision {
         Decision::Found(charter) => charter,
         Decision::Join(charter, seeds) => {
             let note =
                 move || charter.map_or(Ok(()), |it| directory.record.set_charter(&it)).map(|()| directory);
             let directory = launch.environment.blocking(note).await?;
-            return begin(launch, directory, Start::Join(seeds), None).await;
+            return begin(launch, directory, Start::Join(seeds), None, progress).await;
         }
     };
     launch.check_cluster(ClusterId(u128::from_be_bytes(charter.cluster)))?;
@@ -128,11 +138,12 @@ async fn exclude_rivals(
     mut directory: Directory,
     list: Option<Vec<String>>,
     seeds: Vec<String>,
+    progress: &Progress,
 ) -> Result<Directory, StartError> {
     let read = move || Rivals::of(&mut directory, list, seeds).map(|rivals| (directory, rivals));
     let (mut directory, rivals) = launch.environment.blocking(read).await?;
     let Some(rivals) = rivals else { return Ok(directory) };
-    let excluded = rivals.exclude(launch, lobby).await;
+    let excluded = rivals.exclude(launch, lobby, progress).await;
     // A supervisor starts a refused node again, perhaps just while its rival restarts.
     let store = move || match excluded {
         Ok(()) => directory.record.set_rivals(&[]).map(|()| directory).map_err(StartError::from),
@@ -154,6 +165,7 @@ async fn begin(
     mut directory: Directory,
     start: Start,
     stored: Option<Joining>,
+    progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let Launch { options, environment, address, .. } = launch;
     let (mark, address, place) = (launch.engine.mark, *address, directory.record.place);
@@ -172,7 +184,8 @@ async fn begin(
     };
     let joining = is_joining.then(|| Joining { seeds: seeds.clone(), wants_vote, has_data });
     let network = launch.endpoint.ports().network.clone();
-    let joiner = joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, place));
+    let joiner =
+        joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, place, progress.clone()));
     if let Some(joiner) = &joiner {
         let is_own = |seed: &String| {
             parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == launch.name)

@@ -14,6 +14,7 @@ use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
 use tokio::time::{sleep, timeout};
 
+use super::progress::Progress;
 use crate::base::error::StartError;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::net::rpc::{Request, Response, Router, Rpc as _, until_final};
@@ -33,13 +34,20 @@ const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Joiner {
     cluster: Router,
     joining: Joining,
+    progress: Progress,
 }
 
 impl Joiner {
-    pub(crate) fn new(network: Arc<dyn Network>, joining: Joining, earlier: Option<Place>) -> Self {
+    pub(crate) fn new(
+        network: Arc<dyn Network>,
+        joining: Joining,
+        earlier: Option<Place>,
+        progress: Progress,
+    ) -> Self {
         Self {
             cluster: Router::new(network, joining.seeds.clone(), earlier.map(|place| place.cluster)),
             joining,
+            progress,
         }
     }
 
@@ -50,6 +58,7 @@ impl Joiner {
         launch: &Launch,
     ) -> Result<Directory, StartError> {
         let environment = &launch.environment;
+        self.progress.report(&format!("asking {} to let it join", self.joining.seeds.join(", ")));
         let request = Request::Join { store: directory.record.store().0, address: launch.address };
         let response = if directory.record.place.is_some() {
             // It may have been promoted already, and then there may be no leader until it runs.
@@ -114,11 +123,14 @@ impl Joiner {
                 // It was removed while it moved, and will get a new id.
                 Response::Removed(_) => {}
                 response if !response.is_temporary() || gives_up() => return Ok(response),
-                response if warned.len() < 16 && !warned.contains(&response) => {
-                    tracing::warn!("can't join the cluster yet: {response}");
-                    warned.push(response);
+                response => {
+                    let step = format!("can't join the cluster yet: {response}");
+                    self.progress.report(&step);
+                    if warned.len() < 16 && !warned.contains(&response) {
+                        tracing::warn!("{step}");
+                        warned.push(response);
+                    }
                 }
-                _ => {}
             }
             retry.pause().await;
         }

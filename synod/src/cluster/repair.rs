@@ -22,6 +22,7 @@ use synod_wal::WalError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::lobby::Lobby;
+use super::progress::Progress;
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::net::rpc::{Charter, MemberStatus, Overview, Request, Response, Router, Rpc as _, Stage, Target};
@@ -100,7 +101,7 @@ impl Repair {
     }
 
     /// Returns an empty directory that is about to join.
-    pub(crate) async fn run(mut self, launch: &Launch) -> Result<Directory, StartError> {
+    pub(super) async fn run(mut self, launch: &Launch, progress: &Progress) -> Result<Directory, StartError> {
         let cluster = ClusterId(self.peers.cluster);
         launch.engine.mark.check(cluster)?;
         tracing::error!("{}; repairing this node from its peers", self.damage);
@@ -108,6 +109,10 @@ impl Repair {
         let network = Arc::clone(&launch.endpoint.ports().network);
         let router = Router::new(network, self.peers.others.clone(), Some(cluster));
         let mut warn_at = Instant::now() + WARNING_DELAY;
+        progress.report(&format!(
+            "looking for peers from which to repair its files. The damage: {}",
+            self.damage
+        ));
         let source = loop {
             let attempt = find_source(&router, &self.peers, &self.location, &launch.environment);
             match timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(no_quorum("no response"))) {
@@ -116,14 +121,17 @@ impl Repair {
                     let refuse = move || store_verdict(&mut self.record, Superseded::Running(at));
                     return Err(launch.environment.blocking(refuse).await?);
                 }
-                Err(why) if Instant::now() >= warn_at => {
-                    warn_at = Instant::now() + WARNING_DELAY * 6;
-                    tracing::warn!(
+                Err(why) => {
+                    let step = format!(
                         "waiting to repair this node, whose files stay as they are: {why}. The damage: {}",
                         self.damage
                     );
+                    progress.report(&step);
+                    if Instant::now() >= warn_at {
+                        warn_at = Instant::now() + WARNING_DELAY * 6;
+                        tracing::warn!("{step}");
+                    }
                 }
-                Err(_) => {}
             }
             sleep(PAUSE).await;
         };

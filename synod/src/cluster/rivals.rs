@@ -14,6 +14,7 @@ use synod_transport::ids::ClusterId;
 use tokio::time::{Instant, sleep};
 
 use super::lobby::Lobby;
+use super::progress::Progress;
 use crate::base::error::StartError;
 use crate::net::rpc::{Contender, Probe, Request, Response, Target};
 use crate::replica::launch::Launch;
@@ -87,8 +88,14 @@ impl Rivals {
     }
 
     /// Returns once the node may start. Once the lobby is dropped, it must close connections or answer as a member.
-    pub(super) async fn exclude(&self, launch: &Launch, lobby: &Lobby) -> Result<(), StartError> {
+    pub(super) async fn exclude(
+        &self,
+        launch: &Launch,
+        lobby: &Lobby,
+        progress: &Progress,
+    ) -> Result<(), StartError> {
         lobby.contend(self.rank.0);
+        progress.report("making sure that no peer runs another cluster");
         let is_own =
             |peer: &String| Some(peer) == launch.name.as_ref() || *peer == launch.address.to_string();
         let peers: Vec<_> = self.peers.iter().filter(|peer| !is_own(peer)).collect();
@@ -111,12 +118,14 @@ impl Rivals {
                 (false, true) => continue,
                 (_, false) => {}
             }
+            let step = format!(
+                "this node is a cluster on its own, and waits until it knows that no peer runs another one: {}. If those hosts are gone, start it once without them in `bootstrap`",
+                obstacles.join("; ")
+            );
+            progress.report(&step);
             if Instant::now() >= warn_at {
                 warn_at = Instant::now() + WARNING_DELAY * 6;
-                tracing::warn!(
-                    "this node is a cluster on its own, and waits until it knows that no peer runs another one: {}. If those hosts are gone, start it once without them in `bootstrap`",
-                    obstacles.join("; ")
-                );
+                tracing::warn!("{step}");
             }
             sleep(PAUSE).await;
         }

@@ -9,6 +9,8 @@ use synod_tcp::{Network, Tcp, parse_address, split_addresses};
 
 use super::app::AnyApp;
 use super::entry::{Entry, Start};
+use super::hairpin::Hairpin;
+use super::progress::Progress;
 use super::repair::Repair;
 use super::running::RunningNode;
 use super::startup::{Extras, Found, Startup};
@@ -43,6 +45,7 @@ pub(crate) struct NodeSpec {
     pub(crate) recovery: RecoveryOptions,
     /// Whether an option without effect is an error. Programs of earlier releases get a warning.
     pub(crate) is_strict: bool,
+    pub(crate) progress: Progress,
 }
 
 impl NodeSpec {
@@ -60,6 +63,7 @@ impl NodeSpec {
             extras: Extras::default(),
             recovery: RecoveryOptions::default(),
             is_strict: true,
+            progress: Progress::new(),
         }
     }
 
@@ -111,14 +115,15 @@ impl NodeSpec {
         if matches!(&entry, Entry::Start(Start::Join(seeds)) if split_addresses(seeds).is_empty()) {
             return Err(StartError::Refused("no node of the cluster was given".to_owned()));
         }
-        let Self { storage, options, network, environment, engine, skipped, extras, .. } = self;
+        let Self { storage, options, network, environment, engine, skipped, extras, progress, .. } = self;
         let (must_exist, seeds) = (matches!(entry, Entry::Start(Start::Existing)), entry.seeds());
         storage.await_databases().await?;
         let inner = environment.clone();
         let found = environment.blocking(move || find(storage, must_exist, seeds, &inner)).await?;
         let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
-        let launch = Launch::bind(network, engine, options, environment).await?;
-        Box::pin(Startup { launch, found, app, skipped, extras }.run(name, entry)).await
+        let hairpin = Hairpin::new(network);
+        let launch = Launch::bind(hairpin.clone(), engine, options, environment).await?;
+        Box::pin(Startup { launch, found, app, skipped, extras, hairpin, progress }.run(name, entry)).await
     }
 
     /// Checks the options, and resolves the address to listen on. Returns the node's host name, if it has one.

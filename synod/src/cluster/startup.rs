@@ -1,6 +1,8 @@
 //! From a locked directory and an open port to a node that answers requests.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_node::{Consistency, ReadError, Status};
@@ -10,7 +12,9 @@ use synod_tcp::Tcp;
 
 use super::app::AnyApp;
 use super::entry::{Entry, Plan, enter};
+use super::hairpin::Hairpin;
 use super::joining::{Contact, follow_advice};
+use super::progress::Progress;
 use super::repair::Repair;
 use super::running::RunningNode;
 use super::{serve, without_kinds};
@@ -23,6 +27,7 @@ use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Rpc, until_final};
 use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
+use crate::replica::group::Group;
 use crate::replica::launch::{Engine, Launch, Launched};
 use crate::replica::probe;
 use crate::replica::requests::Serve as _;
@@ -43,6 +48,8 @@ use crate::storage::record::Joining;
 
 /// For how many election timeouts a new node waits for its vote. It may need an operator, for example if a voter is dead.
 const VOTE_TIMEOUTS: u32 = 4;
+/// How often a new member says that it hasn't caught up yet.
+const CATCH_UP_WARNING_INTERVAL: Duration = Duration::from_secs(15);
 
 /// What a node runs only if it is asked to.
 #[derive(Default)]
@@ -87,24 +94,27 @@ pub(super) struct Startup {
     /// The entries whose commands aren't executed.
     pub(super) skipped: Vec<u64>,
     pub(crate) extras: Extras,
+    pub(super) hairpin: Arc<Hairpin>,
+    pub(super) progress: Progress,
 }
 
 impl Startup {
     pub(crate) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
-        let Self { mut launch, found, app, skipped, extras } = self;
+        let Self { mut launch, found, app, skipped, extras, hairpin, progress } = self;
         let (app_type, builtins) = (app.app_type, extras.builtins());
         let entered = async {
             let directory = match found {
                 Found::Intact(directory) => directory,
-                Found::Damaged(repair) => repair.run(&launch).await?,
+                Found::Damaged(repair) => repair.run(&launch, &progress).await?,
             };
+            progress.report("opening its application");
             // After a repair, which sets the database aside.
             let open = move || app.open(&directory, builtins, skipped).map(|replica| (replica, directory));
             let (replica, directory) = launch.environment.blocking(open).await?;
             if directory.record.place.is_none() {
                 launch.origin = replica.origin()?;
             }
-            Ok((replica, enter(&mut launch, directory, name, entry).await?))
+            Ok((replica, enter(&mut launch, directory, name, entry, &hairpin, &progress).await?))
         };
         let (replica, (directory, plan, joiner)) = match entered.await {
             Ok(entered) => entered,
@@ -114,9 +124,11 @@ impl Startup {
             }
         };
         let place = directory.record.place;
+        progress.report("restoring its state from the snapshot and the log");
         let started = match claim_and_run(launch, directory, replica).await {
             Ok((launched, feed)) => {
-                or_stop(&launched, complete(&launched, app_type, feed, plan, extras)).await
+                hairpin.enable(launched.group.address, launched.ports.address);
+                or_stop(&launched, complete(&launched, app_type, feed, plan, extras, &progress)).await
             }
             Err(error) => Err(error),
         };
@@ -157,8 +169,10 @@ pub(crate) fn bare(
         }
         directory.record.place.ok_or(StartError::New)?;
         let engine = Engine::of(options.protocol);
-        let launch = Launch::bind(Arc::new(Tcp::default()), engine, options, Environment::default()).await?;
+        let hairpin = Hairpin::new(Arc::new(Tcp::default()));
+        let launch = Launch::bind(hairpin.clone(), engine, options, Environment::default()).await?;
         let node = launch.run(directory, service).await?;
+        hairpin.enable(node.group.address, node.ports.address);
         let started = async {
             restored(&node).await?;
             Ok(expose(&node, node.group.clone(), Vec::new(), Program::new(None, [].into_iter())).await)
@@ -173,6 +187,7 @@ async fn complete(
     feed: Feed,
     plan: Plan,
     extras: Extras,
+    progress: &Progress,
 ) -> Result<RunningNode, StartError> {
     let Launched { group, lifecycle, options, environment, .. } = node;
     restored(node).await?;
@@ -223,7 +238,7 @@ async fn complete(
     lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
     lifecycle.spawn(count_sessions(log));
-    settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog)).await?;
+    settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog), progress).await?;
     if let Some(registered) = registered {
         // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
         drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
@@ -268,6 +283,7 @@ async fn settle(
     cluster: &dyn Rpc,
     plan: Plan,
     unhosted: Option<Arc<Mirror>>,
+    progress: &Progress,
 ) -> Result<(), StartError> {
     let Launched { group, lifecycle, options, .. } = node;
     let (id, members) = (group.place.id, group.members());
@@ -286,6 +302,7 @@ async fn settle(
             biased;
             caught_up = until(node, is_current) => caught_up,
             () = contact(false, None).keep() => Err(stop(node).await),
+            never = explain_catch_up(group, plan.is_founding, progress) => match never {},
         };
         caught_up.map_err(StartError::Refused)?;
     } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
@@ -307,6 +324,7 @@ async fn settle(
     }
     lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
     if is_new && plan.wants_vote {
+        progress.report("waiting for its vote");
         let (mut is_joined, limit) = (group.is_joined.subscribe(), group.election_timeout * VOTE_TIMEOUTS);
         let promoted = tokio::time::timeout(limit, async {
             drop(is_joined.wait_for(|is_joined| *is_joined).await);
@@ -318,6 +336,20 @@ async fn settle(
         }
     }
     Ok(())
+}
+
+/// Says what a new member waits for, and warns if that takes long.
+async fn explain_catch_up(group: &Group, is_founding: bool, progress: &Progress) -> Infallible {
+    let own = group.changes.names.of(group.store).unwrap_or_else(|| group.address.to_string());
+    let step = if is_founding { "waiting for the first leader" } else { "catching up with the leader" };
+    let step = format!(
+        "{step}. Its peers must be able to reach it at {own}; if they need another address, as behind a NAT, set `advertise`"
+    );
+    progress.report(&step);
+    loop {
+        tokio::time::sleep(CATCH_UP_WARNING_INTERVAL).await;
+        tracing::warn!("this node is still {step}");
+    }
 }
 
 /// Begins to answer requests.

@@ -4,6 +4,7 @@ mod checks;
 mod measurements;
 mod own_recorder;
 mod server;
+mod starting;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};

@@ -1,9 +1,10 @@
 //! A process with a global recorder of its own.
 
 use axum::{Router, routing};
+use futures_util::FutureExt as _;
 use metrics_exporter_prometheus::PrometheusBuilder;
-use synod::LockTable;
-use synod::testing::Cluster;
+use synod::testing::{Cluster, MemoryNetwork};
+use synod::{LockTable, MemoryStorage, Node, Start};
 
 use super::get;
 use crate::support::{rerun, role};
@@ -23,6 +24,12 @@ fn the_recorder_of_the_application_gets_the_metrics() {
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn check() {
     let own = PrometheusBuilder::new().install_recorder().unwrap();
+    let waiting = Node::builder(MemoryStorage::new(), LockTable::default()).network(MemoryNetwork::seeded(1));
+    let _routes = waiting.http_router();
+    let mut start = Box::pin(waiting.start(Start::join(["127.0.0.1:1"])));
+    assert!((&mut start).now_or_never().is_none() && own.render().contains("\nsynod_starting 1\n"));
+    drop(start);
+    assert!(own.render().contains("\nsynod_starting 0\n"));
     let cluster = Cluster::start(1, LockTable::default).await.unwrap();
     let router = synod::http::router(cluster.node(0));
     let (status, body) = get(&router, "/metrics").await;

@@ -4,14 +4,16 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use synod::http::serve;
-use synod::{MemoryStorage, Node, Replica, Start, Storage};
+use synod::{Config, ConfigError, MemoryStorage, Node, Replica, Start, StartError, Storage};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, interval, timeout};
 
 use super::{Sum, value};
+use crate::support::free_address;
 
 async fn start(storage: impl Into<Storage>) -> (Node<Replica<Sum>>, SocketAddr) {
     let node = Node::builder(storage, Sum(0)).listen("127.0.0.1:0").start(Start::Found).await.unwrap();
@@ -69,6 +71,27 @@ async fn a_node_on_a_disk_is_scraped_until_it_stops() {
         address,
         "the port is free"
     );
+}
+
+#[tokio::test]
+async fn a_configured_node_answers_from_the_beginning_of_its_start_until_it_stops() {
+    let (directory, http, mut config) = (tempfile::tempdir().unwrap(), free_address(), Config::default());
+    (config.data, config.http) = (Some(directory.path().to_owned()), Some(http.to_string()));
+    config.listen = free_address().to_string();
+    config.bootstrap = vec![config.listen.clone()];
+    // The start doesn't go on before the request has arrived, because nothing polls it meanwhile.
+    let mut start = Box::pin(config.serve(Sum(0)));
+    assert!((&mut start).now_or_never().is_none());
+    let mut probe = TcpStream::connect(http).await.unwrap();
+    probe.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await.unwrap();
+    let (node, mut response) = (start.await.unwrap(), String::new());
+    probe.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.0 200"), "{response}");
+    assert!(request(http, "GET /metrics").await.contains("\nsynod_starting 0\n"));
+    let taken = config.serve(Sum(0)).await.unwrap_err();
+    assert!(matches!(taken, ConfigError::Start(StartError::Http(it)) if it.kind() == ErrorKind::AddrInUse));
+    node.stop().await;
+    assert!(TcpStream::connect(http).await.is_err());
 }
 
 #[tokio::test]

@@ -22,16 +22,10 @@ pub(super) struct Page<'a> {
 impl Display for Page<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Report { status, members, locks, groups } = self.report;
-        writeln!(f, "<!doctype html>\n<html lang=en>\n<meta charset=utf-8>")?;
-        writeln!(f, "<meta name=viewport content='width=device-width, initial-scale=1'>")?;
-        writeln!(
-            f,
-            "<title>Synod node {0}</title>\n<style>{STYLE}</style>\n<h1>Synod node {0}</h1>",
-            status.id
-        )?;
+        head(f, &format!("Synod node {}", status.id))?;
         match self.readiness {
             Ok(()) => writeln!(f, "<p id=readiness><b>Ready</b></p>")?,
-            Err(why) => writeln!(f, "<p id=readiness class=bad><b>Not ready:</b> {}</p>", Text(why))?,
+            Err(why) => not_ready(f, why)?,
         }
         let leader = status.leader.map_or_else(|| "none".to_owned(), |id| format!("node {id}"));
         writeln!(f, "<dl><dt>Cluster<dd>{}<dt>Leader<dd id=leader>{leader}", Text(&status.cluster))?;
@@ -52,6 +46,26 @@ impl Display for Page<'_> {
             Err(why) => writeln!(f, "<p>Unknown: {}</p>", Text(why)),
         }
     }
+}
+
+/// The page of a node that hasn't started yet, with the reason why it isn't ready.
+pub(super) struct StartingPage<'a>(pub(super) &'a str);
+
+impl Display for StartingPage<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        head(f, "Synod node")?;
+        not_ready(f, self.0)
+    }
+}
+
+fn head(f: &mut Formatter<'_>, title: &str) -> fmt::Result {
+    writeln!(f, "<!doctype html>\n<html lang=en>\n<meta charset=utf-8>")?;
+    writeln!(f, "<meta name=viewport content='width=device-width, initial-scale=1'>")?;
+    writeln!(f, "<title>{title}</title>\n<style>{STYLE}</style>\n<h1>{title}</h1>")
+}
+
+fn not_ready(f: &mut Formatter<'_>, why: &str) -> fmt::Result {
+    writeln!(f, "<p id=readiness class=bad><b>Not ready:</b> {}</p>", Text(why))
 }
 
 impl Page<'_> {

@@ -32,6 +32,11 @@ pub(super) fn install() {
     describe();
 }
 
+/// Whether metrics go elsewhere than to [`render`].
+pub(super) fn is_foreign() -> bool {
+    installed().is_err()
+}
+
 /// The error says why there is nothing to render.
 pub(super) fn render() -> Result<String, &'static String> {
     installed().as_ref().map(|installed| installed.handle.render())

@@ -1,5 +1,6 @@
 //! A small HTTP server in which silent connections can't crowd out a probe.
 
+use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +33,7 @@ struct Connection {
 }
 
 /// Serves until it is dropped.
-pub(super) async fn run(listener: TcpListener, router: Router) {
+pub(super) async fn run(listener: TcpListener, router: Router) -> Infallible {
     let mut open = Vec::new();
     loop {
         match listener.accept().await {
