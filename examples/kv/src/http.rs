@@ -8,7 +8,7 @@
 //! | `GET /watch?after=17&prefix=a` | 200, and a line `{"key":…,"value":…,"version":…}` for each later change; without `after`, from now on. 410 `compacted` with an `index` if those changes are no longer kept |
 //! | `GET /status` | 200, what this node knows about itself |
 //!
-//! The server also has the routes of [`synod::http`]: metrics, health checks and a status page.
+//! The server also has the routes of [`synod::http`]: metrics, health checks and a status page. They answer while the node starts, too.
 //!
 //! Requests for a key accept `If-Match` and `If-None-Match` as in RFC 9110. A write and its condition are atomic.
 //!
@@ -49,8 +49,8 @@ use crate::compat;
 use crate::service::{Command, KeyValue, Reply, Version, Versioned};
 
 pub(crate) use limits::Requests;
-pub(crate) use listener::Site;
 pub use listener::serve;
+pub(crate) use listener::{Api, Site};
 pub use problem::Problem;
 pub(crate) use writer::Writer;
 
@@ -69,11 +69,10 @@ pub fn router(node: Node<Replica<KeyValue>>) -> Router {
     counting_router(node, Requests::default())
 }
 
-/// For a node that still waits for its peers: it is alive, but can't serve.
-pub(crate) fn starting_router() -> Router {
-    Router::new()
-        .route("/livez", get(async || "ok\n"))
-        .fallback(async || Problem::Unavailable("this node has not joined its cluster yet".to_owned()))
+/// For a node that hasn't started yet. `monitoring` has the routes of [`synod::http`].
+pub(crate) fn starting_router(monitoring: Router) -> Router {
+    let why = "this node has not joined its cluster yet; /readyz says what it waits for";
+    monitoring.fallback(async || Problem::Unavailable(why.to_owned()))
 }
 
 /// Like [`router`], and counts the open requests other than watches.

@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Error, ensure};
+use axum::Router;
 use axum::http::uri::Authority;
 use synod::backup::{self, BackupError, Inspection};
 use synod::process::Signals;
 use synod::transport::ids::{ClusterId, NodeId, Position};
-use synod::{Node, Place, Plaintext, Protocol, Replica, Start, Tls, TlsMode};
+use synod::{Node, Place, Plaintext, Protocol, Replica, Start, StartError, Tls, TlsMode};
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::config::{Config, Task};
-use crate::http::{self, Site};
+use crate::http::{self, Api, Site};
 use crate::migration::{self, StaticNode};
 use crate::service::KeyValue;
 
@@ -80,33 +81,21 @@ impl Server {
             builder = builder.tls(tls.clone());
             self.signals.iter().for_each(|signals| signals.reload_on_hangup(tls.clone()));
         }
-        let listener =
-            Arc::new(TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?);
+        let listener = TcpListener::bind(address).await.with_context(|| format!("http: {address}"))?;
         ensure!(
             listener.local_addr()?.ip().to_canonical().is_loopback()
                 || config.allow_plaintext
                 || tls.as_ref().is_some_and(|tls| tls.mode() == TlsMode::Require),
             "http: {address} is not a loopback address, so it needs [tls] in the mode \"require\", or allow_plaintext = true"
         );
+        let port = Port { listener, tls, monitoring: builder.http_router(), holds_requests: false };
         let start = async {
             match config.bootstrap.as_slice() {
                 [] => builder.start(Start::Existing).await,
                 peers => builder.bootstrap(peers).await,
             }
         };
-        // A bootstrap waits for all peers. A liveness probe must not kill the node meanwhile.
-        let (mut stop, mut started) = (pin!(stop), None);
-        let starting =
-            Site { app: http::starting_router(), writer: None, hosts: self.hosts.clone(), tls: tls.clone() };
-        let until_started = async {
-            tokio::select! {
-                node = start => started = Some(node),
-                () = &mut stop => {}
-            }
-        };
-        starting.serve(Arc::clone(&listener), until_started).await.context("http")?;
-        let Some(node) = started.transpose()? else { return Ok(()) };
-        self.serve_http(node, listener, tls, stop).await
+        self.serve_http(start, port, stop).await
     }
 
     /// Like [`run`], with these options.
@@ -196,45 +185,59 @@ impl Server {
                     options.plaintext = Plaintext::AcceptTheRisk;
                 }
             });
-        let mut stop = Box::pin(stop);
-        let node = tokio::select! {
-            node = node.start(start) => node?,
-            () = &mut stop => return Ok(()),
-        };
-        self.serve_http(node, Arc::new(listener), None, stop).await
+        // Scripts send their first request right after these commands, and count on it to wait for the start.
+        let port = Port { listener, tls: None, monitoring: node.http_router(), holds_requests: true };
+        self.serve_http(node.start(start), port, stop).await
     }
 
+    /// Serves from the beginning of the start, which may wait long for peers. A liveness probe must not kill the node meanwhile.
     async fn serve_http(
         self,
-        node: Node<Replica<KeyValue>>,
-        listener: Arc<TcpListener>,
-        tls: Option<Tls>,
+        start: impl Future<Output = Result<Node<Replica<KeyValue>>, StartError>>,
+        Port { listener, tls, monitoring, holds_requests }: Port,
         stop: impl Future<Output = ()>,
     ) -> anyhow::Result<()> {
-        tracing::info!(node = %node.place().id, http = %listener.local_addr()?, "serving");
-        let (requests, (close, closed)) = (http::Requests::default(), oneshot::channel());
-        let site = Site {
-            app: http::counting_router(node.clone(), requests.clone()).merge(synod::http::router(&node)),
-            writer: Some(http::Writer::new(node.clone(), requests.clone())),
-            hosts: self.hosts,
-            tls,
-        };
+        let (address, (publish, api), (close, closed)) =
+            (listener.local_addr()?, watch::channel(None), oneshot::channel());
+        let starting = http::starting_router(monitoring.clone());
+        let site = Site { starting, api, holds_requests, hosts: self.hosts, tls };
         let serve =
             async { site.serve(listener, async { closed.await.unwrap_or_default() }).await.context("http") };
-        // The node answers the open requests first. Its stop then ends the watches.
-        let stop = async {
+        let run = async move {
+            let mut stop = pin!(stop);
+            let node = tokio::select! {
+                node = start => node?,
+                () = &mut stop => return Ok(None),
+            };
+            tracing::info!(node = %node.place().id, http = %address, "serving");
+            let requests = http::Requests::default();
+            publish.send_replace(Some(Arc::new(Api {
+                app: http::counting_router(node.clone(), requests.clone()).merge(monitoring),
+                writer: http::Writer::new(node.clone(), requests.clone()),
+            })));
             tokio::select! {
                 () = stop => {}
                 _ = node.stopped() => {}
             }
+            // The node answers the open requests first. Its stop then ends the watches.
             close.send(()).unwrap_or_default();
             requests.answered().await;
             node.stop().await;
-            Ok(())
+            Ok(node.stopped().await)
         };
-        tokio::try_join!(serve, stop)?;
-        node.stopped().await.map_or(Ok(()), |reason| Err(Error::msg(reason)))
+        let ((), failure) = tokio::try_join!(serve, run)?;
+        failure.map_or(Ok(()), |reason| Err(Error::msg(reason)))
     }
+}
+
+/// The port for HTTP.
+struct Port {
+    listener: TcpListener,
+    tls: Option<Tls>,
+    /// The routes of [`synod::http`].
+    monitoring: Router,
+    /// See [`Site::holds_requests`].
+    holds_requests: bool,
 }
 
 /// The last entry in the data directory of a stopped node. It writes nothing, so any user who can read the directory may call it.

@@ -13,7 +13,7 @@ use synod::{Credentials, Role};
 pub(super) enum Caller {
     /// Where plaintext is accepted, it may do everything.
     Plaintext,
-    /// Plaintext on a port that requires TLS.
+    /// It has no certificate, on a port that requires one. It may only probe the node, as a kubelet does.
     Unauthenticated,
     Authenticated(Credentials),
 }
@@ -24,6 +24,7 @@ impl Caller {
         check_origin(request.headers())?;
         match self {
             Self::Plaintext => check_host(request.headers(), hosts),
+            Self::Unauthenticated if is_probe(request) => Ok(()),
             Self::Unauthenticated => Err("this port requires HTTPS with a client certificate".to_owned()),
             // The client has verified our name in the handshake, which rules out DNS rebinding.
             Self::Authenticated(credentials) => match required_role(request) {
@@ -36,6 +37,11 @@ impl Caller {
             },
         }
     }
+}
+
+fn is_probe<B>(request: &Request<B>) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD)
+        && matches!(request.uri().path(), "/livez" | "/readyz")
 }
 
 fn required_role<B>(request: &Request<B>) -> Role {

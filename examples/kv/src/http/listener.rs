@@ -30,23 +30,35 @@ use super::socket::Socket;
 use super::writer::{Writer, plain_key};
 
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+/// The paths of [`synod::http`].
+const MONITORING: [&str; 4] = ["/", "/livez", "/readyz", "/metrics"];
 
 /// Answers requests until `stop` is ready. Requests from foreign web pages are refused.
 ///
 /// # Errors
 /// If no connection can be accepted any more.
 pub async fn serve(listener: TcpListener, app: Router, stop: impl Future<Output = ()>) -> io::Result<()> {
-    Site { app, writer: None, hosts: Vec::new(), tls: None }.serve(Arc::new(listener), stop).await
+    Site::fixed(app).serve(listener, stop).await
 }
 
 /// What a listener serves, and to whom.
 pub(crate) struct Site {
-    pub(crate) app: Router,
-    /// Answers most puts in place of `app`.
-    pub(crate) writer: Option<Writer>,
+    /// Answers until there is an API.
+    pub(crate) starting: Router,
+    /// `None` until the node has started.
+    pub(crate) api: watch::Receiver<Option<Arc<Api>>>,
+    /// Whether requests for the API wait for the start, instead of getting a 503.
+    pub(crate) holds_requests: bool,
     /// The names of this node, besides `localhost`.
     pub(crate) hosts: Vec<String>,
     pub(crate) tls: Option<Tls>,
+}
+
+/// The routes of a node that has started.
+pub(crate) struct Api {
+    pub(crate) app: Router,
+    /// Answers most puts in place of `app`.
+    pub(crate) writer: Writer,
 }
 
 /// How a connection learns that the server stops.
@@ -57,12 +69,18 @@ struct Shutdown {
 }
 
 impl Site {
-    /// The port closes at `stop`, unless the caller keeps a reference to the listener.
-    pub(crate) async fn serve(
-        self,
-        listener: Arc<TcpListener>,
-        stop: impl Future<Output = ()>,
-    ) -> io::Result<()> {
+    fn fixed(app: Router) -> Self {
+        Self {
+            starting: app,
+            api: watch::channel(None).1,
+            holds_requests: false,
+            hosts: Vec::new(),
+            tls: None,
+        }
+    }
+
+    /// The port closes at `stop`.
+    pub(crate) async fn serve(self, listener: TcpListener, stop: impl Future<Output = ()>) -> io::Result<()> {
         let incoming = stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(it, _)| it).map(Some));
         self.serve_all(incoming, stop).await
     }
@@ -132,8 +150,10 @@ impl Site {
         let service = service_fn(|request| {
             let allowed =
                 caller.authorize(&request, &self.hosts).inspect_err(|_| count_refusal("http_forbidden"));
+            let is_anonymous = matches!(caller, Caller::Unauthenticated);
             async move {
                 match allowed {
+                    Ok(()) if is_anonymous => self.respond(request, slot).await.map(without_reason),
                     Ok(()) => self.respond(request, slot).await,
                     Err(why) => Ok(problem::forbidden(&why)),
                 }
@@ -152,8 +172,8 @@ impl Site {
         let caller = match &self.tls {
             Some(tls) if socket.speaks_tls().await? => {
                 let (stream, credentials) =
-                    tls.accept(Box::new(socket)).await.inspect_err(|_| count_refusal("http_tls"))?;
-                return Ok((stream, Caller::Authenticated(credentials)));
+                    tls.accept_optional(Box::new(socket)).await.inspect_err(|_| count_refusal("http_tls"))?;
+                return Ok((stream, credentials.map_or(Caller::Unauthenticated, Caller::Authenticated)));
             }
             Some(tls) if !matches!(tls.mode(), TlsMode::Allow | TlsMode::Prefer) => Caller::Unauthenticated,
             _ => Caller::Plaintext,
@@ -164,11 +184,18 @@ impl Site {
     /// The connection is busy from the end of the request until the response is complete.
     async fn respond(&self, request: Request<Incoming>, slot: &Arc<Slot>) -> Result<Response, Infallible> {
         let busy = IdleOnDrop(Arc::clone(slot));
-        let mut response = match self.writer.as_ref().zip(plain_key(&request)) {
-            Some((writer, key)) => {
-                writer.put(key, request.map(Body::new), || slot.set_busy()).await.into_response()
+        let mut api = self.api.borrow().clone();
+        if api.is_none() && self.holds_requests && !MONITORING.contains(&request.uri().path()) {
+            api = Box::pin(started(self.api.clone())).await;
+        }
+        let mut response = match api.as_ref().zip(plain_key(&request)) {
+            Some((api, key)) => {
+                api.writer.put(key, request.map(Body::new), || slot.set_busy()).await.into_response()
             }
-            None => Box::pin(route(self.app.clone(), request, Arc::clone(slot))).await?,
+            None => {
+                let app = api.as_ref().map_or(&self.starting, |api| &api.app);
+                Box::pin(route(app.clone(), request, Arc::clone(slot))).await?
+            }
         };
         // A page can suppress its referrer, but then its browser still doesn't let it use a value as a script or an image.
         let headers = response.headers_mut();
@@ -177,6 +204,23 @@ impl Site {
         Ok(response
             .map(|body| if body.size_hint().exact().is_some() { body } else { at_end(body, || drop(busy)) }))
     }
+}
+
+/// `None` if the start has failed.
+async fn started(mut api: watch::Receiver<Option<Arc<Api>>>) -> Option<Arc<Api>> {
+    api.wait_for(Option::is_some).await.ok()?.clone()
+}
+
+/// The reason why a probe fails names peers, files and groups, so it is only for callers with a certificate.
+fn without_reason(response: Response) -> Response {
+    let text = if response.status().is_success() {
+        "ok\n"
+    } else {
+        "unavailable; a client with a certificate sees why\n"
+    };
+    let (mut head, _) = response.into_parts();
+    head.headers.remove(header::CONTENT_LENGTH);
+    Response::from_parts(head, Body::from(text))
 }
 
 async fn route(app: Router, request: Request<Incoming>, slot: Arc<Slot>) -> Result<Response, Infallible> {
@@ -223,7 +267,7 @@ mod tests {
             client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
             client.read_to_string(&mut response).await.unwrap();
         };
-        let site = Site { app: Router::new(), writer: None, hosts: Vec::new(), tls: None };
+        let site = Site::fixed(Router::new());
         site.serve_all(stream::iter(sockets).chain(stream::pending()), ask).await.unwrap();
         assert!(response.starts_with("HTTP/1.0 404"), "{response}");
     }

@@ -1,7 +1,7 @@
 //! `synod-kv serve`, with `synod-kv-client`, `curl` and `openssl` as its clients.
 
 use std::io::Write as _;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -113,7 +113,23 @@ fn three_nodes_with_one_file_become_one_cluster() {
         );
         if port == c {
             site.wait_for(200, &format!("--cert read-only.pem https://localhost:{http}/livez"));
-            assert_eq!(site.curl(&format!("--cert read-only.pem https://localhost:{http}/readyz")).0, 503);
+            let get = |path| site.curl(&format!("--cert read-only.pem https://localhost:{http}/{path}"));
+            for (path, status) in [("readyz", 503), ("", 200)] {
+                assert!(
+                    matches!(get(path), (found, body) if found == status && body.contains("is starting")),
+                    "{path}"
+                );
+            }
+            assert_eq!(get("kv/k").0, 503);
+            let metrics = get("metrics").1;
+            assert!(
+                metrics.contains("\nsynod_starting 1\n") && metrics.contains("\nsynod_has_leader 0\n"),
+                "{metrics}"
+            );
+            for scheme in ["http", "https"] {
+                let hidden = "unavailable; a client with a certificate sees why\n".to_owned();
+                assert_eq!(site.curl(&format!("{scheme}://localhost:{http}/readyz")), (503, hidden));
+            }
         }
     }
     let stored = site.client("--config synod.toml --patience 30 put k v");
@@ -151,10 +167,13 @@ fn each_role_may_send_only_its_requests() {
     ];
     for (flags, path, required) in requests {
         assert_eq!(site.curl(&format!("--cert peer.pem -X PUT -d old {url}/kv/k")).0, 200);
-        for stranger in ["", "--cert expired.pem", "--cert foreign.pem"] {
+        for stranger in ["--cert expired.pem", "--cert foreign.pem"] {
             assert_eq!(site.curl(&format!("{stranger} {flags} {url}/{path}")).0, 0, "{stranger}");
         }
-        assert_eq!(site.curl(&format!("{flags} {}/{path}", url.replace("https", "http"))).0, 403);
+        for url in [url.clone(), url.replace("https", "http")] {
+            let expected = if path.ends_with('z') { 200 } else { 403 };
+            assert_eq!(site.curl(&format!("{flags} {url}/{path}")).0, expected, "{flags} {url}/{path}");
+        }
         let from_page = format!("--cert peer.pem -H Sec-Fetch-Site:cross-site {flags} {url}/{path}");
         assert_eq!(site.curl(&from_page).0, 403);
         for role in [Role::ReadOnly, Role::Client, Role::Admin, Role::Peer] {
@@ -238,6 +257,22 @@ fn the_released_commands_take_further_host_names() {
             &format!("-H Accept-Language:en -H Host:{name} http://127.0.0.1:{http}/status"),
         );
     }
+}
+
+#[test]
+fn a_node_from_flags_answers_probes_while_it_joins_and_holds_other_requests() {
+    let (mut site, [port, http, seed, seed_http]) = (Site::new(), free_ports());
+    site.spawn(
+        &format!("join 127.0.0.1:{seed} --data b --address 127.0.0.1:{port} --http 127.0.0.1:{http}"),
+        &[],
+    );
+    site.wait_for(200, &format!("http://127.0.0.1:{http}/livez"));
+    let mut early = TcpStream::connect(("127.0.0.1", http)).unwrap();
+    early.write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
+    assert_eq!(site.curl(&format!("http://127.0.0.1:{http}/readyz")).0, 503);
+    site.spawn(&format!("found --data a --address 127.0.0.1:{seed} --http 127.0.0.1:{seed_http}"), &[]);
+    let response = std::io::read_to_string(early).unwrap();
+    assert!(response.starts_with("HTTP/1.0 200"), "{response}");
 }
 
 #[test]
