@@ -6,6 +6,10 @@ mod client;
 mod cluster;
 mod manifests;
 mod monitoring;
+mod nat;
+mod pod_spec;
+mod pods;
+mod scaling;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,6 +35,10 @@ enum Task {
         /// Use only this version of IP.
         only: Option<network::Family>,
     },
+    /// Run the pods of the Kubernetes manifest in network namespaces, probe them, and scale them up and down. Needs root.
+    Scaling,
+    /// Bootstrap, replace, repair and restore those pods, each behind a NAT. Needs root.
+    Nat,
     #[command(hide = true)]
     Node { config: PathBuf },
     #[command(hide = true)]
@@ -44,6 +52,8 @@ pub fn main() -> ExitCode {
         Task::Manifests => check("manifests", manifests::run),
         Task::Monitoring => check("monitoring", monitoring::run),
         Task::Cluster { only } => check("cluster", |out| cluster::run(out, only)),
+        Task::Scaling => check("scaling", scaling::run),
+        Task::Nat => check("nat", nat::run),
         Task::Node { config } => app::node(&config).map(|()| Verdict::Holds),
         Task::Client { config } => client::serve(&config).map(|()| Verdict::Holds),
     })

@@ -9,11 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn node(config: &Path) -> Result<()> {
-    let config = Config::load(config)?;
-    let node = config.start(Ledger::default()).await?;
-    if let Some(address) = &config.http {
-        synod::http::serve(address, &node).await?;
-    }
+    let node = Config::load(config)?.serve(Ledger::default()).await?;
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = terminate.recv() => node.stop().await,

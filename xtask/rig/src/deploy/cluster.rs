@@ -114,7 +114,12 @@ impl Cluster {
                 sleep(START_GAP);
             }
             for early in self.nodes.keys() {
-                ensure!(self.get(early, "/livez").is_err(), "{early} has started a cluster without {node}");
+                let metrics = eventually("metrics", || self.get(early, "/metrics"))?;
+                ensure!(
+                    metrics.contains("synod_starting 1\n"),
+                    "{early} has started a cluster without {node}"
+                );
+                self.get(early, "/livez")?;
             }
             self.start(node)?;
         }
