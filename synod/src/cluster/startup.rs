@@ -212,8 +212,8 @@ async fn complete(
     if !hosts_groups {
         lifecycle.spawn(Arc::clone(&surveyor).watch());
     }
-    let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
-    let registered = registered.map(GroupServer::registered);
+    let registered =
+        groups.as_ref().filter(|_| may_be_unregistered(node, &plan)).map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
     let (backups, released) =
         BackupServer::new(group.place.cluster, environment.clone(), lifecycle.shutdown.clone());
@@ -269,6 +269,11 @@ async fn host_groups(
         until(node, is_current).await.map_err(StartError::Failed)?;
     }
     hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
+}
+
+/// Whether the catalog may not list this node yet.
+fn may_be_unregistered(node: &Launched, plan: &Plan) -> bool {
+    plan.is_founding || plan.joining.is_some() || is_alone(node)
 }
 
 fn is_alone(node: &Launched) -> bool {

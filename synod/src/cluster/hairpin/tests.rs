@@ -4,7 +4,7 @@ use std::future::pending;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::interval;
 
 use super::*;
 use crate::testing::MemoryNetwork;
@@ -117,7 +117,15 @@ async fn assert_serves(nodes: &[Node<Replica<Count>>], count: &mut u64) {
         assert_eq!(node.call(&()).await, Ok(*count));
         assert_eq!(node.groups().open::<Count>("group").await.unwrap().call(&()).await, Ok(*count));
     }
-    sleep(Duration::from_secs(10)).await;
+    let mut polls = interval(Duration::from_millis(250));
+    let is_ready = async || join_all(nodes.iter().map(Node::check_ready)).await.iter().all(Result::is_ok);
+    let settled = async {
+        nodes[0].wait_for_members(|members| members.iter().count() == 3).await;
+        while !is_ready().await {
+            polls.tick().await;
+        }
+    };
+    timeout(LIMIT, settled).await.unwrap();
     let members = nodes[0].admin().overview().await.unwrap().members;
     assert_eq!(members.iter().map(|it| it.votes).collect::<Vec<_>>(), [true; 3]);
 }
