@@ -191,11 +191,7 @@ async fn complete(
 ) -> Result<RunningNode, StartError> {
     let Launched { group, lifecycle, options, environment, .. } = node;
     restored(node).await?;
-    // The first snapshot can list several members, and only one of them will lead.
-    if node.is_unused && options.format == Format::Cbor && group.members().iter().count() == 1 {
-        let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
-        until(node, migrate).await.map_err(StartError::Failed)?;
-    }
+    adopt_format(node).await?;
     let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
     group.is_joined.send_replace(plan.joining.is_none());
     let (kinds, catalog) = (extras.kinds, extras.catalog);
@@ -212,8 +208,8 @@ async fn complete(
     if !hosts_groups {
         lifecycle.spawn(Arc::clone(&surveyor).watch());
     }
-    let registered =
-        groups.as_ref().filter(|_| may_be_unregistered(node, &plan)).map(GroupServer::registered);
+    let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
+    let registered = registered.map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
     let (backups, released) =
         BackupServer::new(group.place.cluster, environment.clone(), lifecycle.shutdown.clone());
@@ -253,6 +249,17 @@ async fn complete(
     Ok(started)
 }
 
+/// Switches a new cluster to format version 3, if the options ask for that.
+async fn adopt_format(node: &Launched) -> Result<(), StartError> {
+    let Launched { group, options, .. } = node;
+    // The first snapshot can list several members, and only one of them will lead.
+    if node.is_unused && options.format == Format::Cbor && group.members().iter().count() == 1 {
+        let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
+        until(node, migrate).await.map_err(StartError::Failed)?;
+    }
+    Ok(())
+}
+
 fn program(app: AppType, kinds: &Kinds) -> Program {
     Program::new(Some((app.version)()), kinds.iter().map(|(name, kind)| (name.clone(), (kind.app.version)())))
 }
@@ -269,11 +276,6 @@ async fn host_groups(
         until(node, is_current).await.map_err(StartError::Failed)?;
     }
     hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
-}
-
-/// Whether the catalog may not list this node yet.
-fn may_be_unregistered(node: &Launched, plan: &Plan) -> bool {
-    plan.is_founding || plan.joining.is_some() || is_alone(node)
 }
 
 fn is_alone(node: &Launched) -> bool {
