@@ -12,7 +12,7 @@ use synod_tcp::{ConnectionError, Listener, Network, Stream, TcpOptions, TcpTrans
 use synod_transport::net::{Class, Frame, Inbound, Received, Transport};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::common::{A, B, Hello, Log, loopback, options, text, wire, within};
 
@@ -74,7 +74,7 @@ impl Middlebox {
                 let arrival = Instant::now() + state.delay;
                 (state.connections[index].1, state.partitioned_until.map_or(arrival, |it| it.max(arrival)))
             };
-            sleep_until(arrival).await;
+            timeout_at(arrival, pending::<()>()).await.unwrap_err();
             let passes = fate == Fate::Forwarded || (fate == Fate::SwallowedOneWay && !is_forward);
             if !passes && (fate == Fate::Dropped || piece.is_empty()) {
                 pending::<()>().await;
@@ -215,7 +215,7 @@ async fn connections_outlast_a_slow_reader_a_long_round_trip_and_a_partition() {
             a.try_send(B, class, Frame::new(vec![0; 4 * BUFFER_BYTES].into())).unwrap();
         }
         match case {
-            "reader" => sleep(SECOND * 8).await,
+            "reader" => assert!(timeout(SECOND * 8, a.wait_for(|a| a.stats().failed > 0)).await.is_err()),
             "round trip" => network.0.lock().unwrap().delay = SECOND * 9 / 10,
             _ => network.0.lock().unwrap().partitioned_until = Some(Instant::now() + SECOND * 3 / 2),
         }
