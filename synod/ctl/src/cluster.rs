@@ -110,10 +110,24 @@ pub(crate) async fn transfer(options: &Options, to: Option<u64>) -> Result<()> {
             require_member(&Member::all(&admin.overview().await?), id)?;
         }
         admin.transfer(to).await?;
-        anyhow::Ok(admin.overview().await?.leader)
+        let leader = admin.overview().await?.leader;
+        let preferred = match admin.details().await {
+            // Earlier releases know neither this request nor a preference.
+            Err(synod::AdminError::Refused(_)) => Vec::new(),
+            details => details?.preferred_leaders,
+        };
+        anyhow::Ok((leader, preferred))
     };
-    let leader = Progress::during("transferring the leadership", transfer(options.admin()?)).await?;
-    output::line(&format!("node {leader} is the leader"))
+    let (leader, preferred) =
+        Progress::during("transferring the leadership", transfer(options.admin()?)).await?;
+    output::line(&format!("node {leader} is the leader"))?;
+    if preferred.is_empty() || preferred.contains(&leader) {
+        return Ok(());
+    }
+    let nodes = Vec::from_iter(preferred.iter().map(|id| format!("node {id}"))).join(" or ");
+    output::line(&format!(
+        "note: the leadership returns to {nodes} when that is healthy; change `[leader]` in the configuration to move it for good"
+    ))
 }
 
 pub(crate) async fn migrate(options: &Options) -> Result<()> {

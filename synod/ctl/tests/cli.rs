@@ -159,6 +159,20 @@ async fn status_names_a_stalled_replica() {
 }
 
 #[tokio::test]
+async fn a_transfer_says_that_a_preferred_leader_will_return() {
+    let mut shell = Shell::new();
+    let first = shell.node("1").options(|it| it.leader_priority = 1).start(Start::Found).await.unwrap();
+    let nodes = [shell.node("2").start(join(&first)).await.unwrap(), first];
+    shell.point_at(&nodes);
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
+    while nodes[0].admin().details().await.unwrap().preferred_leaders.is_empty() {
+        ticks.tick().await;
+    }
+    assert!(shell.ok("transfer 2").await.contains("the leadership returns to node 1"));
+    assert_eq!(shell.ok("transfer 1").await, "node 1 is the leader\n");
+}
+
+#[tokio::test]
 async fn status_shows_the_members_and_without_a_leader_each_seed() {
     let mut shell = Shell::new();
     let nodes = shell.cluster(3).await;
