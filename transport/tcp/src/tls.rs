@@ -146,7 +146,7 @@ impl Tls {
     }
 
     /// From now on, a reload requires the role [`Role::Peer`] and the usage `serverAuth`. The first [`accept`](Self::accept)
-    /// has the same effect.
+    /// has the same effect, so call this only to protect a server that may see a renewal before its first connection.
     pub fn mark_as_server(&self) {
         self.reloader.set_server();
     }
@@ -155,7 +155,7 @@ impl Tls {
     /// makes the same checks as the automatic reload, and logs the result.
     ///
     /// # Errors
-    /// Why the files were refused. The previous credentials stay in use.
+    /// Why the files were refused. The previous certificate stays in use, and so do the CAs unless the new CA file fits it.
     pub fn reload(&self) -> Result<bool, TlsError> {
         self.reloader.reload(UnixTime::now())
     }

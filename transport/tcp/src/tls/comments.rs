@@ -14,6 +14,7 @@ const TOPICS: &str = "secret secrets key keys cluster synod password passphrase 
     rotation generated created managed share shared edit change delete remove file old new";
 /// Words that sentences need, and that generators of passphrases rarely choose.
 const FUNCTION_WORDS: &str = "the this for is of to by in it on from be we you with before until not please";
+const PROHIBITIONS: [&str; 2] = ["do not ", "don't "];
 const MIN_TOKEN_BYTES: usize = 32;
 
 /// What a line of a secret file is.
@@ -81,7 +82,11 @@ fn unmarked(line: &str) -> Kind {
     let count =
         |list: &str| list.split(' ').filter(|it| lower.split(is_separator).any(|word| word == *it)).count();
     let (topics, function_words) = (count(TOPICS), count(FUNCTION_WORDS));
-    let forbids = ["do not ", "don't "].iter().any(|words| lower.contains(words));
+    let forbids = PROHIBITIONS.iter().any(|words| lower.contains(words));
+    let is_command = lower.split([',', '.', ';', ':', '-', '!', '(']).any(|clause| {
+        let clause = clause.trim_start().trim_start_matches("please ");
+        PROHIBITIONS.iter().any(|words| clause.starts_with(words))
+    });
     // Generators of passphrases use no punctuation, and the same case for all words.
     let is_punctuated = line.contains([',', ':', '，', '。'])
         || line.ends_with(['.', '!', '?'])
@@ -89,7 +94,7 @@ fn unmarked(line: &str) -> Kind {
     let has_mixed_case = [char::is_uppercase, char::is_lowercase]
         .iter()
         .all(|is| line.split_whitespace().any(|word| word.starts_with(is)));
-    if topics > 0 && (forbids || line.ends_with(':')) {
+    if topics > 0 && (is_command || line.ends_with(':')) {
         Kind::Instruction
     } else if topics + function_words > 1 || forbids || is_punctuated || has_mixed_case {
         Kind::Sentence

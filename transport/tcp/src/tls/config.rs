@@ -135,9 +135,9 @@ impl Config {
         }
     }
 
-    /// The worst reason for which somebody with the same CAs would refuse us.
-    pub(super) fn flaw(&self, is_server: bool, now: UnixTime) -> Option<Flaw> {
-        let Contents::Pem { cert, ca, .. } = &self.contents else { return None };
+    /// Why somebody with the same CAs would refuse us as a client, and as a server if we are one.
+    pub(super) fn flaws(&self, is_server: bool, now: UnixTime) -> [Option<Flaw>; 2] {
+        let Contents::Pem { cert, ca, .. } = &self.contents else { return [None, None] };
         let as_client = self.verify_own(None, now).err().map(|error| self.explain(&error, "clientAuth", ca));
         let as_server = if !is_server {
             None
@@ -147,8 +147,10 @@ impl Config {
         } else {
             Some((Cause::Role, "the certificate lacks the role peer (the DNS name peer.synod)".to_owned()))
         };
-        let (cause, reason) = as_client.into_iter().chain(as_server).max_by_key(|it| it.0.severity())?;
-        Some(cause.with(if cause == Cause::CaExpired { ca } else { cert }.invalid(reason)))
+        [as_client, as_server].map(|found| {
+            let (cause, reason) = found?;
+            Some(cause.with(if cause == Cause::CaExpired { ca } else { cert }.invalid(reason)))
+        })
     }
 
     /// Verifies our own certificate, as a client's or as that of the server with this name.

@@ -34,6 +34,12 @@ pub(super) enum Severity {
     Unusable,
 }
 
+impl Flaw {
+    pub(super) fn worst(flaws: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
+        flaws.into_iter().flatten().max_by_key(|it| it.cause.severity())
+    }
+}
+
 impl Cause {
     pub(super) fn with(self, error: TlsError) -> Flaw {
         Flaw { cause: self, error }

@@ -3,7 +3,8 @@
 //! Contents are compared, because timestamps miss quick rewrites and files that were copied with theirs.
 //!
 //! New files are verified against their own CAs, and replace the current credentials unless they fare worse than those. Files that
-//! were refused are tried again at each check, because time alone can change the result.
+//! were refused are tried again at each check, because time alone can change the result. While a certificate or its key is
+//! refused, the CA file is still followed, so that a failed renewal doesn't keep a removed CA trusted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::config::{Config, Contents, Source};
 use super::error::TlsError;
+use super::files::File;
 use super::flaw::{Cause, Flaw};
 use super::secret::{check_not_truncated, warn_of_doubts};
 
@@ -41,7 +43,7 @@ impl Reloader {
         let contents = source.read()?;
         let this = Self::with_contents(source, contents)?;
         let config = this.current();
-        warn_of(&config, config.flaw(false, UnixTime::now()));
+        warn_of(&config, Flaw::worst(config.flaws(false, UnixTime::now())));
         Ok(this)
     }
 
@@ -116,6 +118,9 @@ impl Reloader {
     pub(super) fn reload(&self, now: UnixTime) -> Result<bool, TlsError> {
         let mut logged = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
         let result = self.replace(now);
+        if result.is_err() {
+            self.replace_authorities(now);
+        }
         *self.failure.lock().unwrap_or_else(PoisonError::into_inner) =
             result.as_ref().err().map(|it| it.cause);
         let result = result.map_err(TlsError::from);
@@ -137,15 +142,8 @@ impl Reloader {
         {
             check_not_truncated(file, old)?;
         }
-        let config = Config::new(contents, Some(&previous))?;
-        let is_server = self.is_server.load(Ordering::Relaxed);
-        let severity = |flaw: &Flaw| flaw.cause.severity();
-        match config.flaw(is_server, now) {
-            Some(flaw) if Some(severity(&flaw)) > previous.flaw(is_server, now).as_ref().map(severity) => {
-                return Err(flaw);
-            }
-            flaw => warn_of(&config, flaw),
-        }
+        let config = self.successor(&previous, contents, now)?;
+        warn_of(&config, Flaw::worst(config.flaws(self.is_server.load(Ordering::Relaxed), now)));
         // This is how a leaked CA is replaced in an emergency, so the old one must not stay in use.
         if !config.trust.overlaps(&previous.trust) {
             tracing::warn!(
@@ -154,8 +152,40 @@ impl Reloader {
             );
         }
         tracing::info!(source = ?self.source, "reloaded the TLS credentials");
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        self.install(config);
         Ok(true)
+    }
+
+    /// Takes only the CA file, if it fits the certificate that is in use. The caller has an error to report in any case.
+    fn replace_authorities(&self, now: UnixTime) {
+        let previous = self.current();
+        let (Source::Pem { ca: path, .. }, Contents::Pem { cert, key, ca: old }) =
+            (&self.source, &previous.contents)
+        else {
+            return;
+        };
+        let Some(ca) = File::read(path).ok().filter(|ca| ca != old) else { return };
+        let contents = Contents::Pem { cert: cert.clone(), key: key.clone(), ca };
+        let config = self.successor(&previous, contents, now).ok();
+        if let Some(config) = config.filter(|it| it.trust.overlaps(&previous.trust)) {
+            tracing::info!(?path, "reloaded only the CAs");
+            self.install(config);
+        }
+    }
+
+    /// Fails if the contents fare worse than the previous ones. Each direction counts by itself, because a flaw in one that
+    /// is never used must not excuse a flaw in the other.
+    fn successor(&self, previous: &Config, contents: Contents, now: UnixTime) -> Result<Config, Flaw> {
+        let config = Config::new(contents, Some(previous))?;
+        let is_server = self.is_server.load(Ordering::Relaxed);
+        let severity = |flaw: &Option<Flaw>| flaw.as_ref().map(|it| it.cause.severity());
+        let pairs = config.flaws(is_server, now).into_iter().zip(previous.flaws(is_server, now));
+        let worse = pairs.filter(|(new, old)| severity(new) > severity(old)).map(|(new, _)| new);
+        Flaw::worst(worse).map_or(Ok(config), Err)
+    }
+
+    fn install(&self, config: Config) {
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
     }
 }
 
@@ -179,7 +209,6 @@ mod tests {
     use rustls::server::danger::ClientCertVerifier as _;
 
     use super::super::authority::Authority;
-    use super::super::files::File;
     use super::super::pem::certificates;
     use super::*;
     use crate::role::Role;
@@ -220,7 +249,7 @@ mod tests {
         let leaf = &certificates(&File::read(&own).unwrap()).unwrap()[0];
         assert!(config.trust.verify_client_cert(leaf, &[], at(CA_END)).is_ok());
         assert!(config.trust.verify_client_cert(leaf, &[], at(CA_END + 1)).is_err());
-        assert_eq!(config.flaw(true, at(CA_END + 1)).unwrap().cause, Cause::CaExpired);
+        assert_eq!(Flaw::worst(config.flaws(true, at(CA_END + 1))).unwrap().cause, Cause::CaExpired);
         assert_eq!([0, CA_END + 1].map(|now| config.ca_expires_at(at(now))), [Some(CA_END); 2]);
     }
 }

@@ -45,7 +45,10 @@ pub(super) fn secrets(file: &File) -> Result<(&str, Vec<&str>), TlsError> {
     let mut all = all.into_iter();
     let first = all.next().ok_or_else(|| {
         let comment = lines.iter().position(|(kind, _)| *kind == Kind::Comment);
-        let such_as = comment.map(|at| format!(" such as line {}", at + 1)).unwrap_or_default();
+        let such_as = comment.map(|at| {
+            format!(" such as line {} (if that is the secret, put the line `{PASSPHRASE}` above it)", at + 1)
+        });
+        let such_as = such_as.unwrap_or_default();
         file.invalid(format!("has no secret outside of comments{such_as}; {ADVICE}"))
     })?;
     Ok((first, all.collect()))
@@ -57,7 +60,8 @@ pub(super) fn warn_of_doubts(file: &File) {
     let find = |wanted| lines.iter().position(|&(kind, line)| kind == wanted && check(line).is_ok());
     if let Some(number) = find(Kind::Comment).map(|at| at + 1) {
         tracing::warn!(
-            "{path}: line {number} is a comment, but earlier releases take it for a secret; begin it with `#` on all nodes"
+            "{path}: line {number} is a comment, but earlier releases take it for a secret, and sign with it if it is the \
+             first; on all nodes, begin it with `#`, or if it is a secret, put the line `{PASSPHRASE}` above it"
         );
     }
     if let Some(number) = find(Kind::Sentence).map(|at| at + 1) {

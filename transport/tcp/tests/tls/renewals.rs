@@ -73,6 +73,49 @@ fn a_renewal_that_could_not_work_never_replaces_working_credentials() {
     assert_eq!(log.runtime().block_on(accepted(&node, &peer)).name(), "node");
 }
 
+#[tokio::test]
+async fn a_refused_renewal_does_not_keep_a_removed_ca_trusted() {
+    let (pki, leaked) = (Pki::new(), Authority::generate().unwrap());
+    let both = [pki.authority.certificate_pem(), leaked.certificate_pem()].concat();
+    pki.write("ca.pem", &both);
+    let node = pki.tls("node", Role::Peer);
+    let issued = issue(&leaked, "removed", Role::Admin);
+    let files = pki.write("removed", [issued.certificate_pem(), issued.key_pem(), &both].concat());
+    let removed = Tls::from_pem_files(&files, &files, &files).unwrap();
+    pki.install("node", &issue(&Authority::generate().unwrap(), "foreign", Role::Peer));
+    for label in ["unknown_ca", "unreadable"] {
+        let reload = |authorities: &str| {
+            pki.write("ca.pem", authorities);
+            assert!(node.reload().is_err());
+            assert_eq!((node.reload_failure(), node.credentials().name()), (Some(label), "node"));
+        };
+        reload(&both);
+        accepted(&removed, &node).await;
+        reload(pki.authority.certificate_pem());
+        refused(&removed, &node, ["same CA"; 2]).await;
+        // This file lacks the CA of the certificate that is in use.
+        reload(leaked.certificate_pem());
+        accepted(&node, &node).await;
+        std::fs::remove_file(pki.write("node.key", "")).unwrap();
+    }
+}
+
+#[test]
+fn a_certificate_only_for_servers_is_not_replaced_by_one_that_cannot_serve() {
+    let pki = foreign();
+    let usage = |it| format!("{PEER}\nextendedKeyUsage={it}Auth");
+    certify(&pki, ["other"; 2], EC, "/CN=other", CA);
+    certify(&pki, ["node", "ca"], EC, "/CN=working", &usage("server"));
+    let server = load(&pki, "node.pem", "node.key").unwrap();
+    server.mark_as_server();
+    for (issuer, side, failure) in
+        [("other", "server", Some("unknown_ca")), ("ca", "client", Some("usage")), ("ca", "server", None)]
+    {
+        sign(&pki, ["node", "node", issuer], PRESENT, &usage(side));
+        assert_eq!((server.reload().is_ok(), server.reload_failure()), (failure.is_none(), failure));
+    }
+}
+
 #[test]
 fn credentials_that_do_not_verify_either_are_not_stuck() {
     let (pki, other) = (Pki::new(), Authority::generate().unwrap());
