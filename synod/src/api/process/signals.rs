@@ -15,7 +15,7 @@ use crate::net::security::Security;
 /// |---|---|
 /// | SIGTERM and SIGINT; on Windows, Ctrl-C and Ctrl-Break | a request to stop |
 /// | SIGHUP | reads the TLS files again at once, and logs the result |
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Signals {
     stop: CancellationToken,
     credentials: Arc<Mutex<Vec<Security>>>,
@@ -31,9 +31,12 @@ impl Signals {
     ///
     /// # Errors
     /// If there is no runtime, or the operating system refuses.
+    ///
+    /// # Panics
+    /// On Unix, tokio panics if the runtime was built without `enable_io`, which a node needs too.
     pub fn catch() -> io::Result<Self> {
         let runtime = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
-        let signals = Self::default();
+        let signals = Self { stop: CancellationToken::new(), credentials: Arc::default() };
         runtime.spawn(signals.clone().listen()?);
         Ok(signals)
     }
@@ -74,7 +77,7 @@ impl Signals {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
         Ok(async move {
-            // A disk that hangs during a reload must not keep the process from stopping.
+            // A disk that hangs during a reload must not hide a request to stop.
             let reload = async {
                 while hangup.recv().await.is_some() {
                     self.reload().await;
