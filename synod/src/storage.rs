@@ -1,10 +1,10 @@
 //! Where a node keeps its identity, its log and its snapshots.
 
+pub(crate) mod chown;
 pub(crate) mod copies;
 pub(crate) mod databases;
 pub(crate) mod directory;
 pub(crate) mod groups;
-pub(crate) mod handover;
 pub(crate) mod identity;
 mod location;
 mod log;

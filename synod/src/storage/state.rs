@@ -8,7 +8,7 @@ use bytes::Bytes;
 use synod_transport::store::{StateStore, StoreError};
 use synod_wal::{Damage, FileStateStore, WalError};
 
-use super::handover::Handover;
+use super::chown::Chown;
 use super::quarantine;
 use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
@@ -26,7 +26,7 @@ pub(super) struct StateFiles(Arc<Mutex<Files>>);
 struct Files {
     directory: PathBuf,
     /// Before `store`, so that the directory is still locked.
-    _handover: Handover,
+    _chown: Chown,
     store: FileStateStore,
     /// What was read or written.
     values: BTreeMap<String, Option<Bytes>>,
@@ -55,11 +55,11 @@ impl StateFiles {
 
 impl Files {
     fn open(directory: &Path, is_salvage: bool) -> Result<Self, WalError> {
-        let handover = Handover::new(directory, &ENTRIES);
+        let chown = Chown::new(directory, &ENTRIES);
         let store = FileStateStore::open(directory.join("identity"))?;
         Ok(Self {
             directory: directory.to_owned(),
-            _handover: handover,
+            _chown: chown,
             store,
             values: BTreeMap::new(),
             is_salvage,

@@ -11,8 +11,8 @@ use synod_transport::wire::{Reader, WireError};
 
 use super::error::RegistersError;
 use crate::base::environment::Environment;
+use crate::storage::chown::Chown;
 use crate::storage::copies::Lineage;
-use crate::storage::handover::Handover;
 use crate::storage::identity::{Identity, absolute, open_state};
 
 /// Exists once the cluster has shown that this folder lacks what the node has promised.
@@ -23,7 +23,7 @@ const DATABASE: &str = "registers.redb";
 pub(super) struct Folder {
     path: PathBuf,
     /// Before `identity`, so that the folder is still locked.
-    _handover: Handover,
+    _chown: Chown,
     identity: Identity,
     known: Known,
     /// As it was when the node began to run.
@@ -49,7 +49,7 @@ impl Folder {
         may_create: bool,
     ) -> Result<Self, RegistersError> {
         let path = absolute(path)?;
-        let handover = Handover::new(&path, &["identity", DATABASE]);
+        let chown = Chown::new(&path, &["identity", DATABASE]);
         let state = open_state(&path).map_err(|error| StoreError::Fatal(error.to_string()))?;
         if state.get(LOST)?.is_some() {
             return Err(RegistersError::Lost);
@@ -68,14 +68,7 @@ impl Folder {
             return Err(RegistersError::OtherNode(known.id.get()));
         }
         let met_before = known.peers.keys().copied().collect();
-        Ok(Self {
-            path,
-            _handover: handover,
-            lineage: Lineage::load(&identity)?,
-            identity,
-            known,
-            met_before,
-        })
+        Ok(Self { path, _chown: chown, lineage: Lineage::load(&identity)?, identity, known, met_before })
     }
 
     pub(super) fn database(&self) -> PathBuf {

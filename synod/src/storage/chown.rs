@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// When this is dropped in a process of root, the node's files go to the owner of the data directory. A data directory that didn't exist goes to the
 /// owner of the directory in which it was created.
-pub(crate) struct Handover {
+pub(crate) struct Chown {
     /// The data directory, or else the closest directory above it that existed.
     existing: PathBuf,
     /// From there to the data directory.
@@ -12,7 +12,7 @@ pub(crate) struct Handover {
     names: &'static [&'static str],
 }
 
-impl Handover {
+impl Chown {
     /// Call it before anything is created. `names` are the node's entries in the directory, whose path must be absolute.
     pub(crate) fn new(directory: &Path, names: &'static [&'static str]) -> Self {
         let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(directory);
@@ -21,9 +21,9 @@ impl Handover {
     }
 }
 
-impl Drop for Handover {
+impl Drop for Chown {
     fn drop(&mut self) {
-        if let Err(error) = os::hand_over(&self.existing, &self.created, self.names) {
+        if let Err(error) = os::chown(&self.existing, &self.created, self.names) {
             let directory = self.existing.join(&self.created);
             tracing::warn!("some files in {} still belong to root: {error}", directory.display());
         }
@@ -36,7 +36,7 @@ mod os {
     use std::path::Path;
 
     #[allow(clippy::unnecessary_wraps, reason = "it can fail on Unix")]
-    pub(super) fn hand_over(_: &Path, _: &Path, _: &[&str]) -> std::io::Result<()> {
+    pub(super) fn chown(_: &Path, _: &Path, _: &[&str]) -> std::io::Result<()> {
         Ok(())
     }
 }
@@ -49,7 +49,7 @@ mod os {
     use std::io;
     use std::os::unix::ffi::OsStrExt as _;
     use std::os::unix::fs::{MetadataExt as _, fchown};
-    use std::path::Path;
+    use std::path::{Component, Path};
 
     use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
     use rustix::io::Errno;
@@ -58,7 +58,7 @@ mod os {
     const STICKY: u32 = 0o1000;
     const READ: OFlags = OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
 
-    pub(super) fn hand_over(existing: &Path, created: &Path, names: &[&str]) -> io::Result<()> {
+    pub(super) fn chown(existing: &Path, created: &Path, names: &[&str]) -> io::Result<()> {
         if !rustix::process::geteuid().is_root() {
             return Ok(());
         }
@@ -71,14 +71,20 @@ mod os {
         if owner.uid() == 0 || owner.mode() & STICKY != 0 {
             return Ok(());
         }
+        // The directories above `existing` may be root's own.
+        if created.components().any(|it| it == Component::ParentDir) {
+            return Err(io::Error::other("its path contains `..`"));
+        }
         for name in created {
             let Some(next) = open(&directory, name)? else { return Ok(()) };
             give(&next, &owner)?;
             directory = next;
         }
         for name in names.iter().map(OsStr::new) {
-            if let Some(entry) = open(&directory, name)?.or_else(|| linked(&directory, name, &owner)) {
-                give_all(&entry, &owner, MAX_DEPTH)?;
+            if let Some(entry) = open(&directory, name)? {
+                give_all(&entry, &owner, MAX_DEPTH, false)?;
+            } else if let Some(target) = linked(&directory, name, &owner) {
+                give_all(&target, &owner, MAX_DEPTH, true)?;
             }
         }
         Ok(())
@@ -103,8 +109,16 @@ mod os {
         }
     }
 
-    fn give_all(entry: &File, owner: &Metadata, depth: usize) -> io::Result<()> {
-        if entry.metadata()?.is_dir() {
+    /// A link may lead to any directory of the owner, such as a home directory. What root keeps in subdirectories there is not the node's.
+    fn give_all(entry: &File, owner: &Metadata, depth: usize, is_linked: bool) -> io::Result<()> {
+        let metadata = entry.metadata()?;
+        if metadata.is_dir() {
+            if is_linked && metadata.uid() != owner.uid() {
+                tracing::warn!(
+                    "a store is a link, so the subdirectories of other users in it keep their owner"
+                );
+                return Ok(());
+            }
             let depth =
                 depth.checked_sub(1).ok_or_else(|| io::Error::other("its directories nest too deeply"))?;
             for found in Dir::read_from(entry)? {
@@ -113,7 +127,7 @@ mod os {
                 if [".", "..", "lost+found"].map(OsStr::new).contains(&name) {
                     continue;
                 }
-                open(entry, name)?.map_or(Ok(()), |child| give_all(&child, owner, depth))?;
+                open(entry, name)?.map_or(Ok(()), |child| give_all(&child, owner, depth, is_linked))?;
             }
         }
         give(entry, owner)
@@ -126,5 +140,53 @@ mod os {
             fchown(entry, Some(owner.uid()), Some(owner.gid()))?;
         }
         Ok(())
+    }
+}
+
+/// Only root can give files away. For other users, these tests show that nothing changes.
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt as _, chown, symlink};
+
+    use super::*;
+
+    /// Creates a directory, which belongs to another user if this process is root's.
+    fn users_directory(path: PathBuf) -> PathBuf {
+        fs::create_dir(&path).unwrap();
+        if owner(&path) == 0 {
+            chown(&path, Some(10_000), None).unwrap();
+        }
+        path
+    }
+
+    fn owner(path: &Path) -> u32 {
+        path.metadata().unwrap().uid()
+    }
+
+    #[test]
+    fn a_new_path_that_leads_upwards_gives_nothing_away() {
+        let top = tempfile::tempdir().unwrap();
+        let (before, home) = (owner(top.path()), users_directory(top.path().join("home")));
+        let data = home.join("new/../../data");
+        let chown = Chown::new(&data, &["log"]);
+        fs::create_dir_all(&data).unwrap();
+        drop(chown);
+        assert_eq!([owner(top.path()), owner(&data)], [before; 2]);
+    }
+
+    #[test]
+    fn a_linked_store_is_given_without_the_subdirectories_of_root() {
+        let top = tempfile::tempdir().unwrap();
+        let [data, disk] = ["data", "disk"].map(|name| users_directory(top.path().join(name)));
+        let (users, roots) = (users_directory(disk.join("users")), disk.join("roots"));
+        fs::create_dir(&roots).unwrap();
+        let files = [&disk, &users, &roots].map(|directory| directory.join("file"));
+        files.iter().for_each(|file| fs::write(file, "").unwrap());
+        symlink(&disk, data.join("log")).unwrap();
+        drop(Chown::new(&data, &["log"]));
+        let (user, before) = (owner(&data), owner(top.path()));
+        assert_eq!((files.map(|file| owner(&file)), owner(&roots)), ([user, user, before], before));
     }
 }
