@@ -1,4 +1,4 @@
-# Three nodes of synod-kv. For a program of your own, replace `image` and `args`. Create the secret first:
+# Three nodes of synod-kv. For a program like the one in docs/operations.md, replace `image` and `args`. Create the secret first:
 #
 #   openssl rand -hex 32 | kubectl create secret generic synod --from-file=cluster.secret=/dev/stdin
 #   kubectl apply -f kubernetes.yaml

@@ -47,8 +47,12 @@ enum Task {
 
 /// Runs the task with the arguments of this process.
 pub fn main() -> ExitCode {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-    xtask::finish(match Task::parse() {
+    let task = Task::parse();
+    // A node sets up its log itself.
+    if !matches!(task, Task::Node { .. }) {
+        tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    }
+    xtask::finish(match task {
         Task::Manifests => check("manifests", manifests::run),
         Task::Monitoring => check("monitoring", monitoring::run),
         Task::Cluster { only } => check("cluster", |out| cluster::run(out, only)),

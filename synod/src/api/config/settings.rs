@@ -33,7 +33,7 @@ pub struct Config {
     pub advertise: Option<String>,
     /// See [`NodeBuilder::bootstrap`](crate::NodeBuilder::bootstrap).
     pub bootstrap: Vec<String>,
-    /// Where the application should serve metrics and health checks. The node itself doesn't listen there.
+    /// Where `Config::serve` answers health checks and scrapes. [`start`](Self::start) doesn't listen there.
     pub http: Option<String>,
     /// Whether plaintext may use other addresses than loopback.
     pub allow_plaintext: bool,

@@ -2,20 +2,17 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
+use synod::process::{Signals, init_logging};
 use synod::{App, Config, Queries, Query};
-use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn node(config: &Path) -> Result<()> {
-    let node = Config::load(config)?.serve(Ledger::default()).await?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        _ = terminate.recv() => node.stop().await,
-        why = node.stopped() => bail!("the node has stopped: {}", why.unwrap_or_default()),
-    }
-    Ok(())
+    let (_logging, signals) = (init_logging()?, Signals::catch()?);
+    let config = Config::load(config)?;
+    let Some(node) = signals.until_stop(config.serve(Ledger::default())).await else { return Ok(()) };
+    Ok(signals.run(&node?).await?)
 }
 
 /// Appends numbers, so that both lost and repeated writes show.
