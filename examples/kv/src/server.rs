@@ -248,12 +248,12 @@ fn last_entry(data: &Path) -> anyhow::Result<Position> {
     }
     match backup::inspect(data, |_, _| ()) {
         Ok(Inspection::Directory(info)) => {
-            ensure!(
-                info.problems.is_empty(),
-                "{} is not intact: {}",
-                data.display(),
-                info.problems.join("; ")
-            );
+            if !info.problems.is_empty() {
+                let problems = format!("{} is not intact: {}", data.display(), info.problems.join("; "));
+                // Damage elsewhere must not hide the position by which the operator chooses a survivor.
+                ensure!(info.identity.is_some() && info.last.is_some(), problems);
+                tracing::warn!("{problems}");
+            }
             Ok(info.last.unwrap_or(Position::ZERO))
         }
         Ok(_) | Err(BackupError::NotADataDirectory(_)) => Ok(Position::ZERO),

@@ -104,4 +104,12 @@ fn inspect_changes_nothing() {
     assert!(inspect("data").starts_with(b"term 1, index "));
     assert_eq!(inspect("empty"), b"term 0, index 0\n");
     assert_eq!(String::from_utf8(files()), String::from_utf8(before));
+
+    // After a disaster, the survivors must be comparable even if some of their other files are damaged.
+    let intact = inspect("data");
+    std::fs::create_dir_all(site.directory.path().join("data/groups-snapshots")).unwrap();
+    site.write(&format!("data/groups-snapshots/{:020}.snapshot", 1), "damaged");
+    let output = site.server("inspect --data data").env("RUST_LOG", "warn").output().unwrap();
+    assert!(output.status.success() && output.stdout == intact, "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("data is not intact"), "{output:?}");
 }
