@@ -17,6 +17,9 @@ use crate::zero_fill::ZeroFill;
 /// Space kept free at the end of a segment, for a mark and a seal.
 pub(crate) const RESERVE: usize = 2 * RECORD_HEAD;
 
+/// The size of the segment in which a log continues after it has shrunk.
+pub(crate) const SMALL_SEGMENT: usize = 1 << 20;
+
 /// The file name of a segment.
 pub(crate) fn segment_name(sequence: u64) -> String {
     format!("{sequence:016}.wal")
@@ -47,6 +50,8 @@ pub(crate) struct Device {
     pub(crate) segments: VecDeque<u64>,
     /// Those of them that are known to be damaged. They get no further groups.
     pub(crate) damaged: Vec<u64>,
+    /// Whether the next group starts a small segment.
+    pub(crate) shrinks: bool,
     pub(crate) space: SpaceWait,
 }
 
@@ -72,6 +77,7 @@ impl Device {
             checkpoint,
             segments,
             damaged,
+            shrinks: false,
             space,
         })
     }
@@ -79,7 +85,7 @@ impl Device {
     /// Where a record of `len` bytes will be written.
     pub(crate) fn place(&self, len: usize) -> Place {
         let end = (self.offset + RESERVE).saturating_add(len) as u64;
-        if end <= self.head.size && !self.damaged.contains(&self.head.sequence) {
+        if end <= self.head.size && !self.shrinks && !self.damaged.contains(&self.head.sequence) {
             Place { segment: self.head.sequence, offset: self.offset }
         } else {
             Place { segment: self.head.sequence + 1, offset: SEGMENT_HEAD + CHECKPOINT }
@@ -127,7 +133,11 @@ impl Device {
         self.handle.sync_data().map_err(self.error("syncing"))?;
         let least = SEGMENT_HEAD + CHECKPOINT + len + RESERVE;
         let sequence = self.head.sequence + 1;
-        let (head, handle) = self.space.allocate((self.segment_bytes.max(least), least), |size| {
+        // After a small segment, a few more bytes must not take a whole one again.
+        let doubled = usize::try_from(self.head.size).unwrap_or(usize::MAX).saturating_mul(2);
+        let size =
+            self.segment_bytes.min(if self.shrinks { SMALL_SEGMENT } else { doubled.max(SMALL_SEGMENT) });
+        let (head, handle) = self.space.allocate((size.max(least), least), |size| {
             let size = size.next_multiple_of(4096);
             let created = new_segment(&*self.files, &self.dir, sequence, end, size, &self.checkpoint);
             if created.as_ref().is_err_and(WalError::is_full) {

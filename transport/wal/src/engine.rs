@@ -11,11 +11,11 @@ use synod_transport::log::Entry;
 use synod_transport::store::{Batch, StoreError};
 
 use crate::commit::{CommitQueue, Gathering};
-use crate::device::{Device, Place, segment_name};
+use crate::device::{Device, Place, SMALL_SEGMENT, segment_name};
 use crate::error::{Damage, WalError};
 use crate::extents::{Extent, Extents, unreadable};
 use crate::files::{Files, Handle, lock_dir};
-use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder, shared_version};
+use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder, SegmentHead, shared_version};
 use crate::log::{Log, Slot, decode_entry};
 use crate::options::Options;
 use crate::recover::{self, Recovery};
@@ -27,6 +27,7 @@ pub(crate) struct Engine {
     pub(crate) files: Arc<dyn Files>,
     pub(crate) dir: PathBuf,
     pub(crate) space: SpaceWait,
+    segment_bytes: u64,
 }
 
 // Only `files` lacks these, and it has no state that a panic could leave half changed.
@@ -49,6 +50,8 @@ pub(crate) struct Shared {
     device: Option<Device>,
     handles: BTreeMap<u64, Arc<dyn Handle>>,
     pub(crate) extents: Extents,
+    /// Whether the log was asked to continue in a small segment.
+    shrinks: bool,
     /// A buffer to reuse for the next group.
     spare: RecordBuilder,
     /// Keeps others out of the directory.
@@ -95,11 +98,13 @@ impl Engine {
             device: Some(opened.device),
             handles: opened.handles.into_iter().collect(),
             extents: opened.extents,
+            shrinks: false,
             spare: RecordBuilder::default(),
             lock: Some(lock),
         };
-        let engine =
-            Self { queue: CommitQueue::new(shared, options.window_bytes), files, dir: dir.into(), space };
+        let (queue, segment_bytes) =
+            (CommitQueue::new(shared, options.window_bytes), options.segment_bytes as u64);
+        let engine = Self { queue, files, dir: dir.into(), space, segment_bytes };
         Ok((Arc::new(engine), opened.report))
     }
 
@@ -156,6 +161,23 @@ impl Engine {
         self.queue.wake_sync_thread();
     }
 
+    /// See [`Segments::written_bytes`](crate::Segments::written_bytes).
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.queue.with(|shared| shared.extents.live.values().map(|it| it.end as u64).sum())
+    }
+
+    /// See [`Segments::is_oversized`](crate::Segments::is_oversized).
+    pub(crate) fn is_oversized(&self) -> bool {
+        let needed = |it: &Extent| self.segment_bytes.max(it.end as u64) + SMALL_SEGMENT as u64;
+        self.queue.with(|shared| shared.extents.live.values().any(|it| it.head.size >= needed(it)))
+    }
+
+    /// See [`Segments::shrink`](crate::Segments::shrink).
+    pub(crate) fn shrink(&self) {
+        self.queue.with(|shared| shared.shrinks = true);
+        self.queue.wake_sync_thread();
+    }
+
     /// Waits until the sync thread has ended, then unlocks the directory.
     pub(crate) fn join(&self) -> Result<(), StoreError> {
         let outcome = self.queue.join();
@@ -199,12 +221,14 @@ impl Gathering for Shared {
     type Group = Group;
 
     fn start_group(&mut self) -> Option<Group> {
-        let is_damaged = |device: &Device| self.extents.damaged.contains_key(&device.head.sequence);
-        // An empty group is enough to leave a damaged segment.
-        if self.log.group.is_empty() && !self.device.as_ref().is_some_and(is_damaged) {
+        let SegmentHead { sequence, size, .. } = self.device.as_ref()?.head;
+        let shrinks = std::mem::take(&mut self.shrinks) && size > SMALL_SEGMENT as u64;
+        // An empty group is enough to leave a segment.
+        if self.log.group.is_empty() && !shrinks && !self.extents.damaged.contains_key(&sequence) {
             return None;
         }
         let mut device = self.device.take()?;
+        device.shrinks = shrinks;
         device.damaged.clear();
         device.damaged.extend(self.extents.damaged.keys());
         let place = device.place(self.log.group.len());

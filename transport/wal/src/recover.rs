@@ -28,6 +28,7 @@ use crate::format::{
     CHECKPOINT, Checkpoint, Kind, MAGIC, RECORD_HEAD, RecordHead, SEGMENT_HEAD, SegmentHead, TRAILER, VERSION,
 };
 use crate::log::Index;
+use crate::read_window::Window;
 use crate::space::SpaceWait;
 use crate::zero_fill::ZeroFill;
 
@@ -124,7 +125,6 @@ pub(crate) fn scan(
         unproven: Vec::new(),
         ends_with_mark: false,
     };
-    let mut buffer = Vec::new();
     for (at, (head, handle)) in segments.iter().enumerate() {
         let name = segment_name(head.sequence);
         let next = segments.get(at + 1).map(|(next, _)| next.start);
@@ -132,10 +132,11 @@ pub(crate) fn scan(
         if end == Some(None) {
             return corrupt(dir, &name, 0, SEGMENT_HEAD, "the next segment does not continue this one");
         }
-        let bytes = read_segment(&**handle, head, end.flatten(), &mut buffer)
-            .map_err(unreadable(&dir.join(&name), 0))?;
+        let limit = usize::try_from(end.flatten().unwrap_or(head.size))
+            .map_err(|_| unreadable(&dir.join(&name), 0)(io::ErrorKind::FileTooLarge.into()))?;
+        let window = Window::new(&**handle, head, limit);
         let (is_first, is_last) = (head.sequence == first, next.is_none());
-        Segment { dir, name: &name, head, bytes, is_first, is_last }.read_records(&mut scan, visit)?;
+        Segment { dir, name: &name, head, window, is_first, is_last }.read_records(&mut scan, visit)?;
     }
     if !scan.index.is_complete() {
         let name = segment_name(first.saturating_sub(1));
@@ -173,80 +174,12 @@ fn open_segment(
     Ok((head, handle))
 }
 
-/// Reads the part of a segment that holds records: everything before `end`, where the next segment continues. The last
-/// segment has no such end and is read up to the zeros behind its data.
-fn read_segment<'a>(
-    handle: &dyn Handle,
-    head: &SegmentHead,
-    end: Option<u64>,
-    buffer: &'a mut Vec<u8>,
-) -> io::Result<&'a [u8]> {
-    let len = usize::try_from(end.unwrap_or(head.size)).map_err(|_| io::ErrorKind::FileTooLarge)?;
-    if buffer.len() < len {
-        // Growing it with `resize` would touch every byte, which takes a second in a debug build.
-        *buffer = vec![0; len];
-    }
-    let bytes = buffer.get_mut(..len).unwrap_or_default();
-    if end.is_some() {
-        read_exact(handle, bytes, 0)?;
-        return Ok(bytes);
-    }
-    let used = read_up_to_zeros(handle, head, bytes)?;
-    Ok(bytes.get(..used).unwrap_or_default())
-}
-
-fn read_exact(handle: &dyn Handle, bytes: &mut [u8], offset: usize) -> io::Result<()> {
-    let got = handle.read_at(bytes, offset as u64)?;
-    if got < bytes.len() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
-}
-
-/// How much of the last segment is read at a time, in bytes.
-pub(crate) const CHUNK: usize = 256 << 10;
-
-/// Fills `bytes` with a segment and returns its length without the zeros at the end. A record never ends in 8 zeros, so
-/// none is cut.
-///
-/// A new segment is a large file with little in it. To open it quickly, we stop where the file system knows of no more
-/// data. File systems have been wrong about data written moments ago, so we believe them only if the records end there,
-/// going by their headers, and a whole chunk of zeros follows.
-fn read_up_to_zeros(handle: &dyn Handle, head: &SegmentHead, bytes: &mut [u8]) -> io::Result<usize> {
-    let data_end = handle.data_end()?;
-    let (mut at, mut used, mut records_end) = (0, 0, SEGMENT_HEAD);
-    while at < bytes.len() && (records_end != used || at < used + CHUNK || (at as u64) < data_end) {
-        let end = bytes.len().min(at + CHUNK);
-        let chunk = bytes.get_mut(at..end).unwrap_or_default();
-        read_exact(handle, chunk, at)?;
-        let len = len_without_zeros(chunk);
-        if len > 0 {
-            used = at + len;
-        }
-        at = end;
-        while let Some(record) = RecordHead::decode(bytes.get(..at).unwrap_or_default(), records_end, head) {
-            records_end += record.len;
-        }
-    }
-    // Linux counts cached pages as data. The zeros we have read must not slow down the next start.
-    handle.drop_cache(used as u64);
-    Ok(used)
-}
-
-/// The length of `bytes` without the zeros at the end, rounded up to 8. Comparing blocks is fast even in a debug build.
-fn len_without_zeros(mut bytes: &[u8]) -> usize {
-    const BLOCK: usize = 4096;
-    let all = bytes.len();
-    while let Some((before, _)) = bytes.split_last_chunk().filter(|(_, last)| **last == [0; BLOCK]) {
-        bytes = before;
-    }
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).next_multiple_of(8).min(all))
-}
-
-/// One segment in memory.
+/// A segment that is being read.
 struct Segment<'a> {
     dir: &'a Path,
     name: &'a str,
     head: &'a SegmentHead,
-    /// The part that holds records.
-    bytes: &'a [u8],
+    window: Window<'a>,
     is_first: bool,
     is_last: bool,
 }
@@ -257,7 +190,7 @@ impl Segment<'_> {
     }
 
     fn read_records(
-        &self,
+        &mut self,
         scan: &mut Scan,
         visit: &mut dyn FnMut(ScannedRecord<'_>),
     ) -> Result<(), WalError> {
@@ -265,13 +198,13 @@ impl Segment<'_> {
         scan.ends_with_mark = false;
         let mut at = SEGMENT_HEAD + CHECKPOINT;
         let mut durable_end = at;
-        while at < self.bytes.len() {
-            let Some(head) = self.record(at) else {
+        while at < self.window.limit {
+            let Some(head) = self.record(durable_end, at)? else {
                 self.check_torn(at)?;
                 break;
             };
             let end = at + head.len;
-            let body = self.bytes.get(at + RECORD_HEAD..end).unwrap_or_default();
+            let body = self.window.get(at + RECORD_HEAD, end);
             match head.kind {
                 Kind::Mark => {}
                 Kind::Group => {
@@ -302,25 +235,25 @@ impl Segment<'_> {
 
     /// Notes where the log ends. Anything but zeros behind the valid records is a torn write.
     fn finish(&self, scan: &mut Scan, valid_end: usize, durable_end: usize) {
-        let tail = self.bytes.get(valid_end..).unwrap_or_default();
+        let tail = self.window.get(valid_end, self.window.end());
         let torn = tail.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         if torn > 0 {
             let file = self.dir.join(self.name);
             scan.report.torn = Some(Torn { file, from: valid_end as u64, bytes: torn as u64 });
         }
         (scan.valid_end, scan.durable_end, scan.data_end) = (valid_end, durable_end, valid_end + torn);
-        scan.unproven = self.bytes.get(durable_end..valid_end).unwrap_or_default().to_vec();
+        scan.unproven = self.window.get(durable_end, valid_end).to_vec();
     }
 
     /// Reads the checkpoint, which must exist and agree with the segments before.
     fn read_checkpoint(
-        &self,
+        &mut self,
         scan: &mut Scan,
         visit: &mut dyn FnMut(ScannedRecord<'_>),
     ) -> Result<(), WalError> {
         let (from, to) = (SEGMENT_HEAD, SEGMENT_HEAD + CHECKPOINT);
-        let head = self.record(from).filter(|it| it.kind == Kind::Checkpoint && it.len == CHECKPOINT);
-        let body = self.bytes.get(from + RECORD_HEAD..to).unwrap_or_default();
+        let head = self.record(0, from)?.filter(|it| it.kind == Kind::Checkpoint && it.len == CHECKPOINT);
+        let body = self.window.get(from + RECORD_HEAD, to);
         let Some((head, checkpoint)) = head.zip(Checkpoint::decode(body)) else {
             return self.corrupt(from, to, "the checkpoint is damaged");
         };
@@ -333,22 +266,26 @@ impl Segment<'_> {
         Ok(())
     }
 
-    /// The header of the record at `at`, if the whole record is valid.
-    fn record(&self, at: usize) -> Option<RecordHead> {
-        let head = RecordHead::decode(self.bytes, at, self.head)?;
-        head.body_is_valid(self.bytes, at, self.head.salt).then_some(head)
+    /// The header of the record at `at`, if the whole record is valid. Otherwise, this reads the rest of the last segment. The bytes from
+    /// `keep_from` on stay in memory.
+    fn record(&mut self, keep_from: usize, at: usize) -> Result<Option<RecordHead>, WalError> {
+        let read = self.window.record(keep_from, at).and_then(|head| match head {
+            None if self.is_last => self.window.load_tail(at.min(self.window.limit)).map(|()| None),
+            head => Ok(head),
+        });
+        read.map_err(|error| unreadable(&self.dir.join(self.name), 0)(error))
     }
 
     /// Succeeds if the invalid record at `at` is a torn write, and fails if it had been durable.
     fn check_torn(&self, at: usize) -> Result<(), WalError> {
         if !self.is_last {
-            let end = self.bytes.len();
+            let end = self.window.limit;
             return self.corrupt(at, end, "a damaged record in a segment that has a successor");
         }
         let position = self.head.start + at as u64;
         let mut later = at;
-        while later + RECORD_HEAD <= self.bytes.len() {
-            if let Some(head) = RecordHead::decode(self.bytes, later, self.head) {
+        while later + RECORD_HEAD <= self.window.end() {
+            if let Some(head) = self.window.header(later) {
                 if head.synced_upto > position {
                     return self.corrupt(at, later, "a damaged record that had been synced");
                 }
@@ -364,8 +301,8 @@ impl Segment<'_> {
     /// Where the invalid record at `at` ends, if all of its sectors were written. Its length comes from its header or,
     /// if that is unreadable, from the last byte that isn't zero.
     fn end_if_fully_written(&self, at: usize) -> Option<usize> {
-        let tail = self.bytes.get(at..)?;
-        let head = RecordHead::decode(self.bytes, at, self.head);
+        let tail = self.window.get(at, self.window.end());
+        let head = self.window.header(at);
         let len = match head {
             Some(head) => head.len,
             None => (tail.iter().rposition(|byte| *byte != 0)? + 1).next_multiple_of(8),
@@ -426,6 +363,7 @@ pub(crate) fn open(files: Arc<dyn Files>, dir: &Path, segment_bytes: usize) -> R
         checkpoint: scan.index.checkpoint(),
         segments: scan.segments.iter().map(|(head, _)| head.sequence).collect(),
         damaged: Vec::new(),
+        shrinks: false,
         space: SpaceWait::default(),
     };
     if !scan.ends_with_mark && (scan.valid_end + RESERVE) as u64 <= head.size {

@@ -195,6 +195,18 @@ impl SharedLog {
         sizes
     }
 
+    /// The bytes that were written to the segments, including garbage. O(segments).
+    pub fn written_bytes(&self) -> u64 {
+        self.hub().engine.written_bytes()
+    }
+
+    /// Gives space back once the groups have purged most of their entries. If the garbage exceeds the live bytes by 1 MiB, or a segment is
+    /// [oversized](crate::Segments::is_oversized), everything that is live moves to a new segment of at most 1 MiB and its successors. This
+    /// doesn't wait for the disk, which must have room for the copies.
+    pub fn shrink(&self) {
+        self.hub().shrink();
+    }
+
     /// Why the whole log has stopped, if it has.
     pub fn failure(&self) -> Option<StoreError> {
         self.hub().lock().state.failed.clone()

@@ -12,6 +12,7 @@ use crate::files::{Files, RealFiles, absolute};
 use crate::options::Options;
 use crate::recover::Recovery;
 use crate::scrub::Scrubber;
+use crate::segments::Segments;
 use crate::space::SpaceWait;
 
 /// The work that [`WalStore::open`] passes to a thread of the caller. Run it once. It returns after the store is closed.
@@ -82,6 +83,11 @@ impl WalStore {
     /// Returns a scrubber for the segments.
     pub fn scrubber(&self) -> Scrubber {
         Scrubber::of_log(&self.engine)
+    }
+
+    /// Returns a handle that measures the segments and gives their space back.
+    pub fn segments(&self) -> Segments {
+        Segments::of(&self.engine)
     }
 
     /// From now on, the log doesn't fail if the disk has no room for its next segment. It takes a smaller one. If even that doesn't fit, it

@@ -13,6 +13,7 @@ mod shared;
 mod shared_checks;
 mod shared_snapshots;
 mod sharing;
+mod shrinking;
 mod stores;
 mod support;
 mod threads;

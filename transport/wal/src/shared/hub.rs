@@ -15,6 +15,7 @@ use super::groups::Key;
 use super::rewrite::{Chunk, Rewriter};
 use super::state::State;
 use super::takers::LONGEST_PAUSE;
+use crate::device::SMALL_SEGMENT;
 use crate::engine::Engine;
 use crate::options::Options;
 use crate::store::{SyncWork, sync_work};
@@ -64,6 +65,18 @@ impl Hub {
         self.work.notify_all();
         self.engine.space.set_enabled(false);
         self.engine.queue.close();
+    }
+
+    /// See [`SharedLog::shrink`](super::SharedLog::shrink).
+    pub(super) fn shrink(&self) {
+        let mut locked = self.lock();
+        // Purged records and the overhead of each sync are garbage too, which the regions don't know.
+        let needed = 2 * locked.state.regions.live() + SMALL_SEGMENT as u64;
+        if self.engine.written_bytes() > needed || self.engine.is_oversized() {
+            self.engine.shrink();
+            locked.rewriter.rewrites_all = true;
+            self.work.notify_one();
+        }
     }
 
     fn fail(&self, error: StoreError) {

@@ -33,6 +33,10 @@ impl Regions {
         self.end
     }
 
+    pub(super) fn live(&self) -> u64 {
+        self.live
+    }
+
     /// Adds a record with `count` entries. Nothing in it is live yet.
     pub(super) fn push(&mut self, count: u64, bytes: u64) {
         self.end += 1 + count;

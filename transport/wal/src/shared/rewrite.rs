@@ -39,6 +39,8 @@ pub(super) struct Rewriter {
     stuck: Option<(u64, u64)>,
     /// The newest damaged segment that has caused a pass.
     evacuated: Option<u64>,
+    /// Whether the next pass copies everything, so that the log can shrink.
+    pub(super) rewrites_all: bool,
     /// Bytes that may be written before waiting for a sync.
     budget: u64,
     /// How much the groups had submitted when the budget was set.
@@ -61,7 +63,11 @@ impl Rewriter {
                 state.regions.live_before(self.cutoff) < left
                     || state.window.submitted - submitted > self.max_budget
             }
-            None => state.regions.cutoff().is_some() || engine.newest_damaged() > self.evacuated,
+            None => {
+                self.rewrites_all
+                    || state.regions.cutoff().is_some()
+                    || engine.newest_damaged() > self.evacuated
+            }
         };
         state.failed.is_none() && state.durable >= self.awaited && is_due()
     }
@@ -87,8 +93,8 @@ impl Rewriter {
         // A later cutoff would copy the same entries again and again, and free nothing.
         if self.stuck.is_none() {
             let damaged = engine.newest_damaged();
-            if damaged > self.evacuated {
-                (self.cutoff, self.evacuated) = (state.regions.start_region(), damaged);
+            if std::mem::take(&mut self.rewrites_all) || damaged > self.evacuated {
+                (self.cutoff, self.evacuated) = (state.regions.start_region(), damaged.max(self.evacuated));
             } else {
                 self.cutoff = state.regions.cutoff().unwrap_or(self.cutoff);
             }

@@ -9,7 +9,7 @@ use super::disk::{Disk, Failure};
 use super::support::{DIR, append, contents, entry, put};
 use crate::files::{Files, RealFiles};
 use crate::format::{CHECKPOINT, SEGMENT_HEAD};
-use crate::recover::CHUNK;
+use crate::read_window::CHUNK;
 use crate::{Options, Wal, WalError};
 
 fn open(disk: &Arc<Disk>) -> Result<Wal, WalError> {
