@@ -19,6 +19,7 @@ pub(crate) mod scrub;
 mod slow;
 mod snapshots;
 mod state;
+mod volume;
 
 use std::error::Error;
 use std::fmt;
@@ -40,8 +41,9 @@ use memory::Part;
 pub(crate) use monitor::Monitor;
 pub(crate) use quarantine::MAX_INCIDENTS;
 use scrub::Scrub;
-pub(crate) use snapshots::Snapshots;
+pub(crate) use snapshots::{Latest, Snapshots};
 use state::StateFiles;
+pub(crate) use volume::Volume;
 
 /// Why a store can't be opened.
 pub(crate) type OpenError = Box<dyn Error + Send + Sync>;
@@ -165,6 +167,8 @@ impl Stores {
             location: self.openers.location.clone(),
             owner: if let Opened::Memory(disk) = &self.opened { disk.owner() } else { Weak::new() },
             identity: self.identity.clone(),
+            volume: self.openers.location.volume(),
+            segments: self.log()?.segments.clone(),
             wait: self.log()?.wait.clone(),
             snapshot_room: self.snapshots()?.room()?,
         })
@@ -201,14 +205,15 @@ impl Stores {
                 Ok(log.slowed(disk.sync_time()))
             }
             (None, Opened::Directory(directory)) => {
-                let options = synod_wal::Options::default();
+                let options = self.openers.location.volume().log_options();
                 let (wal, recovery) =
                     WalStore::open(directory.join("log"), &options, |work| context.spawn(work))?;
                 tracing::info!(?recovery, last = ?wal.summary().last(), "opened the log");
-                let (scrubber, wait) = (Arc::new(wal.scrubber()), wal.wait_for_space());
+                let (scrubber, wait, segments) =
+                    (Arc::new(wal.scrubber()), wal.wait_for_space(), wal.segments());
                 let mut log = Log::new(Box::new(wal), 0, context.threads);
                 log.integrity.scrubber = Some(scrubber);
-                log.wait = wait;
+                (log.wait, log.segments) = (wait, segments);
                 Ok(log)
             }
         }

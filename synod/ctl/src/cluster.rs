@@ -1,9 +1,10 @@
-//! The members, the leader, the locks and the format version.
+//! The members, the leader, the locks, snapshots and the format version.
 
 use anyhow::{Context as _, Result, ensure};
+use indicatif::HumanBytes;
 use serde_json::json;
 use synod::lease::table::Mode;
-use synod::{Admin, LockInfo};
+use synod::{Admin, LockInfo, SnapshotReport};
 
 use crate::connect::Options;
 use crate::output::{self, Format, Progress};
@@ -87,14 +88,7 @@ pub(crate) async fn members(options: &Options, command: Option<Members>) -> Resu
 /// Each node is an id, or a `host:port` as `members list` shows it.
 pub(crate) async fn can_stop(options: &Options, nodes: &[String]) -> Result<()> {
     let check = async |admin: Admin| {
-        let members = Member::all(&admin.overview().await?);
-        let mut ids = Vec::new();
-        for node in nodes {
-            // A former self has the same name, and the host may run either of them.
-            let found = Vec::from_iter(members.iter().filter(|it| it.is_called(node)).map(|it| it.id));
-            ensure!(!found.is_empty(), "{node} is not a member; see `members list`");
-            ids.extend(found);
-        }
+        let ids = ids_of(&Member::all(&admin.overview().await?), nodes)?;
         anyhow::Ok(admin.can_stop(&ids).await?)
     };
     let nodes = nodes.join(" and ");
@@ -102,6 +96,27 @@ pub(crate) async fn can_stop(options: &Options, nodes: &[String]) -> Result<()> 
         .await
         .with_context(|| format!("don't stop {nodes}"))?;
     output::line(&format!("you can stop {nodes}"))
+}
+
+/// Without nodes, it asks all members. One that fails doesn't keep the others from their turn.
+pub(crate) async fn snapshot(options: &Options, nodes: &[String]) -> Result<()> {
+    let admin = options.admin()?;
+    let members = Member::all(&Progress::during("asking the leader", admin.overview()).await?);
+    let ids =
+        if nodes.is_empty() { members.iter().map(|it| it.id).collect() } else { ids_of(&members, nodes)? };
+    let mut failures = Vec::new();
+    for id in ids {
+        match Progress::during("taking snapshots", admin.snapshot(id)).await {
+            Ok(SnapshotReport { index, bytes, groups, group_bytes, .. }) => {
+                let others = format!(", and {} for its other groups ({groups})", HumanBytes(group_bytes));
+                let (bytes, others) = (HumanBytes(bytes), if groups > 0 { &others } else { "" });
+                output::line(&format!("node {id} has a snapshot of {bytes} at index {index}{others}"))?;
+            }
+            Err(error) => failures.push(error.to_string()),
+        }
+    }
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
+    Ok(())
 }
 
 pub(crate) async fn transfer(options: &Options, to: Option<u64>) -> Result<()> {
@@ -161,6 +176,17 @@ pub(crate) async fn locks(options: &Options, format: Format) -> Result<()> {
     output::table(
         [["NAME", "OWNER", "TOKEN", "MODE"].map(String::from)].into_iter().chain(held.into_iter().map(row)),
     )
+}
+
+fn ids_of(members: &[Member], nodes: &[String]) -> Result<Vec<u64>> {
+    let mut ids = Vec::new();
+    for node in nodes {
+        // A former self has the same name, and the host may run either of them.
+        let found = Vec::from_iter(members.iter().filter(|it| it.is_called(node)).map(|it| it.id));
+        ensure!(!found.is_empty(), "{node} is not a member; see `members list`");
+        ids.extend(found);
+    }
+    Ok(ids)
 }
 
 fn require_member(members: &[Member], id: u64) -> Result<()> {

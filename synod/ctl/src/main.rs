@@ -69,6 +69,14 @@ enum Command {
         /// Its id.
         node: u64,
     },
+    /// Make members take a snapshot of each of their groups now, and purge their logs. That frees disk space.
+    ///
+    /// They do so one after the other. The timeout applies to each.
+    Snapshot {
+        /// The id or the `host:port` of each [default: all members].
+        #[arg(value_name = "NODE")]
+        members: Vec<String>,
+    },
     /// List the held locks.
     Locks(Format),
     /// Switch a cluster of format version 2 to version 3. This can't be undone.
@@ -135,6 +143,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Group { command } => online(groups::run(&options, command)),
         Command::Drain { node } => online(groups::drain(&options, node)),
         Command::Undrain { node } => online(groups::undrain(&options, node)),
+        Command::Snapshot { members } => online(cluster::snapshot(&options, &members)),
         Command::Locks(format) => online(cluster::locks(&options, format)),
         Command::Migrate => online(cluster::migrate(&options)),
         Command::Cert(command) => cert::run(&options, command),

@@ -142,6 +142,7 @@ async fn status_names_a_node_whose_snapshots_fail() {
     nodes[0].handle().watch().wait_for(|it| it.snapshot_failure.is_some()).await.unwrap();
     let table = shell.ok("status").await;
     assert!(table.contains("\nnode 1 fails to take snapshots of the default group: "), "{table}");
+    shell.fails("snapshot", "node 1: the default group took no snapshot: ").await;
 }
 
 #[tokio::test]
@@ -333,6 +334,7 @@ async fn certificates_from_a_secret_carry_their_roles() {
             shell.ok(&backup).await;
         } else {
             shell.fails(&backup, "needs admin").await;
+            shell.fails(&format!("{credentials} snapshot"), "needs admin").await;
         }
         assert_eq!(shell.path(&format!("{role}.backup")).exists(), role == "admin");
     }

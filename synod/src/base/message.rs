@@ -103,6 +103,8 @@ pub(crate) enum Request {
     Beacon(Box<Beacon>),
     /// Say what the members run, as far as this node knows, and whether its snapshots fail.
     Details,
+    /// If this is `node`, take a snapshot of each of its replicas, and purge their logs.
+    Snapshot { node: u64 },
     /// For another group than the default one. The id travels in the frame, so this stays the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -116,7 +118,12 @@ impl Request {
     pub(crate) fn is_for_one_node(&self) -> bool {
         matches!(
             self,
-            Self::Stale(_) | Self::Status | Self::Details | Self::CanMigrate | Self::Describe { .. }
+            Self::Stale(_)
+                | Self::Status
+                | Self::Details
+                | Self::CanMigrate
+                | Self::Describe { .. }
+                | Self::Snapshot { .. }
         )
     }
 }
@@ -336,6 +343,20 @@ pub struct NodeStatus {
     pub committed: u64,
     /// The last index that this node has applied.
     pub applied: u64,
+}
+
+/// The snapshots that a node has after [`Admin::snapshot`](crate::Admin::snapshot).
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SnapshotReport {
+    /// The last index in the default group's snapshot.
+    pub index: u64,
+    /// The length of that snapshot.
+    pub bytes: u64,
+    /// How many other groups have a replica on the node.
+    pub groups: u64,
+    /// The length of their snapshots together.
+    pub group_bytes: u64,
 }
 
 /// What a leader knows about its cluster.

@@ -5,10 +5,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use synod_service::internal::DISK_FULL;
 use synod_transport::store::StoreError;
 use synod_wal::WalError;
+use tokio::sync::watch;
 
 use crate::base::error::StartError;
 use crate::net::rpc::Response;
@@ -19,6 +21,8 @@ pub(crate) struct Space {
     /// Whether the state has a limit, so that writes usually take no lock.
     is_limited: AtomicBool,
     state: Mutex<State>,
+    /// Whether the shared log has outgrown its part of the disk, and snapshots are shortening it.
+    pub(crate) is_crowded: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -78,6 +82,17 @@ impl Space {
         }
     }
 
+    /// Lets a group's write wait while the shared log is crowded, for at most this time. That slows the writers down to the pace of the snapshots.
+    pub(crate) async fn pace(&self, longest: Duration) {
+        if *self.is_crowded.borrow() {
+            let mut is_crowded = self.is_crowded.subscribe();
+            // Boxed, so that this future stays small.
+            Box::pin(tokio::time::timeout(longest, async { drop(is_crowded.wait_for(|it| !it).await) }))
+                .await
+                .ok();
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -94,8 +109,9 @@ pub(crate) fn explain(error: StartError, directory: Option<&Path>) -> StartError
     let damaged = directory.join("damaged");
     let hint =
         if damaged.exists() { format!("; check and delete {}", damaged.display()) } else { String::new() };
-    let message =
-        format!("no space left on the device. A new log needs 64 MiB, and a restart a few blocks{hint}");
+    let message = format!(
+        "no space left on the device. A new log needs a 32nd of the file system, up to 64 MiB, and a restart a few blocks{hint}"
+    );
     StartError::Files(WalError::Io { what, message, kind: ErrorKind::StorageFull })
 }
 

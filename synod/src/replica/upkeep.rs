@@ -3,6 +3,8 @@
 pub(crate) mod compaction;
 mod damage;
 mod full;
+pub(crate) mod garbage;
+pub(crate) mod shrinking;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use crate::base::options::DiskOptions;
 use crate::net::rpc::Router;
 use crate::storage::Monitor;
 use crate::storage::scrub::Scrub;
-use compaction::{Maintained, Stored};
+use compaction::Maintained;
 
 /// How often a node looks at its free space.
 const TICK: Duration = Duration::from_millis(250);
@@ -52,9 +54,9 @@ impl Upkeep {
     }
 
     /// Starts the tasks for the default group and the free space. `router` reaches the other members.
-    pub(super) fn spawn(self: &Arc<Self>, lifecycle: &Lifecycle, stored: Arc<Stored>, router: Router) {
-        let (upkeep, alarm) = (Arc::clone(self), Arc::clone(&stored.reports.alarm));
-        let replica = Maintained { handle: self.group.handle.clone(), stored };
+    pub(super) fn spawn(self: &Arc<Self>, lifecycle: &Lifecycle, router: Router) {
+        let (upkeep, replica) = (Arc::clone(self), self.group.shrinker.replica.clone());
+        let alarm = Arc::clone(&replica.stored.reports.alarm);
         let (shared, only) = (self.monitor.identity.clone(), replica.clone());
         let replicas = Box::new(move || vec![only.clone()]);
         self.protect(lifecycle, ReplicaSet { shared, replicas, alarm });
@@ -64,6 +66,7 @@ impl Upkeep {
                 full::measure(&upkeep),
                 full::hand_over(&upkeep, &router),
                 full::reclaim(&upkeep, &replica),
+                upkeep.shrink(),
             );
         });
     }
@@ -78,6 +81,13 @@ impl Upkeep {
             lifecycle.shutdown.clone(),
         ));
         lifecycle.spawn(damage::repair(Arc::clone(self), set));
+    }
+
+    async fn shrink(&self) {
+        loop {
+            self.tick().await;
+            self.group.shrinker.tick().await;
+        }
     }
 
     /// Waits for the next tick. All loops get the same ones, because waking the runtime costs more than their work.

@@ -9,6 +9,7 @@ use synod_tcp::Network;
 use tokio::time::timeout;
 
 use super::redundancy::survey::Redundancy;
+use crate::base::message::SnapshotReport;
 use crate::base::message::program::NodeDetails;
 use crate::net::rpc::{
     MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, Target, until_final,
@@ -170,6 +171,37 @@ impl Admin {
             return Err(AdminError::Refused(why));
         }
         self.until_done(&Request::Migrate).await.map(drop)
+    }
+
+    /// Makes this member take a snapshot of the default group and of each other group that it hosts, and purge their logs. Its disk space comes
+    /// back within seconds. A follower that lacks purged entries will need the snapshot.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] if the node is no member, runs release d5204a4 or an earlier one, or can't take one of the snapshots.
+    /// [`AdminError::Unavailable`] if it is down or not done in time, or if no leader can say where it is.
+    pub async fn snapshot(&self, id: u64) -> Result<SnapshotReport, AdminError> {
+        let members = self.overview().await?.members;
+        let member = members.iter().find(|member| member.id == id);
+        let member = member.ok_or_else(|| AdminError::Refused(format!("node {id} is not a member")))?;
+        let (router, target) = (
+            Router::new(Arc::clone(&self.network), Vec::new(), None),
+            Target::new(member.address, member.name()),
+        );
+        match timeout(self.timeout, router.request_to(&target, Request::Snapshot { node: id })).await {
+            Ok(Response::Unsupported(_)) => Err(AdminError::Refused(format!(
+                "node {id} runs release d5204a4 or an earlier one, which takes no snapshot on request; upgrade it"
+            ))),
+            Ok(Response::Refused(why) | Response::Denied(why)) => {
+                Err(AdminError::Refused(format!("node {id}: {why}")))
+            }
+            Ok(response) if response.is_temporary() => {
+                Err(AdminError::Unavailable(format!("node {id}: {response}")))
+            }
+            Ok(response) => read_cbor(response),
+            Err(_) => {
+                Err(AdminError::Unavailable(format!("node {id} isn't done; repeat it with a longer timeout")))
+            }
+        }
     }
 
     /// Each operation describes a goal, so it can be repeated.

@@ -76,6 +76,7 @@ impl Rpc for Services {
                 Box::pin(self.remove(id, request)).await
             }
             Request::Details => Ok(Response::cbor(self.details())),
+            Request::Snapshot { node } => Box::pin(self.snapshot(node)).await,
             Request::Inventory { node, known } => Ok(self.surveyor.inventory(node, known)),
             Request::Redundancy => {
                 Box::pin(self.surveyor.survey()).await.map(|it| Response::cbor(it.report()))
@@ -123,6 +124,18 @@ impl Services {
             details.snapshot_failure.get_or_insert(failure);
         }
         details
+    }
+
+    /// One group's failure doesn't keep the others from their snapshots.
+    async fn snapshot(&self, node: u64) -> Result<Response, Response> {
+        self.group.require_id(node)?;
+        let default = self.group.snapshot(node).await;
+        let mut report = default.clone().unwrap_or_default();
+        let others = match &self.groups {
+            Some(groups) => groups.snapshot(&mut report).await,
+            None => Ok(()),
+        };
+        default.and(others).map(|()| Response::cbor(report))
     }
 
     async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {

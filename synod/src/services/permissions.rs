@@ -65,6 +65,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Transfer { .. }
         | Request::CanMigrate
         | Request::Migrate
+        | Request::Snapshot { .. }
         | Request::Backup(_) => Role::Admin,
         Request::Join { .. }
         | Request::Move { .. }

@@ -9,11 +9,12 @@ use synod_wal::{SharedLog, SharedSnapshots};
 
 use super::databases::Databases;
 use super::location::Location;
-use super::log::Log;
+use super::log::{Growth, Log};
 use super::memory::GroupDisks;
 use super::monitor::Monitor;
 use super::scrub::Scrub;
 use super::snapshots::Snapshots;
+use super::volume::Volume;
 use super::{Storage, StoreContext, Threads, quarantine};
 use crate::base::error::StartError;
 
@@ -24,6 +25,10 @@ pub(crate) const SNAPSHOTS: &str = "groups-snapshots";
 pub(crate) struct GroupStores {
     backend: Backend,
     pub(crate) databases: Arc<Databases>,
+    location: Location,
+    pub(crate) volume: Volume,
+    /// Of the shared log. It steps 16 times on the way to [`Volume::shared_log_bytes`].
+    pub(crate) growth: Arc<Growth>,
 }
 
 #[derive(Clone)]
@@ -40,24 +45,21 @@ impl Monitor {
         threads: &mut Threads,
     ) -> Result<GroupStores, StartError> {
         let databases = self.location.databases().map_err(StoreError::from)?;
+        let (location, volume) = (self.location.clone(), self.volume);
+        let growth = Arc::new(Growth::new(volume.shared_log_bytes() / 16));
+        let on = |backend| GroupStores { backend, databases, location, volume, growth };
         let directory = match &self.location {
             Location::Directory(directory) => directory,
-            Location::Memory(memory) => {
-                return Ok(GroupStores {
-                    backend: Backend::Memory(memory.groups(self.owner.clone())),
-                    databases,
-                });
-            }
+            Location::Memory(memory) => return Ok(on(Backend::Memory(memory.groups(self.owner.clone())))),
         };
         let snapshots = SharedSnapshots::open(directory.join(SNAPSHOTS), max_snapshot_bytes)?;
         let mut context = StoreContext { directory: None, threads: Threads::default() };
-        let opened =
-            SharedLog::open(directory.join(LOG), &synod_wal::Options::default(), |work| context.spawn(work));
+        let opened = SharedLog::open(directory.join(LOG), &volume.log_options(), |work| context.spawn(work));
         threads.0.append(&mut context.threads.0);
         let (log, recovery) = opened?;
         tracing::info!(?recovery, "opened the shared log of the groups");
         log.wait_for_space();
-        let stores = GroupStores { backend: Backend::Files(log, snapshots), databases };
+        let stores = on(Backend::Files(log, snapshots));
         let (keys, databases) = (stores.keys(), &stores.databases);
         let found = databases
             .find_groups()
@@ -123,10 +125,11 @@ impl GroupStores {
     /// Both are empty for a new key.
     pub(crate) fn open(&self, key: u64) -> Result<(Log, Snapshots), StartError> {
         match &self.backend {
-            Backend::Files(log, snapshots) => Ok((
-                Log::new(Box::new(log.log(key)?), 0, Threads::default()),
-                Snapshots::of_group(snapshots.store(key)?),
-            )),
+            Backend::Files(log, snapshots) => {
+                let mut log = Log::new(Box::new(log.log(key)?), 0, Threads::default());
+                log.growth = Some(Arc::clone(&self.growth));
+                Ok((log, Snapshots::of_group(snapshots.store(key)?)))
+            }
             Backend::Memory(disks) => {
                 let (_, mut stores) = Storage::from(disks.get(key)?).open()?;
                 Ok((stores.take_log()?, stores.take_snapshots()?))
@@ -159,6 +162,19 @@ impl GroupStores {
         match &self.backend {
             Backend::Files(log, _) => log.sizes(),
             Backend::Memory(disks) => disks.sizes(),
+        }
+    }
+
+    /// The bytes in the segments of the shared log, including garbage.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        if let Backend::Files(log, _) = &self.backend { log.written_bytes() } else { 0 }
+    }
+
+    /// See [`SharedLog::shrink`]. It does nothing while the disk has no room for that.
+    pub(crate) fn shrink(&self) {
+        let Backend::Files(log, _) = &self.backend else { return };
+        if self.location.has_room_to_shrink(log.sizes().iter().map(|(_, bytes)| bytes).sum()) {
+            log.shrink();
         }
     }
 

@@ -11,6 +11,7 @@ use super::databases::Databases;
 use super::memory::MemoryStorage;
 use super::quarantine;
 use super::state::StateFiles;
+use super::volume::Volume;
 use crate::base::error::StartError;
 use crate::base::os;
 
@@ -87,6 +88,18 @@ impl Location {
         };
         let measure = |path: &PathBuf| os::space(if path.exists() { path } else { directory });
         Ok([measure(&directory.join("log"))?, measure(&directory.join("snapshot"))?])
+    }
+
+    /// The smaller of these file systems. One that can't be measured counts as large; the upkeep warns of that.
+    pub(super) fn volume(&self) -> Volume {
+        Volume::new(self.space().map_or(0, |[(_, log), (_, snapshots)]| log.min(snapshots)))
+    }
+
+    /// Whether a log can start a small segment and copy so many bytes to it, without having to wait for space.
+    pub(super) fn has_room_to_shrink(&self, copied_bytes: u64) -> bool {
+        const TWO_SMALL_SEGMENTS: u64 = 2 << 20;
+        let needed = copied_bytes.saturating_add(TWO_SMALL_SEGMENTS);
+        self.space().is_ok_and(|[(available, size), _]| available >= needed || size == 0)
     }
 
     fn files(&self, except: &[&str]) -> io::Result<Vec<PathBuf>> {

@@ -1,6 +1,7 @@
 //! A log store that is written to before a protocol gets it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -8,7 +9,8 @@ use std::time::{Duration, Instant};
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryRef};
 use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, SnapshotMeta, StoreError};
-use synod_wal::SpaceWait;
+use synod_wal::{Segments, SpaceWait};
+use tokio::sync::Notify;
 
 use super::Threads;
 use super::meter::LogMeter;
@@ -31,6 +33,8 @@ pub(crate) struct Log {
     /// A message with a damaged entry is dropped. A damaged entry that has to be applied still stops the replica.
     pub(crate) integrity: Integrity,
     pub(super) wait: SpaceWait,
+    pub(super) segments: Segments,
+    pub(super) growth: Option<Arc<Growth>>,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
@@ -46,6 +50,8 @@ impl Log {
             meter: None,
             integrity: Integrity::default(),
             wait: SpaceWait::default(),
+            segments: Segments::default(),
+            growth: None,
             threads,
         }
     }
@@ -117,6 +123,7 @@ impl LogStore for Log {
 
     fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
         self.meter.iter_mut().for_each(|meter| meter.submitting(batch.id));
+        self.growth.iter().for_each(|growth| growth.add(batch.append));
         let id = WriteId::new(batch.id.get() + self.earlier);
         self.store.submit(Batch { id, ..batch })?;
         self.unsynced = Some(id);
@@ -159,6 +166,34 @@ impl LogStore for Log {
         each: &mut dyn FnMut(EntryRef<'_>),
     ) -> Result<(), StoreError> {
         self.store.visit(first, last, max_bytes, each).map_err(|error| self.integrity.soften(error, first))
+    }
+}
+
+/// Wakes a task each time that some logs together have grown by a number of bytes.
+pub(crate) struct Growth {
+    step: u64,
+    bytes: AtomicU64,
+    grown: Notify,
+}
+
+impl Growth {
+    /// About what a batch and an entry take in a shared log, besides the payloads.
+    const OVERHEAD: (u64, u64) = (64, 24);
+
+    pub(super) fn new(step: u64) -> Self {
+        Self { step: step.max(1), bytes: AtomicU64::new(0), grown: Notify::new() }
+    }
+
+    pub(crate) async fn step(&self) {
+        self.grown.notified().await;
+    }
+
+    fn add(&self, entries: &[Entry]) {
+        let (batch, entry) = Self::OVERHEAD;
+        let bytes = entries.iter().map(|it| it.payload.len() as u64 + entry).sum::<u64>() + batch;
+        if self.bytes.fetch_add(bytes, Relaxed) % self.step + bytes >= self.step {
+            self.grown.notify_one();
+        }
     }
 }
 

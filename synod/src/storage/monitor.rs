@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use synod_wal::SpaceWait;
+use synod_wal::{Segments, SpaceWait};
 
 use super::location::Location;
 use super::scrub::Scrub;
+use super::volume::Volume;
 
 /// It keeps no store open.
 #[derive(Clone)]
@@ -15,6 +16,10 @@ pub(crate) struct Monitor {
     /// The lock of a `MemoryStorage`.
     pub(super) owner: Weak<()>,
     pub(crate) identity: Option<Arc<dyn Scrub>>,
+    /// As it was at the start.
+    pub(crate) volume: Volume,
+    /// Empty unless the default group has the default log.
+    pub(crate) segments: Segments,
     pub(super) wait: SpaceWait,
     pub(super) snapshot_room: Arc<AtomicU64>,
 }
@@ -23,6 +28,11 @@ impl Monitor {
     /// Keeps the log from growing until the result is dropped.
     pub(crate) fn hold_log(&self) -> impl Send + use<> {
         self.wait.hold()
+    }
+
+    /// Lets the log continue in a small segment. Returns false if the disk has no room for that. This blocks.
+    pub(crate) fn shrink_log(&self) -> bool {
+        self.location.has_room_to_shrink(0).then(|| self.segments.shrink()).is_some()
     }
 
     /// Whether the log waits for disk space.

@@ -23,11 +23,26 @@ pub(crate) struct Snapshots {
     /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
     len: u64,
     room: Arc<AtomicU64>,
+    pub(crate) latest: Arc<Latest>,
     /// Without any, the snapshots appear in no metric.
     pub(crate) labels: Vec<Label>,
     begun: Option<Instant>,
     /// After `store`, which must be dropped first.
     pub(crate) threads: Threads,
+}
+
+/// The last index and the length of the latest snapshot, for other tasks. Both are zero until the store was asked for it.
+#[derive(Default)]
+pub(crate) struct Latest {
+    pub(crate) index: AtomicU64,
+    pub(crate) len: AtomicU64,
+}
+
+impl Latest {
+    fn set(&self, at: Position, len: u64) {
+        self.index.store(at.index.get(), Ordering::Relaxed);
+        self.len.store(len, Ordering::Relaxed);
+    }
 }
 
 enum Store {
@@ -59,6 +74,7 @@ impl Snapshots {
             is_kept: false,
             len: 0,
             room: Arc::default(),
+            latest: Arc::default(),
             labels: Vec::new(),
             begun: None,
             threads,
@@ -106,7 +122,8 @@ impl Snapshots {
 
 impl SnapshotStore for Snapshots {
     fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
-        Ok(self.store().newest()?.filter(|_| self.integrity.damage().is_empty()))
+        let newest = self.store().newest()?.inspect(|it| self.latest.set(it.at, it.len));
+        Ok(newest.filter(|_| self.integrity.damage().is_empty()))
     }
 
     fn read_chunk(&self, offset: u64, max_bytes: usize) -> Result<Bytes, StoreError> {
@@ -136,9 +153,12 @@ impl SnapshotStore for Snapshots {
             damage.file.ancestors().nth(2).inspect(|data_directory| quarantine::keep(data_directory, damage));
             self.is_kept = true;
         }
-        let len = announced.len;
+        let (at, len) = (announced.at, announced.len);
         let installed = self.store_mut().install(announced).map(|()| (self.len, self.is_kept) = (len, false));
         self.note_written(0);
+        if installed.is_ok() {
+            self.latest.set(at, len);
+        }
         if installed.is_ok() && !self.labels.is_empty() {
             record_snapshot(&self.labels, len, self.begun.take());
         }

@@ -3,6 +3,7 @@
 
 mod copies;
 mod files;
+mod garbage;
 mod harm;
 mod hosts;
 mod lost;

@@ -357,3 +357,33 @@ fn flip(path: &Path, at: u64) {
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[!byte[0]], at).unwrap();
 }
+
+#[tokio::test]
+async fn snapshot_purges_the_logs_of_the_members_that_it_reaches() {
+    let mut shell = Shell::new();
+    let nodes = hosts(&mut shell, 3).await;
+    nodes[0].wait_for_members(|it| !it.is_joint() && it.iter().all(|(id, _)| it.votes(id))).await;
+    create(&nodes[0].groups(), "orders", "text", 2048).await;
+    let segments = |node: &str| {
+        let files = fs::read_dir(shell.path(node).join("log")).unwrap();
+        files.filter_map(|it| it.unwrap().metadata().ok()).map(|it| it.len()).sum::<u64>()
+    };
+    let line = shell.ok("snapshot 1").await;
+    assert!(
+        line.starts_with("node 1 has a snapshot of ") && line.ends_with(" for its other groups (1)\n"),
+        "{line}"
+    );
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
+    let shrunk = async {
+        while segments("1") > 1 << 20 {
+            ticks.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), shrunk).await.unwrap();
+    assert!(segments("3") > 1 << 20);
+    shell.fails("snapshot 9", "9 is not a member").await;
+
+    nodes[1].stop().await;
+    let (lines, errors) = shell.run("snapshot", 1).await;
+    assert!(lines.starts_with("node 1 ") && lines.contains("\nnode 3 ") && errors.contains("node 2: "));
+}

@@ -1,17 +1,20 @@
 //! Forces replicas of any group to take a snapshot and purge their log, which frees space and gets rid of damage.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use synod_node::{Handle, SnapshotError};
 use synod_transport::store::SnapshotMeta;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
+use super::garbage::{self, Due, Policy, Schedule, Usage};
+use crate::base::environment::Environment;
 use crate::replica::erased::AnyService;
 use crate::storage::scrub::{Integrity, Reports};
-use crate::storage::{Log, Snapshots};
+use crate::storage::{Latest, Log, Snapshots};
 
 /// How many forced snapshots may be in progress. Each can hold a copy of a state.
 const MAX_SNAPSHOTS: usize = 4;
@@ -28,6 +31,9 @@ pub(crate) struct Stored {
     purge_through: AtomicU64,
     /// The highest such index that a snapshot has reached.
     purged: AtomicU64,
+    latest: Arc<Latest>,
+    /// Set at the first look.
+    schedule: Mutex<Option<Schedule>>,
     pub(super) log: Integrity,
     pub(super) snapshot: Integrity,
     pub(super) reports: Arc<Reports>,
@@ -48,8 +54,20 @@ impl Stored {
             integrity.reports = Some(Arc::clone(&reports));
             integrity.clone()
         });
-        let (purge_through, purged, reason) = Default::default();
-        Arc::new(Self { group, keep_entries, purge_through, purged, log, snapshot, reports, reason })
+        let ((purge_through, purged, reason, schedule), latest) =
+            (Default::default(), Arc::clone(&snapshots.latest));
+        Arc::new(Self {
+            group,
+            keep_entries,
+            purge_through,
+            purged,
+            latest,
+            schedule,
+            log,
+            snapshot,
+            reports,
+            reason,
+        })
     }
 
     /// How many entries the protocol keeps behind this snapshot.
@@ -67,30 +85,91 @@ pub(crate) struct Maintained {
 
 impl Maintained {
     /// Whether the log may still contain an applied entry.
-    pub(super) fn can_purge(&self) -> bool {
+    pub(crate) fn can_purge(&self) -> bool {
         self.handle.status().applied_index.get() > self.stored.purged.load(Relaxed)
     }
 
     /// Takes a snapshot. With `purges_all`, no entry that is applied by now stays in the log for slow followers.
-    pub(crate) async fn compact(&self, purges_all: bool) -> Result<(), SnapshotError> {
+    pub(crate) async fn compact(&self, purges_all: bool) -> Result<SnapshotMeta, SnapshotError> {
         let through = if purges_all { self.handle.status().applied_index.get() } else { 0 };
         self.stored.purge_through.fetch_max(through, Relaxed);
-        self.handle.snapshot().await?;
+        let snapshot = self.handle.snapshot().await?;
         self.stored.purged.fetch_max(through, Relaxed);
-        Ok(())
+        Ok(snapshot)
+    }
+
+    /// See [`Schedule::poll`].
+    pub(crate) fn garbage(&self, log_bytes: u64, policy: Policy, min_bytes: u64) -> Due {
+        let (now, usage) = (Instant::now(), Usage { log_bytes, ..self.usage() });
+        let mut schedule = self.stored.schedule.lock().unwrap_or_else(PoisonError::into_inner);
+        schedule.get_or_insert_with(|| Schedule::new(now)).poll(now, &usage, policy, min_bytes)
+    }
+
+    pub(super) fn has_too_many_commands(&self, policy: Policy) -> bool {
+        policy.has_too_many_commands(&self.usage())
+    }
+
+    /// See [`garbage::fits`].
+    pub(super) async fn fits(&self, max_bytes: u64, environment: &Environment) -> bool {
+        garbage::fits(&self.handle, max_bytes, environment).await
+    }
+
+    fn usage(&self) -> Usage {
+        Usage {
+            applied: self.handle.status().applied_index.get(),
+            snapshot_index: self.stored.latest.index.load(Relaxed),
+            snapshot_bytes: self.stored.latest.len.load(Relaxed),
+            log_bytes: 0,
+        }
     }
 }
 
 /// [Compacts](Maintained::compact) replicas, a few at a time.
 pub(crate) async fn compact_all(replicas: Vec<(Maintained, bool)>, election_timeout: Duration) {
-    let timeout = election_timeout.saturating_mul(SNAPSHOT_TIMEOUTS);
     let each = async |(replica, purges_all): (Maintained, bool)| {
-        let group = replica.stored.group;
-        match tokio::time::timeout(timeout, replica.compact(purges_all)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(group, %error, "cannot take a snapshot yet"),
-            Err(_) => tracing::warn!(group, "a snapshot takes longer than {timeout:?}"),
-        }
+        in_time(&replica, election_timeout, replica.compact(purges_all).map_ok(drop)).await;
     };
     futures_util::stream::iter(replicas).for_each_concurrent(MAX_SNAPSHOTS, each).await;
+}
+
+/// Compacts the replicas whose states have at most so many bytes, one at a time.
+pub(crate) async fn compact_small(
+    replicas: Vec<(Maintained, u64)>,
+    policy: Policy,
+    (election_timeout, environment): (Duration, &Environment),
+) {
+    for (replica, max_bytes) in replicas {
+        let compact = async {
+            match replica.fits(max_bytes, environment).await {
+                true => replica.compact(policy.purges_all).await.map(drop),
+                false => Ok(()),
+            }
+        };
+        in_time(&replica, election_timeout, compact).await;
+    }
+}
+
+/// Purges the whole logs of replicas for an operator, a few at a time. Returns each group with the length of its snapshot.
+pub(crate) async fn compact_now(replicas: Vec<Maintained>) -> Vec<(u64, Result<u64, SnapshotError>)> {
+    let each = async |replica: Maintained| {
+        let len = match replica.can_purge() {
+            true => replica.compact(true).await.map(|snapshot| snapshot.len),
+            false => Ok(replica.usage().snapshot_bytes),
+        };
+        (replica.stored.group, len)
+    };
+    futures_util::stream::iter(replicas).map(each).buffer_unordered(MAX_SNAPSHOTS).collect().await
+}
+
+async fn in_time(
+    replica: &Maintained,
+    election_timeout: Duration,
+    snapshot: impl Future<Output = Result<(), SnapshotError>>,
+) {
+    let (group, timeout) = (replica.stored.group, election_timeout.saturating_mul(SNAPSHOT_TIMEOUTS));
+    match tokio::time::timeout(timeout, snapshot).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(group, %error, "cannot take a snapshot yet"),
+        Err(_) => tracing::warn!(group, "a snapshot takes longer than {timeout:?}"),
+    }
 }

@@ -15,11 +15,8 @@ use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SC
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::group::Group;
 use crate::replica::space::Limit;
-use crate::storage::{Location, Monitor};
+use crate::storage::{Location, Monitor, Volume};
 
-/// The default reserve: two segments of the log, but at most a quarter of what the current one leaves of the file system.
-const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES;
-const SEGMENT_BYTES: u64 = 64 << 20;
 /// The shortest pause between two snapshots that are meant to free space. It is also ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 
@@ -39,8 +36,7 @@ pub(super) async fn measure(upkeep: &Upkeep) {
         }
         let ([log, snapshots], incidents) = measured.unwrap_or(([(u64::MAX, u64::MAX); 2], 0));
         let (available, size) = log.min(snapshots);
-        let reserve =
-            upkeep.options.reserve_bytes.unwrap_or(RESERVE_BYTES.min(size.saturating_sub(SEGMENT_BYTES) / 4));
+        let reserve = upkeep.options.reserve_bytes.unwrap_or(Volume::new(size).reserve_bytes());
         let needed = reserve.saturating_add(upkeep.monitor.snapshot_room());
         // The margin keeps a disk at its limit from changing its state all the time.
         let needed = needed.saturating_add(if was_full { reserve / 8 } else { 0 });

@@ -4,6 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use synod_node::SnapshotError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::controller::Creation;
@@ -12,10 +13,12 @@ use super::keeper::Examination;
 use super::replica::Replica;
 use super::restoring::Step;
 use crate::base::error::groups::GroupError;
+use crate::base::message::SnapshotReport;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::message::catalog::GroupSpec;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response};
+use crate::replica::upkeep::compaction::compact_now;
 use crate::services::groups::catalog::{Assignment, Catalog, Change, Record};
 use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo};
 
@@ -52,6 +55,26 @@ impl GroupServer {
                 .read(|it| Some(format!("the group {:?}: {why}", it.groups.get(&group)?.definition.name)))
         };
         failures.into_iter().filter_map(describe).collect()
+    }
+
+    /// Lets all replicas on this node take a snapshot and purge their logs. The upkeep then shrinks the shared log.
+    pub(crate) async fn snapshot(&self, report: &mut SnapshotReport) -> Result<(), Response> {
+        let replicas = self.host.replicas().values().map(|replica| replica.maintained()).collect();
+        let mut failures = Vec::new();
+        for (group, len) in compact_now(replicas).await {
+            match len {
+                Ok(len) => {
+                    (report.groups, report.group_bytes) = (report.groups + 1, report.group_bytes + len)
+                }
+                // It has moved away, or its group was deleted.
+                Err(SnapshotError::Stopped) => {}
+                Err(error) => failures.push((group, error)),
+            }
+        }
+        let Some((group, error)) = failures.first() else { return Ok(()) };
+        let name = self.host.catalog.read(|it| Some(it.groups.get(group)?.definition.name.clone()));
+        let (name, count) = (name.unwrap_or_default(), failures.len());
+        Err(Response::Refused(format!("{count} of its groups took no snapshot, such as {name:?}: {error}")))
     }
 
     pub(crate) async fn catalog(&self, request: CatalogRequest) -> Result<Response, Response> {

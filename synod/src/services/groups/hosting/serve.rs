@@ -85,6 +85,7 @@ impl Host {
             return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
         }
         let _admitted = self.admit(replica, request.len())?;
+        self.default.space.pace(self.election_timeout).await;
         let fenced = take_fence(&request);
         if self.default.versions.differ() {
             let time = replica.kind.app.uses_time.then_some(Needs::TIME);

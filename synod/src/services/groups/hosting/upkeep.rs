@@ -1,4 +1,5 @@
-//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, and limits the length of the shared log.
+//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, limits the length of the shared log, and
+//! gives back the space of groups that have become small.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -6,19 +7,24 @@ use std::sync::{Arc, PoisonError};
 
 use metrics::gauge;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::host::Host;
 use super::kind::WATCH_BYTES;
 use super::replica::Factory;
 use crate::base::metrics::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE};
 use crate::replica::upkeep::ReplicaSet;
-use crate::replica::upkeep::compaction::compact_all;
+use crate::replica::upkeep::compaction::{Maintained, compact_all, compact_small};
+use crate::replica::upkeep::garbage::{Due, IDLE_AFTER, MIN_BYTES, Policy};
 use crate::services::groups::catalog::Key;
+use crate::storage::GroupStores;
 
 /// Changes that nobody watches are trimmed at every so many ticks.
 const SLOW_TICKS: u32 = 10;
 /// By how much the limit of the log shrinks while the disk is full.
 const FULL_DIVISOR: u64 = 16;
+/// However many replicas share [`MIN_BYTES`], one with less than this takes no snapshot to free it.
+const MIN_REPLICA_BYTES: u64 = 16 << 10;
 
 pub(super) struct Upkeep {
     host: Arc<Host>,
@@ -28,11 +34,31 @@ pub(super) struct Upkeep {
     turn: u32,
     /// The version of the catalog and the number of replicas at the last tick.
     seen: (u64, usize),
+    /// Runs [`follow_growth`].
+    growth: JoinSet<()>,
+    /// Frees garbage.
+    shrinking: JoinSet<()>,
+    /// When it has last looked for some, and the bytes in all logs then.
+    looked: (Instant, u64),
+    /// Whether there may be some that it hasn't freed.
+    is_unsettled: bool,
 }
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>) -> Self {
-        Self { host, compaction: JoinSet::new(), is_stale: true, turn: 0, seen: (u64::MAX, 0) }
+        let (compaction, growth, shrinking) = Default::default();
+        let (seen, looked) = ((u64::MAX, 0), (Instant::now(), 0));
+        Self {
+            host,
+            compaction,
+            is_stale: true,
+            turn: 0,
+            seen,
+            growth,
+            shrinking,
+            looked,
+            is_unsettled: true,
+        }
     }
 
     pub(super) fn tick(&mut self, factory: &Factory, failed: usize) {
@@ -48,6 +74,7 @@ impl Upkeep {
         let node = self.host.place.id.get().to_string();
         // Looking at thousands of idle replicas would cost more than they do.
         let seen = (self.host.catalog.version(), self.host.replicas().len());
+        self.is_unsettled |= has_worked || self.seen != seen;
         if std::mem::replace(&mut self.seen, seen) != seen
             || has_worked
             || self.turn == 0
@@ -65,8 +92,50 @@ impl Upkeep {
             gauge!(GROUP_LOG_BYTES, "node" => node)
                 .set(sizes.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>());
             let limit = self.host.options.max_log_bytes / if is_full { FULL_DIVISOR } else { 1 };
-            self.compact(sizes, limit, factory.consensus.keep_bytes);
+            if let Some(longest) = longest(&self.host, sizes, limit, factory.consensus.keep_bytes) {
+                self.compaction.spawn(compact_all(longest, self.host.election_timeout));
+            }
         }
+        // In memory, logs have no segments.
+        if self.growth.is_empty() && factory.stores.written_bytes() > 0 {
+            let (host, stores) = (Arc::clone(&self.host), factory.stores.clone());
+            self.growth.spawn(follow_growth(host, stores, factory.consensus.keep_bytes));
+        }
+        while self.shrinking.try_join_next().is_some() {}
+        if self.is_unsettled && self.shrinking.is_empty() && self.looked.0.elapsed() >= IDLE_AFTER / 2 {
+            self.free_garbage(factory);
+        }
+    }
+
+    /// Lets the replicas whose files are mostly garbage take a snapshot. Once the logs have stopped changing, or have lost half of their bytes, it
+    /// shrinks the shared log.
+    fn free_garbage(&mut self, factory: &Factory) {
+        let (sizes, policy) = (factory.stores.sizes(), Policy::new(&factory.driver, &factory.consensus));
+        let min_bytes = (MIN_BYTES / (sizes.len() as u64).max(1)).max(MIN_REPLICA_BYTES);
+        let (total, mut due) = (sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), Vec::new());
+        let (_, before) = std::mem::replace(&mut self.looked, (Instant::now(), total));
+        self.is_unsettled = total != before;
+        for (key, log_bytes) in sizes {
+            let Some(replica) = self.host.replicas().get(&Key(key)).map(|it| it.maintained()) else {
+                continue;
+            };
+            let garbage = replica.garbage(log_bytes, policy, min_bytes);
+            self.is_unsettled |= garbage != Due::Never;
+            if let Due::Now(max_bytes) = garbage {
+                due.push((replica, max_bytes));
+            }
+        }
+        let shrinks = total == before && factory.stores.written_bytes() > 0;
+        if due.is_empty() && !shrinks {
+            return;
+        }
+        let (host, stores) = (Arc::clone(&self.host), factory.stores.clone());
+        self.shrinking.spawn(async move {
+            compact_small(due, policy, (host.election_timeout, &host.environment)).await;
+            if shrinks || stores.sizes().iter().map(|(_, bytes)| bytes).sum::<u64>() < total / 2 {
+                host.environment.blocking(move || stores.shrink()).await;
+            }
+        });
     }
 
     fn look_at_replicas(&self, node: &str) {
@@ -98,28 +167,58 @@ impl Upkeep {
     }
 
     pub(super) async fn close(&mut self) {
-        self.compaction.shutdown().await;
+        for tasks in [&mut self.compaction, &mut self.growth, &mut self.shrinking] {
+            tasks.shutdown().await;
+        }
     }
+}
 
-    /// Takes snapshots of the groups with the longest logs, until the others have half of the limit. `keep_bytes` of entries usually stay
-    /// behind a snapshot.
-    fn compact(&mut self, mut sizes: Vec<(u64, u64)>, limit: u64, keep_bytes: u64) {
-        let mut total = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
-        if total <= limit {
-            return;
+/// Limits the logs between two ticks, which on a small disk are too far apart. If snapshots can't keep up, writes wait for them.
+async fn follow_growth(host: Arc<Host>, stores: GroupStores, keep_bytes: u64) {
+    let is_crowded = &host.default.space.is_crowded;
+    let is_too_long = || stores.written_bytes() > stores.volume.shared_log_bytes();
+    loop {
+        stores.growth.step().await;
+        let Some(longest) = longest(&host, stores.sizes(), host.options.max_log_bytes, keep_bytes) else {
+            continue;
+        };
+        let watch = async {
+            while !is_too_long() {
+                stores.growth.step().await;
+            }
+            is_crowded.send_replace(true);
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = watch => {}
+            () = compact_all(longest, host.election_timeout) => {}
         }
-        sizes.sort_unstable_by_key(|(key, bytes)| (*bytes, *key));
-        let mut longest = Vec::new();
-        while let Some((key, bytes)) = sizes.pop().filter(|_| total > limit / 2) {
-            total -= bytes;
-            // Followers that are a little behind shouldn't need the snapshot, unless it would free too little then.
-            let purges_all = limit == 0 || bytes <= keep_bytes.saturating_mul(2);
-            longest.extend(
-                self.host.replicas().get(&Key(key)).map(|replica| (replica.maintained(), purges_all)),
-            );
-        }
-        self.compaction.spawn(compact_all(longest, self.host.election_timeout));
+        is_crowded.send_replace(false);
     }
+}
+
+/// If the logs exceed the limit: the replicas with the longest ones, until the others have half of the limit, each with whether it should purge
+/// all. `keep_bytes` of entries usually stay behind a snapshot.
+fn longest(
+    host: &Host,
+    mut sizes: Vec<(u64, u64)>,
+    limit: u64,
+    keep_bytes: u64,
+) -> Option<Vec<(Maintained, bool)>> {
+    let mut total = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
+    if total <= limit {
+        return None;
+    }
+    sizes.sort_unstable_by_key(|(key, bytes)| (*bytes, *key));
+    let mut longest = Vec::new();
+    while let Some((key, bytes)) = sizes.pop().filter(|_| total > limit / 2) {
+        total -= bytes;
+        // Followers that are a little behind shouldn't need the snapshot, unless it would free too little then.
+        let purges_all = limit == 0 || bytes <= keep_bytes.saturating_mul(2);
+        longest.extend(host.replicas().get(&Key(key)).map(|replica| (replica.maintained(), purges_all)));
+    }
+    Some(longest)
 }
 
 /// What the node's scrub and its repair of damaged files look after.

@@ -1,0 +1,80 @@
+//! Gives back the disk space of the default group, unasked or for an operator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_node::SnapshotError;
+use synod_transport::store::SnapshotMeta;
+use tokio::time::sleep;
+
+use super::compaction::Maintained;
+use super::garbage::{Due, MIN_BYTES, Policy};
+use crate::base::environment::Environment;
+use crate::storage::Monitor;
+
+/// How often, and how long, a request waits for the segments to go. Under load, they never all do.
+const PAUSES: (u32, Duration) = (50, Duration::from_millis(20));
+/// The pause after a snapshot that has failed, or that may have left an oversized segment because not all its entries were applied.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// The default group's replica and its log.
+pub(crate) struct Shrinker {
+    pub(super) replica: Maintained,
+    monitor: Monitor,
+    policy: Policy,
+    environment: Environment,
+}
+
+impl Shrinker {
+    pub(crate) fn new(
+        replica: Maintained,
+        monitor: Monitor,
+        policy: Policy,
+        environment: Environment,
+    ) -> Arc<Self> {
+        Arc::new(Self { replica, monitor, policy, environment })
+    }
+
+    /// Takes a snapshot and purges the whole log.
+    pub(crate) async fn shrink(&self) -> Result<SnapshotMeta, SnapshotError> {
+        let snapshot = self.compact(true).await?;
+        for _ in 0..PAUSES.0 {
+            if self.monitor.segments.written_bytes() < MIN_BYTES {
+                break;
+            }
+            sleep(PAUSES.1).await;
+        }
+        Ok(snapshot)
+    }
+
+    /// Does what is due at a tick of the upkeep. The driver reports a snapshot that fails.
+    pub(super) async fn tick(&self) {
+        let (replica, segments) = (&self.replica, &self.monitor.segments);
+        if segments.is_oversized() && self.policy.purges_all && replica.can_purge() {
+            drop(self.compact(true).await);
+            sleep(RETRY_PAUSE).await;
+        } else if let Due::Now(max_bytes) = replica.garbage(segments.written_bytes(), self.policy, MIN_BYTES)
+        {
+            if replica.fits(max_bytes, &self.environment).await {
+                drop(self.compact(self.policy.purges_all).await);
+            }
+        } else if replica.has_too_many_commands(self.policy) && replica.compact(false).await.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn compact(&self, purges_all: bool) -> Result<SnapshotMeta, SnapshotError> {
+        // Under load, the old segment can go only if it was left before the snapshot. On a full disk, only the purge may make room for that.
+        let has_left = self.leave_segment().await;
+        let snapshot = self.replica.compact(purges_all).await?;
+        if !has_left {
+            self.leave_segment().await;
+        }
+        Ok(snapshot)
+    }
+
+    async fn leave_segment(&self) -> bool {
+        let monitor = self.monitor.clone();
+        self.environment.blocking(move || monitor.shrink_log()).await
+    }
+}
