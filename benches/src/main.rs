@@ -16,7 +16,7 @@ use xtask::cargo;
 #[derive(Parser, Debug)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Args {
-    /// The primitive. Without it, all are measured, except for `cluster`, `groups`, `large`, `locks` and `sqlite`.
+    /// The primitive. Without it, all are measured, except for `cluster`, `footprint`, `groups`, `large`, `locks` and `sqlite`.
     name: Option<Name>,
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
@@ -26,11 +26,11 @@ struct Args {
     /// Also count instructions. Needs valgrind.
     #[arg(long)]
     instructions: bool,
-    /// The program `etcd`, which `cluster` and `locks` are compared with.
+    /// The program `etcd`, which `cluster`, `footprint` and `locks` are compared with.
     #[arg(long, value_name = "FILE")]
     etcd: Option<String>,
     /// Only the rows of `cluster` whose name contains one of these, such as `puts/leader/64/`. Only these parts of `sqlite`: `inserts`,
-    /// `join`, `timers` or `replica`.
+    /// `join`, `timers` or `replica`. Only these runs of `footprint`, such as `kv/small`.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
     /// The size of the database that a node joins in `sqlite`. The disk needs five times as much [default: 500].
@@ -43,6 +43,8 @@ enum Name {
     Clock,
     /// Needs Linux, and Debian's packages unless `etcd` and `protoc` are on PATH.
     Cluster,
+    /// Needs Linux with user namespaces, `unshare` and `mount`.
+    Footprint,
     /// Needs Linux.
     Groups,
     Idgen,
@@ -68,6 +70,7 @@ impl Name {
         match self {
             Self::Clock => "clock",
             Self::Cluster => "cluster",
+            Self::Footprint => "footprint",
             Self::Groups => "groups",
             Self::Idgen => "idgen",
             Self::Large => "large",
@@ -97,6 +100,10 @@ impl Name {
             Self::Idgen => {
                 "Ids: CPU time per id of one thread, and ids per second of two threads that share one generator. A \
                  burst\nfits into a single millisecond, and `steady` runs for a whole second."
+            }
+            Self::Footprint => {
+                "Footprint: three processes take 1 GiB of writes to 16 keys, and are killed in between. Then they store 200 MiB \
+                 and\ndelete them. Each figure is that of the process that uses most."
             }
             Self::Groups => {
                 "Many groups on three nodes. Idle ones: each figure is that of the process that uses most. Busy ones: one \
@@ -174,6 +181,7 @@ impl Name {
                 let fast = Run { features: "idgen-fast-rng", ..run("bench-idgen", &["--random"]) };
                 vec![run("bench-idgen", &[]), fast]
             }
+            Self::Footprint => vec![with_only(with_etcd(run("bench-footprint", &[])))],
             Self::Groups => vec![run("bench-groups", &[])],
             Self::Large => vec![run("bench-large", &[])],
             Self::Lease => vec![run("bench-lease", &[])],
@@ -222,7 +230,10 @@ fn main() -> Result<()> {
 /// The chosen primitive, or all that need no more than a Rust and a C compiler.
 fn names(args: &Args) -> Vec<Name> {
     let is_default = |name: &Name| {
-        !matches!(name, Name::Cluster | Name::Groups | Name::Large | Name::Locks | Name::Sqlite)
+        !matches!(
+            name,
+            Name::Cluster | Name::Footprint | Name::Groups | Name::Large | Name::Locks | Name::Sqlite
+        )
     };
     let all = || Name::value_variants().iter().copied().filter(is_default).collect();
     args.name.map_or_else(all, |name| vec![name])

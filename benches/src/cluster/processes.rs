@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,6 +40,16 @@ impl Processes {
                 result => return result.context("the servers don't start"),
             }
         }
+    }
+
+    /// The largest resident set that any of them has had, in bytes. It excludes the kernel's page cache.
+    pub fn peak_memory(&self) -> Result<u64> {
+        self.0.iter().try_fold(0, |most, (child, _)| {
+            let status =
+                fs::read_to_string(format!("/proc/{}/status", child.id())).context("this needs Linux")?;
+            let kib = status.split_once("VmHWM:").and_then(|(_, rest)| rest.split_whitespace().next());
+            Ok((kib.context("a server has ended")?.parse::<u64>()? << 10).max(most))
+        })
     }
 
     /// The user and system time of all of them.
@@ -77,4 +87,14 @@ pub fn free_addresses(count: usize) -> Result<Vec<String>> {
     let held =
         (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
     held.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
+}
+
+/// Builds `synod-kv` with the profile of the benchmarks.
+pub fn build_kv() -> Result<PathBuf> {
+    let mut cargo = xtask::cargo();
+    cargo.current_dir(xtask::workspace_root()?);
+    cargo.args(["build", "--quiet", "--profile", "bench", "--package", "synod-kv", "--bin", "synod-kv"]);
+    ensure!(cargo.status().context("can't start cargo")?.success(), "synod-kv doesn't build");
+    // Cargo puts all programs of a profile into one directory.
+    Ok(std::env::current_exe()?.with_file_name("synod-kv"))
 }

@@ -1,11 +1,11 @@
 //! Three processes of `synod-kv`, with its default settings.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail};
 use synod::Admin;
-use synod_benches::cluster::processes::{Processes, free_addresses};
+use synod_benches::cluster::processes::{Processes, build_kv, free_addresses};
 
 pub(crate) struct Kv {
     nodes: Vec<Node>,
@@ -19,7 +19,7 @@ pub(crate) struct Node {
 
 impl Kv {
     pub(crate) async fn start(program: Option<&Path>, directory: &Path) -> Result<Self> {
-        let program = program.map_or_else(build, |it| Ok(it.to_owned()))?;
+        let program = program.map_or_else(build_kv, |it| Ok(it.to_owned()))?;
         let addresses = free_addresses(6)?;
         let (peers, https) = addresses.split_at(3);
         let (mut processes, mut nodes) = (Processes::default(), Vec::new());
@@ -59,14 +59,4 @@ impl Kv {
         let status = Admin::connect([&self.node(true).await?.address]).status().await?;
         Ok((status.term, status.committed))
     }
-}
-
-/// With the profile of the benchmarks.
-fn build() -> Result<PathBuf> {
-    let mut cargo = xtask::cargo();
-    cargo.current_dir(xtask::workspace_root()?);
-    cargo.args(["build", "--quiet", "--profile", "bench", "--package", "synod-kv", "--bin", "synod-kv"]);
-    ensure!(cargo.status().context("can't start cargo")?.success(), "synod-kv doesn't build");
-    // Cargo puts all programs of a profile into one directory.
-    Ok(std::env::current_exe()?.with_file_name("synod-kv"))
 }

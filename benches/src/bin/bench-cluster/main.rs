@@ -1,7 +1,6 @@
 //! Durable puts and linearizable reads of `synod-kv`, next to etcd: three processes each, on the same disk.
 
 mod bare;
-mod http;
 mod kv;
 mod workload;
 
@@ -11,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use synod_benches::cluster::etcd::Etcd;
+use synod_benches::cluster::http;
 use synod_benches::cluster::load::{self, Sample};
 use synod_benches::cluster::processes::data_directory;
 use synod_benches::figure::{Row, write_all};

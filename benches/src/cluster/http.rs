@@ -8,27 +8,35 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// The limit of `synod-kv`.
-pub(crate) const MAX_CONNECTIONS: u64 = 256;
+pub const MAX_CONNECTIONS: u64 = 256;
 
-pub(crate) struct Client {
+/// One connection.
+#[derive(Debug)]
+pub struct Client {
     stream: TcpStream,
     output: Vec<u8>,
     input: BytesMut,
 }
 
 impl Client {
-    pub(crate) async fn connect(address: &str) -> Result<Self> {
+    /// Connects to `host:port`.
+    pub async fn connect(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, output: Vec::new(), input: BytesMut::new() })
     }
 
-    /// Returns the body of the response. Any status other than 200 is an error.
-    pub(crate) async fn request(&mut self, method: &str, key: &str, body: &[u8]) -> Result<Bytes> {
+    /// [Sends](Self::send) a request for a key of `synod-kv`.
+    pub async fn request(&mut self, method: &str, key: &str, body: &[u8]) -> Result<Bytes> {
+        self.send(method, ["/kv/", key], body).await
+    }
+
+    /// The path has two parts. Returns the body of the response. Any status other than 200 is an error.
+    pub async fn send(&mut self, method: &str, [prefix, name]: [&str; 2], body: &[u8]) -> Result<Bytes> {
         self.output.clear();
         write!(
             self.output,
-            "{method} /kv/{key} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n",
+            "{method} {prefix}{name} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n",
             body.len()
         )?;
         self.output.extend_from_slice(body);
