@@ -82,7 +82,7 @@ pub use {
     base::error::{OperationError, StartError},
     base::limits::Limits,
     base::message::program::{MemberVersion, NodeDetails},
-    base::message::{MemberStatus, NodeStatus, Overview},
+    base::message::{MemberStatus, NodeStatus, Overview, SnapshotReport},
     base::options::{DiskOptions, NodeOptions},
     base::protocol::{Protocol, UnknownProtocol},
     cluster::entry::Start,

@@ -7,7 +7,7 @@
 //! - **Removing a node** that runs first drains it, and fails at the timeout if no other node can take its replicas. [`Groups::undrain`] undoes that. Removing
 //!   one that is down is refused if a group needs it for a quorum or for its last good copy. [`Groups::nodes`] has the ids.
 //! - **Backups** from [`Admin::backup`](crate::Admin::backup) include all groups, and [`NodeBuilder::restore`](crate::NodeBuilder::restore) restores them.
-//! - **The shared log** preallocates 64 MiB, besides that of the default group.
+//! - **The shared log** preallocates a segment of up to 64 MiB, besides that of the default group.
 
 pub use crate::base::error::groups::GroupError;
 pub use crate::base::message::catalog::GroupSpec;

@@ -30,7 +30,8 @@ pub struct NodeOptions {
     /// Settings of the protocol, such as the election timeout. Leave `id`, `seed` and `auto_campaign` alone: the data directory determines the
     /// first two, and a node always starts its own elections.
     pub consensus: Config,
-    /// Settings of the driver, such as its limits, and when to take a snapshot.
+    /// Settings of the driver, such as its limits, and when to take a snapshot. On a small file system, the node lowers those that have their
+    /// default: see `docs/defaults.md`.
     pub driver: synod_node::Options,
     /// Whether unencrypted messages may leave this computer.
     pub plaintext: Plaintext,
@@ -75,7 +76,7 @@ pub struct NodeOptions {
 #[non_exhaustive]
 pub struct DiskOptions {
     /// The disk is full once less is available than this and room for one more snapshot. The reserve is for elections, locks, deletions and
-    /// administration. Default none: 128 MiB, but at most a quarter of the file system without the log's 64 MiB.
+    /// administration. Default none: 128 MiB, and less on a file system below 576 MiB, down to an eighth of it.
     pub reserve_bytes: Option<u64>,
     /// How fast the scrub verifies the log and the snapshot. Zero turns it off. Default 4 MiB, which takes 68 minutes for 16 GiB.
     pub scrub_bytes_per_second: u64,

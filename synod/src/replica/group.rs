@@ -16,9 +16,11 @@ use super::changes::{Changes, Removal};
 use super::erased::AnyService;
 use super::requests::Serve;
 use super::space::Space;
+use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
 use crate::base::environment::wall_time;
 use crate::base::error::OperationError;
+use crate::base::message::SnapshotReport;
 use crate::base::message::program::{Candidacy, NodeDetails};
 use crate::net::rpc::{
     Beacon, Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
@@ -51,6 +53,7 @@ pub(crate) struct Group {
     #[cfg(feature = "process")]
     pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
+    pub(super) shrinker: Arc<Shrinker>,
     pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk, so that an image from before is known to be old.
     pub(crate) other_writes: Arc<AtomicBool>,
@@ -181,6 +184,21 @@ impl Group {
         })
     }
 
+    /// Another node may have taken over a member's address.
+    pub(crate) fn require_id(&self, node: u64) -> Result<(), Response> {
+        let own = self.place.id.get();
+        if node == own { Ok(()) } else { Err(Response::Refused(format!("node {own} has its address"))) }
+    }
+
+    /// Leaves out the other groups.
+    pub(crate) async fn snapshot(&self, node: u64) -> Result<SnapshotReport, Response> {
+        self.require_id(node)?;
+        let taken = self.shrinker.shrink().await;
+        let taken =
+            taken.map_err(|why| Response::Refused(format!("the default group took no snapshot: {why}")))?;
+        Ok(SnapshotReport { index: taken.at.index.get(), bytes: taken.len, ..SnapshotReport::default() })
+    }
+
     fn overview(&self) -> Response {
         let (members, progress) = (self.members(), self.changes.progress());
         let member = |(id, member): (NodeId, &Member)| {
@@ -282,6 +300,9 @@ impl Rpc for Group {
             Request::Stale(query) => self.query(Consistency::Stale, query).await,
             Request::Status => Response::Status(self.node_status()),
             Request::Details => Response::cbor(self.details()),
+            Request::Snapshot { node } => {
+                Box::pin(self.snapshot(node)).await.map_or_else(|it| it, Response::cbor)
+            }
             Request::Describe { store, name, .. } => self.describe(store, name),
             Request::Beacon(beacon) => {
                 self.beacon.send_replace(Some(beacon));

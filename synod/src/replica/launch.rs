@@ -29,7 +29,9 @@ use super::priorities::Priorities;
 use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
-use super::upkeep::compaction::Stored;
+use super::upkeep::compaction::{Maintained, Stored};
+use super::upkeep::garbage::Policy;
+use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
 use super::{beacon, handover, introduction, notes, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
@@ -170,7 +172,11 @@ impl Launch {
     }
 
     /// After an error, the directory is unlocked and the address is free.
-    pub(crate) async fn run(self, directory: Directory, service: AnyService) -> Result<Launched, StartError> {
+    pub(crate) async fn run(
+        mut self,
+        directory: Directory,
+        service: AnyService,
+    ) -> Result<Launched, StartError> {
         let introduced =
             async { self.assemble(directory, service).await?.introduce(&self.environment).await };
         match introduced.await {
@@ -182,7 +188,7 @@ impl Launch {
         }
     }
 
-    async fn assemble(&self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
+    async fn assemble(&mut self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
         let place = directory.record.place.ok_or(StartError::New)?;
         self.engine.mark.check(place.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
@@ -198,6 +204,7 @@ impl Launch {
             Ok((parts, trace.transpose()?, peers))
         };
         let (parts, trace, (names, charter, lineage)) = self.environment.blocking(open).await?;
+        parts.monitor.volume.fit(&mut self.options);
         let tcp = self.tcp_options(place, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
@@ -242,6 +249,8 @@ impl Launch {
 
         let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
         let (status, guard, priorities) = (handle.watch(), OnceLock::new(), self.priorities(place));
+        let (reason, policy) = (Arc::clone(&stored.reason), Policy::new(&options.driver, &options.consensus));
+        let replica = Maintained { handle: handle.clone(), stored };
         let group = Group {
             changes: Changes { id: place.id, control, view, status, peers, names, priorities, guard },
             status: handle.watch(),
@@ -260,15 +269,16 @@ impl Launch {
             #[cfg(feature = "process")]
             security: Security::of(options),
             space: Space::default(),
+            shrinker: Shrinker::new(replica, monitor.clone(), policy, self.environment.clone()),
             versions: Versions::default(),
             other_writes: Arc::default(),
-            reason: Arc::clone(&stored.reason),
+            reason,
             beacon: watch::Sender::new(None),
         };
         // The driver logs errors, and the status names them.
         let driver = Box::pin(async move { drop(driver.run().await) });
         let record = SharedRecord::new(record, self.environment.clone());
-        Ok(Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) })
+        Ok(Assembled { group, driver, threads, record, is_unused, tcp, monitor })
     }
 
     fn priorities(&self, place: Place) -> Priorities {
@@ -306,7 +316,7 @@ impl Launch {
     /// Starts the one task that outlives all others of the node.
     fn supervise(self, assembled: Assembled) -> Launched {
         let Self { endpoint, list, options, environment, .. } = self;
-        let Assembled { group, driver, threads, record, is_unused, tcp, disk: (monitor, stored) } = assembled;
+        let Assembled { group, driver, threads, record, is_unused, tcp, monitor } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
         let notes = notes::keep(
@@ -344,7 +354,7 @@ impl Launch {
             options,
             environment: environment.clone(),
         };
-        launched.upkeep.spawn(&launched.lifecycle, stored, launched.router(Vec::new()));
+        launched.upkeep.spawn(&launched.lifecycle, launched.router(Vec::new()));
         launched.follow_preference();
         let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
@@ -385,7 +395,7 @@ struct Assembled {
     record: SharedRecord,
     is_unused: bool,
     tcp: TcpOptions,
-    disk: (Monitor, Arc<Stored>),
+    monitor: Monitor,
 }
 
 impl Assembled {

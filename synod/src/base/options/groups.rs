@@ -14,9 +14,9 @@ pub struct GroupOptions {
     /// How many threads write, read and receive snapshots. Default 2.
     pub snapshot_threads: usize,
     /// How many bytes of requests may be in progress. A request counts as 1 KiB longer than it is. One group gets an eighth. Clients repeat further ones until their
-    /// timeout. Default 64 MiB.
+    /// timeout. Default 64 MiB, but at most a sixteenth of the file system.
     pub max_bytes_in_flight: usize,
-    /// Once all logs together are longer, the groups with the longest take a snapshot. Default 256 MiB.
+    /// Once all logs together are longer, the groups with the longest take a snapshot. Default 256 MiB, but at most an eighth of the file system.
     pub max_log_bytes: u64,
     /// How many replicas move to or from a node at a time. Zero stops all moves. Default 8.
     pub max_moves: usize,

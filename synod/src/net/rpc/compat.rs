@@ -55,6 +55,7 @@ pub(super) async fn exchange(
             | Request::Examine { .. }
             | Request::Beacon(_)
             | Request::Details
+            | Request::Snapshot { .. }
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));

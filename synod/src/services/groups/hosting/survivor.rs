@@ -100,8 +100,8 @@ impl GroupServer {
         }
         // At an unchanged index, the first attempt only finds out that the stored snapshot is damaged.
         let saved = match replica.compact(true).await {
-            Ok(()) => Ok(()),
-            Err(_) => replica.compact(true).await,
+            Ok(_) => Ok(()),
+            Err(_) => replica.compact(true).await.map(drop),
         };
         saved.map_err(|error| {
             Response::NotDone(format!("node {} can't save its replica: {error}", self.host.place.id))
