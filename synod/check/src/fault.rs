@@ -185,7 +185,7 @@ synod_plant::faults! {
 
     /// A restored node starts without asking whether a peer runs another cluster.
     IgnoreRivals = "ignore-rivals" breaks "two clusters are never ready"
-        edit("cluster::entry::exclude_rivals", "rivals.exclude(launch, lobby).await", "Ok::<(), StartError>(())");
+        edit("cluster::entry::exclude_rivals", "rivals.exclude(launch, lobby, progress).await", "Ok::<(), StartError>(())");
 
     /// Continues with any database.
     ForeignDatabase = "foreign-database" breaks "a foreign database is never served"
