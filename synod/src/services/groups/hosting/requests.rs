@@ -64,7 +64,7 @@ impl GroupServer {
         for (group, len) in compact_now(replicas).await {
             match len {
                 Ok(len) => {
-                    (report.groups, report.group_bytes) = (report.groups + 1, report.group_bytes + len)
+                    (report.groups, report.group_bytes) = (report.groups + 1, report.group_bytes + len);
                 }
                 // It has moved away, or its group was deleted.
                 Err(SnapshotError::Stopped) => {}

@@ -187,7 +187,7 @@ async fn follow_growth(host: Arc<Host>, stores: GroupStores, keep_bytes: u64) {
                 stores.growth.step().await;
             }
             is_crowded.send_replace(true);
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             biased;
