@@ -20,7 +20,7 @@ use crate::error::{ConnectionError, Refusal};
 use crate::guard::Guard;
 use crate::handshake::{Hello, MAGIC, TLS_HANDSHAKE, connection_error, linger, read_hello, send_answer};
 use crate::inbound::Incoming;
-use crate::inquiry::{CHECK, CLAIM, PROBE, address_record, write_record};
+use crate::inquiry::{CLAIM, PROBE, address_record, checked_class, write_record};
 use crate::liveness::Question;
 use crate::network::{Listener, Stream};
 use crate::options::TcpOptions;
@@ -94,6 +94,12 @@ pub(crate) struct Acceptor {
     pub(crate) warnings: Mutex<Option<(Instant, u64)>>,
 }
 
+/// A connection on which an [inquiry](crate::inquiry) was answered.
+struct Inquiry {
+    stream: Box<dyn Stream>,
+    is_check: bool,
+}
+
 impl Acceptor {
     /// Accepts connections until the task is aborted. Unfinished handshakes end with it.
     ///
@@ -145,13 +151,29 @@ impl Acceptor {
     }
 
     async fn accept(self: Arc<Self>, accepted: Accepted, address: SocketAddr) {
-        let admitted = timeout(self.options.handshake_timeout, self.admit(accepted, address)).await;
-        if let Err((peer, error)) = admitted.unwrap_or(Err((None, ConnectionError::HandshakeTimeout))) {
-            self.refuse(address, peer, error);
+        let (limit, late) = (self.options.handshake_timeout, (None, ConnectionError::HandshakeTimeout));
+        match timeout(limit, self.admit(accepted, address)).await.unwrap_or(Err(late)) {
+            Ok(Some(Inquiry { stream, is_check: true })) => self.continue_after_check(stream, address).await,
+            Ok(_) => {}
+            Err((peer, error)) => self.refuse(address, peer, error),
         }
     }
 
-    async fn admit(&self, mut accepted: Accepted, address: SocketAddr) -> Result<(), Failure> {
+    /// The caller may keep the connection of a check to replace the stalled one. It then sends up to two more hellos: a claim, and the ordinary one.
+    async fn continue_after_check(&self, mut stream: Box<dyn Stream>, address: SocketAddr) {
+        let (limit, late) = (self.options.handshake_timeout, (None, ConnectionError::HandshakeTimeout));
+        for _ in 0..2 {
+            match timeout(limit, self.serve_hello(stream, address, None, false)).await.unwrap_or(Err(late)) {
+                Ok(Some(inquiry)) => stream = inquiry.stream,
+                Ok(None) => return,
+                Err((peer, error @ ConnectionError::Refused(_))) => return self.refuse(address, peer, error),
+                // A caller that needs no replacement just closes the connection.
+                Err((_, error)) => return tracing::debug!(%address, "a check has ended: {error}"),
+            }
+        }
+    }
+
+    async fn admit(&self, mut accepted: Accepted, address: SocketAddr) -> Result<Option<Inquiry>, Failure> {
         let first = accepted.peek().await.map_err(|error| (None, error))?;
         let stream = match (accepted, &self.options.guests) {
             (Accepted::Tcp(stream), Some(guests)) if self.is_guest(first) => {
@@ -160,7 +182,7 @@ impl Acceptor {
                         "closed a connection from {address}, because too many others are waiting"
                     ));
                 }
-                return Ok(());
+                return Ok(None);
             }
             (Accepted::Tcp(stream), _) => {
                 self.options.tcp().configure(stream).map_err(|error| (None, connection_error(error)))?
@@ -168,18 +190,32 @@ impl Acceptor {
             (Accepted::Other(stream), _) => Box::new(stream),
         };
         #[cfg(feature = "tls")]
-        let (mut stream, refusal) = self.authenticate(stream, first).await?;
+        let (stream, refusal) = self.authenticate(stream, first).await?;
         #[cfg(not(feature = "tls"))]
-        let (mut stream, refusal) = (stream, None);
+        let refusal = None;
+        self.serve_hello(stream, address, refusal, first == TLS_HANDSHAKE).await
+    }
+
+    /// Hands the connection to the receiver, or returns it after an inquiry.
+    async fn serve_hello(
+        &self,
+        mut stream: Box<dyn Stream>,
+        address: SocketAddr,
+        refusal: Option<Refusal>,
+        began_with_tls: bool,
+    ) -> Result<Option<Inquiry>, Failure> {
         let answered = self.handshake(&mut *stream, address, refusal).await;
-        if first == TLS_HANDSHAKE && matches!(answered, Err((_, ConnectionError::Refused(Refusal::Tls)))) {
+        if began_with_tls && matches!(answered, Err((_, ConnectionError::Refused(Refusal::Tls)))) {
             linger(&mut *stream).await; // most of the ClientHello is unread
         }
-        let Some((hello, class, pass)) = answered? else { return Ok(()) };
+        let (hello, admitted) = answered?;
+        let Some((class, pass)) = admitted else {
+            return Ok(Some(Inquiry { stream, is_check: checked_class(&hello).is_some() }));
+        };
         tracing::debug!(peer = ?hello.from, ?class, %address, "accepted a connection");
         self.admission.add(Incoming::new(&hello, class, pass, stream, &self.options));
         self.status.accepted();
-        Ok(())
+        Ok(None)
     }
 
     /// Whether a connection with this first byte speaks another protocol.
@@ -207,16 +243,16 @@ impl Acceptor {
         Ok((stream, (credentials.role() != Role::Peer).then_some(Refusal::Role)))
     }
 
-    /// Reads the hello and answers it. With a refusal, the hello isn't looked at, so it changes nothing. Returns `None` after an
+    /// Reads the hello and answers it. With a refusal, the hello isn't looked at, so it changes nothing. Returns no class after an
     /// [inquiry](crate::inquiry).
     async fn handshake(
         &self,
         stream: &mut dyn Stream,
         address: SocketAddr,
         refusal: Option<Refusal>,
-    ) -> Result<Option<(Hello, Class, Pass)>, Failure> {
+    ) -> Result<(Hello, Option<(Class, Pass)>), Failure> {
         let checked = match (read_hello(stream).await, refusal) {
-            (Ok(hello), None) if self.screen(stream, &hello, address).await? => return Ok(None),
+            (Ok(hello), None) if self.screen(stream, &hello, address).await? => return Ok((hello, None)),
             (Ok(hello), None) => self.check(&hello, address).map(|(class, pass)| (hello, class, pass)),
             (Ok(_), Some(refusal)) | (Err(ConnectionError::Refused(refusal)), _) => Err((None, refusal)),
             (Err(error), _) => return Err((None, error)),
@@ -226,7 +262,7 @@ impl Acceptor {
         let (hello, class, pass) =
             checked.map_err(|(peer, refusal)| (peer, ConnectionError::Refused(refusal)))?;
         answered.map_err(|error| (Some(hello.from), error))?;
-        Ok(Some((hello, class, pass)))
+        Ok((hello, Some((class, pass))))
     }
 
     /// Refuses copies, and answers inquiries. Returns whether it has answered.
@@ -239,7 +275,7 @@ impl Acceptor {
         if (hello.cluster, hello.to) != (self.options.cluster, self.options.id) {
             return Ok(false);
         }
-        if let Some(class) = hello.class.checked_sub(CHECK).and_then(Class::from_number) {
+        if let Some(class) = checked_class(hello) {
             // After a pause of this process, the caller has given up long ago.
             if let Err(error) = self.answer_check(stream, hello.from, class).await {
                 tracing::debug!(peer = ?hello.from, ?class, "cannot answer a check: {error}");

@@ -40,12 +40,20 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Makes one attempt. `last` is the address that worked last, and `failures` counts all failed attempts so far.
+    /// Makes one attempt. `last` is the address that worked last, and `failures` counts all failed attempts so far. `checked` is the
+    /// connection to `last` that has found its predecessor stalled. Using it saves two of three TLS handshakes.
     pub(crate) async fn connect(
         &self,
         last: Option<SocketAddr>,
         failures: usize,
+        checked: Option<Box<dyn Stream>>,
     ) -> Result<Connected, ConnectionError> {
+        if let Some((address, stream)) = last.zip(checked) {
+            match self.dial_with(address, Some(stream)).await {
+                Ok(connected) => return Ok(connected),
+                Err(error) => tracing::debug!(peer = ?self.peer, %address, "{error}"),
+            }
+        }
         if let Some(name) = &self.route.name {
             return self.connect_by_name(name, last).await;
         }
@@ -123,13 +131,28 @@ impl Connector {
     }
 
     async fn dial(&self, address: SocketAddr) -> Result<Connected, ConnectionError> {
-        self.guard.clear(self.peer, address).await?;
-        let connected = timeout(self.options.handshake_timeout, self.handshake(address)).await;
+        self.dial_with(address, None).await
+    }
+
+    async fn dial_with(
+        &self,
+        address: SocketAddr,
+        mut stream: Option<Box<dyn Stream>>,
+    ) -> Result<Connected, ConnectionError> {
+        self.guard.clear(self.peer, address, stream.as_mut()).await?;
+        let connected = timeout(self.options.handshake_timeout, self.handshake(address, stream)).await;
         connected.unwrap_or(Err(ConnectionError::HandshakeTimeout))
     }
 
-    async fn handshake(&self, address: SocketAddr) -> Result<Connected, ConnectionError> {
-        let mut stream = open(&*self.guard.network, &self.options, address).await?;
+    async fn handshake(
+        &self,
+        address: SocketAddr,
+        stream: Option<Box<dyn Stream>>,
+    ) -> Result<Connected, ConnectionError> {
+        let mut stream = match stream {
+            Some(stream) => stream,
+            None => open(&*self.guard.network, &self.options, address).await?,
+        };
         let hello = hello(&self.options, self.peer, self.class.number());
         let understands_pings = negotiate(&mut *stream, &hello).await?;
         Ok(Connected { stream, address, understands_pings, lookup_error: None })

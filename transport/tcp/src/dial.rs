@@ -93,10 +93,10 @@ impl Dialler {
         let mut wait = shortest;
         let mut batch = Batch::default();
         let (mut warned, mut last, mut failures) = (None, None, 0_usize);
-        let mut was_connected = false;
+        let (mut was_connected, mut checked) = (false, None);
         loop {
             let mut is_reported = false;
-            let error = match self.connector.connect(last, failures).await {
+            let error = match self.connector.connect(last, failures, checked.take()).await {
                 Ok(Connected { mut stream, address, understands_pings, lookup_error }) => {
                     (wait, last, was_connected) = (shortest, Some(address), true);
                     if let Some(error) = lookup_error {
@@ -108,6 +108,7 @@ impl Dialler {
                     let mut monitor =
                         understands_pings.then(|| Monitor::new(self.subject(address), &mut alarm));
                     let error = self.send_frames(&mut *stream, &mut batch, &mut monitor).await;
+                    checked = monitor.as_mut().and_then(Monitor::take_replacement);
                     is_reported =
                         error == ConnectionError::Stalled && monitor.is_some_and(|it| it.is_alarmed());
                     error

@@ -134,10 +134,21 @@ impl Guard {
         verdict.map_or(Ok(()), Err)
     }
 
-    /// Returns once this process may connect to a peer, which can be never.
-    pub(crate) async fn clear(&self, peer: NodeId, address: SocketAddr) -> Result<(), ConnectionError> {
+    /// Returns once this process may connect to a peer, which can be never. Without a `stream`, the claim gets a connection of its own.
+    pub(crate) async fn clear(
+        &self,
+        peer: NodeId,
+        address: SocketAddr,
+        stream: Option<&mut Box<dyn Stream>>,
+    ) -> Result<(), ConnectionError> {
         if self.is_enabled() {
-            let claimed = timeout(self.options.handshake_timeout, self.claim(peer, address)).await;
+            let claim = async {
+                match stream {
+                    Some(stream) => self.claim_on(peer, &mut **stream).await,
+                    None => self.claim(peer, address).await,
+                }
+            };
+            let claimed = timeout(self.options.handshake_timeout, claim).await;
             claimed.unwrap_or(Err(ConnectionError::HandshakeTimeout))?;
             self.status.wait_for(|| self.lock().is_running).await;
         }
@@ -169,16 +180,20 @@ impl Guard {
 
     async fn claim(&self, peer: NodeId, address: SocketAddr) -> Result<(), ConnectionError> {
         let mut stream = inquiry::open(&*self.network, &self.options, address).await?;
-        let answer = send_hello(&mut *stream, &inquiry::hello(&self.options, peer, CLAIM)).await;
+        self.claim_on(peer, &mut *stream).await
+    }
+
+    async fn claim_on(&self, peer: NodeId, stream: &mut dyn Stream) -> Result<(), ConnectionError> {
+        let answer = send_hello(stream, &inquiry::hello(&self.options, peer, CLAIM)).await;
         match answer {
-            Ok(()) => return self.exchange_progress(peer, &mut *stream).await,
+            Ok(()) => return self.exchange_progress(peer, stream).await,
             Err(ConnectionError::RefusedByPeer(Refusal::Class)) => {
                 insert(&mut self.lock().accepted_by, peer, None);
                 self.status.peers_changed();
                 return Ok(());
             }
             Err(ConnectionError::RefusedByPeer(Refusal::Copy)) => {
-                let original = inquiry::address_from_record(read_record(&mut *stream).await?)?;
+                let original = inquiry::address_from_record(read_record(stream).await?)?;
                 self.supersede(Superseded::Running(original));
             }
             Err(ConnectionError::RefusedByPeer(Refusal::Incarnation)) => self.supersede(Superseded::Outdated),

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use synod_transport::ids::{Incarnation, NodeId};
+use synod_transport::net::Class;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::error::ConnectionError;
@@ -12,7 +13,7 @@ use crate::network::{Network, Stream};
 use crate::options::TcpOptions;
 
 /// Plus the number of a class: asks whether the sender's connection of that class has [stalled](crate::liveness). The answer is followed by a
-/// record that begins with 1 if it has, and otherwise with 0.
+/// record that begins with 1 if it has, and otherwise with 0. The sender may go on with a claim and an ordinary hello on the same connection.
 pub(crate) const CHECK: u8 = 240;
 /// Asks which process listens at an address. The answer is followed by a [`Process`].
 pub(crate) const PROBE: u8 = 254;
@@ -41,6 +42,11 @@ impl Process {
     pub(crate) fn from_record([store, incarnation, instance, is_running]: Record) -> Self {
         Self { store, incarnation: Incarnation::new(incarnation), instance, is_running: is_running != 0 }
     }
+}
+
+/// The class that a hello asks about, if it is a [`CHECK`].
+pub(crate) fn checked_class(hello: &Hello) -> Option<Class> {
+    hello.class.checked_sub(CHECK).and_then(Class::from_number)
 }
 
 pub(crate) fn address_record(address: SocketAddr) -> Record {

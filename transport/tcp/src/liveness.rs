@@ -7,6 +7,7 @@
 //! So the receiver acknowledges what it reads, and the sender pings it if there is nothing else to send. Silence alone proves nothing, because
 //! the link or the peer may be slow. It only makes the sender *check*: it asks over a new connection whether the receiver is waiting in vain
 //! on the old one. Only if the answer is yes, and the old connection is still silent then, is that replaced.
+//! The new connection takes its place, so a replacement costs one TLS handshake.
 //!
 //! Earlier releases reject these bytes. So a sender pings only if the answer to its hello offers it, and a receiver acknowledges only after a ping.
 
@@ -56,6 +57,8 @@ pub(crate) struct Monitor<'a> {
     is_alarmed: bool,
     check: Option<Check>,
     ticks_since_check: u32,
+    /// The connection of the check that has found a stall.
+    replacement: Option<Box<dyn Stream>>,
 }
 
 /// The connection that a [`Monitor`] watches.
@@ -68,8 +71,10 @@ pub(crate) struct Subject {
     pub(crate) address: SocketAddr,
 }
 
+type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
 struct Check {
-    is_stalled: Pin<Box<dyn Future<Output = bool> + Send>>,
+    replacement: BoxFuture<Option<Box<dyn Stream>>>,
     /// Whether an acknowledgement has come meanwhile. The check still ends in order, or the peer would warn of it.
     is_refuted: bool,
 }
@@ -93,6 +98,7 @@ impl<'a> Monitor<'a> {
             is_alarmed: false,
             check: None,
             ticks_since_check: SILENT_TICKS,
+            replacement: None,
         }
     }
 
@@ -115,6 +121,11 @@ impl<'a> Monitor<'a> {
         self.is_alarmed
     }
 
+    /// A working connection to the same address, after [`ConnectionError::Stalled`].
+    pub(crate) fn take_replacement(&mut self) -> Option<Box<dyn Stream>> {
+        self.replacement.take()
+    }
+
     /// Reads acknowledgements and counts ticks. The task is woken when there is more to do.
     pub(crate) fn poll(
         &mut self,
@@ -133,10 +144,10 @@ impl<'a> Monitor<'a> {
         }
         self.start_check();
         let Some(check) = &mut self.check else { return Ok(()) };
-        let Poll::Ready(is_stalled) = check.is_stalled.as_mut().poll(cx) else { return Ok(()) };
-        let is_dead = is_stalled && !check.is_refuted;
+        let Poll::Ready(replacement) = check.replacement.as_mut().poll(cx) else { return Ok(()) };
+        self.replacement = replacement.filter(|_| !check.is_refuted);
         (self.check, self.ticks_since_check) = (None, 0);
-        if is_dead {
+        if self.replacement.is_some() {
             self.alarm.raise();
             return Err(ConnectionError::Stalled);
         }
@@ -175,26 +186,26 @@ impl<'a> Monitor<'a> {
         let limit = if is_urgent { SILENT_TICKS } else { SILENT_TICKS_WITH_DATA };
         if self.silent_ticks >= limit && self.ticks_since_check >= SILENT_TICKS && self.check.is_none() {
             self.check =
-                Some(Check { is_stalled: Box::pin(self.subject.clone().check()), is_refuted: false });
+                Some(Check { replacement: Box::pin(self.subject.clone().check()), is_refuted: false });
         }
     }
 }
 
 impl Subject {
-    /// False unless the peer says that the connection has stalled.
-    async fn check(self) -> bool {
+    /// Returns the new connection if the peer says on it that the old one has stalled.
+    async fn check(self) -> Option<Box<dyn Stream>> {
         let Self { network, options, peer, class, address } = self;
         let ask = async {
             let mut stream = inquiry::open(&*network, &options, address).await?;
             send_hello(&mut *stream, &inquiry::hello(&options, peer, CHECK + class.number())).await?;
-            read_record(&mut *stream).await
+            read_record(&mut *stream).await.map(|record| (record, stream))
         };
         match timeout(options.handshake_timeout, ask).await.unwrap_or(Err(ConnectionError::HandshakeTimeout))
         {
-            Ok([is_stalled, ..]) => is_stalled != 0,
+            Ok(([is_stalled, ..], stream)) => (is_stalled != 0).then_some(stream),
             Err(error) => {
                 tracing::debug!(?peer, ?class, "cannot check a silent connection: {error}");
-                false
+                None
             }
         }
     }

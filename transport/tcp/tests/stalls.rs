@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use synod_tcp::{ConnectionError, Listener, Network, Stream, TcpOptions, TcpTransport};
+use synod_tcp::{ConnectionError, Listener, Network, Progress, Stream, TcpOptions, TcpTransport};
 use synod_transport::net::{Class, Frame, Inbound, Received, Transport};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
 use tokio::sync::mpsc;
@@ -95,6 +95,7 @@ impl Middlebox {
         change(&mut b);
         let mut b = TcpTransport::bind_on(Arc::new(self.clone()), b).await.unwrap();
         let a = TcpTransport::bind_on(Arc::new(self.clone()), a).await.unwrap();
+        a.peers().introduce(&[]).await.unwrap();
         assert_eq!(receive_for(&mut b, SECOND * 3).await, []);
         assert_eq!(a.stats().dialled, 3);
         (a, b)
@@ -157,6 +158,7 @@ async fn forgotten_connections_are_replaced(change: impl Fn(&mut TcpOptions)) {
     {
         let (log, network) = (Log::start(), Middlebox::default());
         let (mut a, mut b) = network.pair(&change).await;
+        let before = network.connections();
         network.forget(fate, None);
         if is_busy {
             a.try_send(B, Class::Data, text("lost")).unwrap();
@@ -164,6 +166,7 @@ async fn forgotten_connections_are_replaced(change: impl Fn(&mut TcpOptions)) {
         }
         assert_eq!(receive_for(&mut b, SECOND * 13 / 10).await, []);
         assert_eq!((a.stats().dialled, a.last_error(B)), (6, Some(ConnectionError::Stalled)), "{fate:?}");
+        assert_eq!(network.connections() - before, 3, "{fate:?}: a replacement needs one connection");
         assert_all_classes_work(&mut a, &mut b).await;
         let warnings = log.warnings();
         assert!(warnings.len() == 1 && warnings[0].contains("firewall"), "{warnings:?}");
@@ -173,6 +176,11 @@ async fn forgotten_connections_are_replaced(change: impl Fn(&mut TcpOptions)) {
 #[tokio::test(start_paused = true)]
 async fn forgotten_connections_are_replaced_whether_idle_or_busy() {
     forgotten_connections_are_replaced(|_| ()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn forgotten_connections_are_replaced_with_claims() {
+    forgotten_connections_are_replaced(|options| options.progress = Some(Progress::default())).await;
 }
 
 #[cfg(feature = "tls")]
@@ -223,6 +231,19 @@ async fn connections_outlast_a_slow_reader_a_long_round_trip_and_a_partition() {
         assert!(network.connections() > 3, "{case}: the silence was never checked");
         assert_eq!((a.stats().failed, log.warnings()), (0, vec![]), "{case}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silence_of_a_second_costs_one_check() {
+    let (log, network) = (Log::start(), Middlebox::default());
+    let (mut a, mut b) = network.pair(|_| ()).await;
+    network.0.lock().unwrap().partitioned_until = Some(Instant::now() + SECOND);
+    for class in Class::ALL {
+        a.try_send(B, class, text("late")).unwrap();
+    }
+    assert_eq!(receive_for(&mut b, SECOND * 5).await.len(), 3);
+    assert_eq!((network.connections(), a.stats().failed, b.stats().refused), (4, 0, 0));
+    assert_eq!(log.warnings(), Vec::<String>::new());
 }
 
 #[tokio::test(start_paused = true)]
