@@ -60,6 +60,23 @@ async fn thousands_of_callers_share_one_session_and_one_connection_to_each_node(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_silent_node_does_not_cost_a_client_its_working_connection_to_another() {
+    let cluster = Cluster::start(3, List::default).await.unwrap();
+    let (follower, connections) = ((cluster.leader().await + 1) % 3, Arc::default());
+    let network = Counting(cluster.network(0).host(), Arc::clone(&connections));
+    let remote = Remote::connect_on(network, [cluster.node(follower).address().to_string()]);
+    let (client, pause) = (remote.client::<List>(), Duration::from_millis(100));
+    client.call(&0).await.unwrap();
+    cluster.network(follower).isolate();
+    stays_pending(pause, remote.admin().status()).await;
+    for _ in 0..20 {
+        client.call(&0).await.unwrap();
+        stays_pending(pause, std::future::pending::<()>()).await;
+    }
+    assert_eq!(connections.load(Ordering::Relaxed), 2, "one to the seed, and one to the leader");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cluster_of_format_version_2_serves_concurrent_callers_before_and_after_its_migration() {
     let old = |storage| {
         Node::builder(storage, List::default()).options(|options| options.format = Format::Postcard)

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
@@ -52,7 +53,10 @@ pub(crate) enum WhenIdle {
 
 /// The way to the task. That ends when the connection fails, is idle, or all clones of this are dropped.
 #[derive(Clone)]
-pub(crate) struct Connection(mpsc::Sender<(Request, Caller)>);
+pub(crate) struct Connection {
+    requests: mpsc::Sender<(Request, Caller)>,
+    is_quiet: Arc<AtomicBool>,
+}
 
 impl Connection {
     /// Starts to connect. No request is sent unless `check` accepts the greeting. `ended` is called even if no caller waits any more, and
@@ -65,15 +69,19 @@ impl Connection {
         ended: impl FnOnce(&Target, bool) + Send + 'static,
     ) -> Self {
         let (sender, mut requests) = mpsc::channel::<(Request, Caller)>(QUEUE);
+        let connection = Self { requests: sender, is_quiet: Arc::default() };
+        let is_quiet = Arc::clone(&connection.is_quiet);
         tokio::spawn(async move {
             let mut fell_silent = false;
             let error = match dial(&*network, &target, |greeting| check(&target, greeting)).await {
                 Ok((wire, greeting, address)) if greeting.version == compat::VERSION => {
+                    is_quiet.store(true, Ordering::Relaxed);
                     run_old(&*network, (address, greeting.cluster), wire, &mut requests).await
                 }
                 Ok((wire, greeting, _)) => {
-                    let error =
-                        Multiplexer::new(wire, &greeting, when_idle).run(&target, &mut requests).await;
+                    let error = Multiplexer::new(wire, &greeting, when_idle, is_quiet)
+                        .run(&target, &mut requests)
+                        .await;
                     fell_silent = error.kind() == io::ErrorKind::TimedOut;
                     error
                 }
@@ -92,18 +100,24 @@ impl Connection {
                 answer(caller, Err(unsent.clone()));
             }
         });
-        Self(sender)
+        connection
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.0.is_closed()
+        self.requests.is_closed()
+    }
+
+    /// False while it connects, and if the node has sent something in the last two heartbeat intervals. It takes longer than that to
+    /// fall silent, so such a connection has outlasted whatever has just silenced another one.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.is_quiet.load(Ordering::Relaxed)
     }
 
     pub(crate) async fn request(&self, request: Request) -> Result<Response, Unsent> {
         let (caller, response) = oneshot::channel();
         let closed =
             |_| Unsent { kind: io::ErrorKind::NotConnected, why: "the connection was closed".to_owned() };
-        self.0.send((request, caller)).await.map_err(closed)?;
+        self.requests.send((request, caller)).await.map_err(closed)?;
         response
             .await
             .unwrap_or_else(|_| Ok(Response::InDoubt("the connection's runtime has ended".to_owned())))
@@ -133,10 +147,14 @@ struct Multiplexer {
     when_idle: WhenIdle,
     /// For how many ticks there has been no request.
     idle_ticks: u32,
+    /// Whether something had been received in the interval before the last tick.
+    was_heard: bool,
+    /// See [`Connection::is_quiet`].
+    is_quiet: Arc<AtomicBool>,
 }
 
 impl Multiplexer {
-    fn new(wire: Wire, greeting: &Greeting, when_idle: WhenIdle) -> Self {
+    fn new(wire: Wire, greeting: &Greeting, when_idle: WhenIdle, is_quiet: Arc<AtomicBool>) -> Self {
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (max_frame_bytes, received, waiting) =
@@ -152,6 +170,8 @@ impl Multiplexer {
             expects_input: false,
             when_idle,
             idle_ticks: 0,
+            was_heard: true,
+            is_quiet,
         }
     }
 
@@ -238,8 +258,10 @@ impl Multiplexer {
 
     fn tick(&mut self) -> io::Result<()> {
         let received = self.wire.received();
-        self.quiet_ticks = if received == self.received { self.quiet_ticks + 1 } else { 0 };
-        self.received = received;
+        let is_heard = received != self.received;
+        self.quiet_ticks = if is_heard { 0 } else { self.quiet_ticks + 1 };
+        self.is_quiet.store(!is_heard && !self.was_heard, Ordering::Relaxed);
+        (self.received, self.was_heard) = (received, is_heard);
         if self.expects_input && self.quiet_ticks > MAX_SILENT_TICKS {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the node has stopped responding"));
         }

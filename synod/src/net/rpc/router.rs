@@ -34,7 +34,7 @@ pub(crate) struct Router {
     known: Arc<Mutex<Known>>,
     /// For each runtime, because a task doesn't run while nobody drives its runtime.
     connections: Mutex<Vec<(runtime::Id, Target, Connection)>>,
-    /// Set when one of them has fallen silent. If a firewall has forgotten it, then also the others, and each would cost another timeout.
+    /// Set when one of them has fallen silent. If a firewall has forgotten it, then also the other quiet ones, and each would cost another timeout.
     has_silence: Arc<AtomicBool>,
     when_idle: WhenIdle,
     /// What is wrong with a seed.
@@ -225,7 +225,7 @@ impl Router {
         let (mut connections, own) = (lock(&self.connections), runtime::Handle::current().id());
         if self.has_silence.swap(false, Ordering::Relaxed) {
             // A request in progress keeps its connection open.
-            connections.clear();
+            connections.retain(|(.., connection)| !connection.is_quiet());
         }
         connections.retain(|(.., connection)| !connection.is_closed());
         if let Some((.., connection)) = connections.iter().find(|(id, to, _)| (*id, to) == (own, target)) {
