@@ -96,10 +96,11 @@ async fn a_follower_gives_up_an_idle_connection_before_a_call_needs_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shorter_election_timeout_shortens_the_outage() {
-    let election_timeout = Duration::from_millis(300);
+    let election_timeout = Duration::from_millis(500);
     let cluster = cluster(Protocol::Raft, election_timeout).await;
     let leader = cluster.node(cluster.leader().await);
     leader.call(&0).await.unwrap();
     cluster.network(0).forget_connections();
-    timeout(3 * election_timeout, leader.call(&0)).await.unwrap().unwrap();
+    // With the default `silence_timeout`, the first check would only begin at this deadline.
+    timeout(election_timeout, leader.call(&0)).await.unwrap().unwrap();
 }
