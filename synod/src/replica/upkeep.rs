@@ -20,6 +20,7 @@ use crate::net::rpc::Router;
 use crate::storage::Monitor;
 use crate::storage::scrub::Scrub;
 use compaction::Maintained;
+use garbage::Retries;
 
 /// How often a node looks at its free space.
 const TICK: Duration = Duration::from_millis(250);
@@ -84,9 +85,13 @@ impl Upkeep {
     }
 
     async fn shrink(&self) {
+        let (group, mut retries) = (&self.group, Retries::default());
         loop {
             self.tick().await;
-            self.group.shrinker.tick().await;
+            let is_upgrading = !group.versions.are_equal(&group.changes);
+            if let Some(pause) = retries.pause(group.shrinker.tick(is_upgrading).await) {
+                sleep(pause).await;
+            }
         }
     }
 

@@ -162,6 +162,15 @@ impl Versions {
         self.differ.load(Relaxed)
     }
 
+    /// Whether all members are known to run this node's program, so that no upgrade is in progress.
+    pub(crate) fn are_equal(&self, changes: &Changes) -> bool {
+        let (members, state) = (changes.members(), self.lock());
+        let is_equal = |id: u64| {
+            state.known.get(&id).is_some_and(|it| it.is_current(id, &members) && it.program == state.own)
+        };
+        state.own.is_some() && members.iter().all(|(id, _)| id == changes.id || is_equal(id.get()))
+    }
+
     /// Fails with the response to a request that a member is known to be unable to read.
     pub(crate) fn admit<'a>(
         &'a self,

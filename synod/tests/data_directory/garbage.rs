@@ -1,5 +1,7 @@
 //! Replicas whose state has become small take a snapshot unasked.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -41,7 +43,13 @@ async fn clients(cluster: &Cluster<Padding>, at: usize) -> [Client<Padding>; 2] 
 }
 
 /// Sets the length in both groups and waits. Then it restarts each node, and checks how many commands its replicas apply again.
-async fn check(cluster: &mut Cluster<Padding>, len: usize, replayed: usize) {
+/// So many nodes restart with the new program.
+async fn check(
+    (cluster, is_new): &mut (Cluster<Padding>, Arc<AtomicBool>),
+    len: usize,
+    replayed: usize,
+    upgraded: usize,
+) {
     for client in clients(cluster, 0).await {
         client.call(&len).await.unwrap();
     }
@@ -49,7 +57,10 @@ async fn check(cluster: &mut Cluster<Padding>, len: usize, replayed: usize) {
     cluster.node(0).client().sleep(Duration::from_secs(30)).await;
     for at in 0..2 {
         cluster.crash(at);
+        is_new.store(at < upgraded, Relaxed);
         cluster.restart(at).await.unwrap();
+        // Until its own replica runs, the node lets another one answer.
+        until(async || cluster.node(at).check_ready().await.is_ok()).await;
         for (client, group) in clients(cluster, at).await.iter().zip(["default", "other"]) {
             until(async || client.query_stale(&0).await.is_ok_and(|(found, _)| found == len)).await;
             assert_eq!(client.query_stale(&0).await, Ok((len, replayed)), "node {at}, {group} group");
@@ -59,8 +70,13 @@ async fn check(cluster: &mut Cluster<Padding>, len: usize, replayed: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn every_replica_replaces_a_large_snapshot_once_its_state_is_small_and_not_before() {
-    let build = |storage| Node::builder(storage, Padding::default()).group_kind("padding", Padding::default);
-    let mut cluster = Cluster::start_with(2, build).await.unwrap();
+    let is_new = Arc::new(AtomicBool::new(false));
+    let has_second_kind = Arc::clone(&is_new);
+    let build = move |storage| {
+        let builder = Node::builder(storage, Padding::default()).group_kind("padding", Padding::default);
+        if has_second_kind.load(Relaxed) { builder.group_kind("new", Padding::default) } else { builder }
+    };
+    let cluster = Cluster::start_with(2, build).await.unwrap();
     let spec = GroupSpec::new("padding").protocol(Protocol::Paxos).replicas(2);
     cluster.node(0).groups().create("other", spec).await.unwrap();
     for client in clients(&cluster, 0).await {
@@ -71,6 +87,9 @@ async fn every_replica_replaces_a_large_snapshot_once_its_state_is_small_and_not
         let report = cluster.remote().admin().snapshot(id).await.unwrap();
         assert!(report.groups == 1 && report.bytes.min(report.group_bytes) > LARGE as u64, "{report:?}");
     }
-    check(&mut cluster, LARGE * 3 / 4, 1).await;
-    check(&mut cluster, 7, 0).await;
+    let mut nodes = (cluster, is_new);
+    check(&mut nodes, LARGE * 3 / 4, 1, 1).await;
+    // During an upgrade, a snapshot of the new program could end the chance to roll back.
+    check(&mut nodes, 7, 2, 2).await;
+    check(&mut nodes, 8, 0, 2).await;
 }

@@ -7,12 +7,13 @@
 //! A measurement costs about as much CPU time and memory as a snapshot. So it needs new entries, and waits in proportion to the size of the state.
 
 use std::io::{self, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use synod_node::{Consistency, Handle};
 use synod_transport::replication::Config;
-use synod_transport::service::Service as _;
+use synod_transport::service::{Frozen, Service as _};
 use tokio::time::Instant;
 
 use crate::base::environment::Environment;
@@ -51,14 +52,25 @@ impl Policy {
             takes_snapshots,
             purges_all: [0, kept.keep_entries].contains(&consensus.keep_entries)
                 && consensus.keep_bytes <= kept.keep_bytes,
-            limits_commands: takes_snapshots
-                && driver.snapshot_after_commands == usual.snapshot_after_commands,
+            limits_commands: driver.snapshot_after_commands == usual.snapshot_after_commands,
         }
+    }
+
+    /// The old program may be unable to read a snapshot of the new one. So during an upgrade, an early snapshot could end the chance to roll
+    /// back, and a purge could leave an old follower without a way to catch up.
+    pub(crate) fn paused_if(self, is_upgrading: bool) -> Self {
+        Self { takes_snapshots: self.takes_snapshots && !is_upgrading, ..self }
+    }
+
+    /// Whether an oversized segment is a reason for a snapshot.
+    pub(super) fn replaces_segments(self) -> bool {
+        self.takes_snapshots && self.purges_all
     }
 
     /// Whether a snapshot is due to save memory.
     pub(super) fn has_too_many_commands(self, now: &Usage) -> bool {
-        self.limits_commands
+        self.takes_snapshots
+            && self.limits_commands
             && now.snapshot_bytes <= TINY_BYTES
             && now.applied.saturating_sub(now.snapshot_index) >= TINY_COMMANDS
     }
@@ -117,9 +129,8 @@ impl Schedule {
         let is_idle = now.saturating_duration_since(self.applied.1) >= IDLE_AFTER;
         let (bytes, factor) =
             if is_idle { (all, self.factor) } else { (usage.snapshot_bytes, self.factor.max(BUSY_FACTOR)) };
-        let pause = Duration::from_secs(usage.snapshot_bytes / BYTES_PER_SECOND).saturating_mul(factor);
-        let least = if is_idle { IDLE_AFTER } else { IDLE_AFTER * BUSY_FACTOR };
-        if bytes < min_bytes || now.saturating_duration_since(self.since) < pause.max(least) {
+        let pause = Duration::from_secs(usage.snapshot_bytes / BYTES_PER_SECOND).max(IDLE_AFTER);
+        if bytes < min_bytes || now.saturating_duration_since(self.since) < pause.saturating_mul(factor) {
             return Due::Later;
         }
         (self.measured, self.since) = ((usage.applied, is_idle), now);
@@ -128,12 +139,31 @@ impl Schedule {
     }
 }
 
+/// Paces a snapshot that stays due, for example because it fails each time.
+#[derive(Default)]
+pub(super) struct Retries {
+    factor: u32,
+}
+
+impl Retries {
+    /// The pause before the next attempt, if one is needed.
+    pub(super) fn pause(&mut self, is_needed: bool) -> Option<Duration> {
+        self.factor = if is_needed { (self.factor * 2).clamp(1, MAX_FACTOR) } else { 0 };
+        is_needed.then(|| IDLE_AFTER * self.factor)
+    }
+}
+
 /// Whether a snapshot of the current state would have at most so many bytes. If none can be taken now, the answer is no.
 pub(super) async fn fits(handle: &Handle<AnyService>, max_bytes: u64, environment: &Environment) -> bool {
     let Ok(Ok(frozen)) = handle.read(Consistency::Stale, AnyService::snapshot).await else { return false };
     let waiting = Arc::new(());
     let mut out = Limited { left: max_bytes, caller: Arc::downgrade(&waiting) };
-    environment.blocking(move || frozen(&mut out).is_ok()).await
+    environment.blocking(move || encodes(frozen, &mut out)).await
+}
+
+/// The panic hook reports a panic of the application. It must not end the caller's task, which also watches the free space.
+fn encodes(frozen: Frozen, out: &mut dyn Write) -> bool {
+    catch_unwind(AssertUnwindSafe(|| frozen(out))).is_ok_and(|written| written.is_ok())
 }
 
 /// Discards a number of bytes, and then fails. It also fails once nobody waits for the answer.
@@ -198,11 +228,36 @@ mod tests {
     }
 
     #[test]
+    fn a_small_state_is_not_measured_after_each_of_its_rare_writes() {
+        for sizes in [(19, 1), (0, 60)] {
+            let found = measurements(policy(|_, _| ()), sizes, |second| second / 10 + 9);
+            assert_eq!(found.len(), 16, "{sizes:?}");
+        }
+    }
+
+    #[test]
+    fn a_snapshot_that_keeps_failing_is_repeated_more_and_more_rarely() {
+        let mut retries = Retries::default();
+        let mut pause = |is_needed| retries.pause(is_needed).map(|it| it.as_secs());
+        assert_eq!([true; 8].map(&mut pause), [5, 10, 20, 40, 80, 160, 320, 320].map(Some));
+        assert_eq!([false, true].map(pause), [None, Some(5)]);
+    }
+
+    #[test]
+    fn a_panic_while_the_state_is_measured_stays_there() {
+        assert!(encodes(Box::new(|_| Ok(())), &mut io::sink()));
+        assert!(!encodes(Box::new(|_| panic!("a fault of the application")), &mut io::sink()));
+    }
+
+    #[test]
     fn explicit_settings_limit_what_is_done_unasked() {
         assert_eq!(measurements(policy(|it, _| it.snapshot_after_bytes = u64::MAX), (200, 100), |_| 9), []);
         assert_eq!(measurements(policy(|_, it| it.keep_entries = 50_000), (200, 100), |_| 9), [(10, 100)]);
         let tiny = Usage { applied: TINY_COMMANDS, ..Usage::default() };
-        assert!(policy(|_, _| ()).has_too_many_commands(&tiny));
+        assert!(policy(|_, _| ()).has_too_many_commands(&tiny) && policy(|_, _| ()).replaces_segments());
+        for held in [policy(|_, _| ()).paused_if(true), policy(|it, _| it.snapshot_after_bytes = u64::MAX)] {
+            assert!(!held.has_too_many_commands(&tiny) && !held.replaces_segments());
+        }
         assert!(!policy(|_, _| ()).has_too_many_commands(&Usage { snapshot_bytes: 2 * MIB, ..tiny }));
         assert!(!policy(|it, _| it.snapshot_after_commands = 900_000).has_too_many_commands(&tiny));
     }

@@ -14,8 +14,6 @@ use crate::storage::Monitor;
 
 /// How often, and how long, a request waits for the segments to go. Under load, they never all do.
 const PAUSES: (u32, Duration) = (50, Duration::from_millis(20));
-/// The pause after a snapshot that has failed, or that may have left an oversized segment because not all its entries were applied.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The default group's replica and its log.
 pub(crate) struct Shrinker {
@@ -47,19 +45,21 @@ impl Shrinker {
         Ok(snapshot)
     }
 
-    /// Does what is due at a tick of the upkeep. The driver reports a snapshot that fails.
-    pub(super) async fn tick(&self) {
+    /// Does what is due at a tick of the upkeep. Returns whether the same snapshot may be due again: it has failed, which the driver reports,
+    /// or an oversized segment may have entries that weren't applied yet.
+    pub(super) async fn tick(&self, is_upgrading: bool) -> bool {
         let (replica, segments) = (&self.replica, &self.monitor.segments);
-        if segments.is_oversized() && self.policy.purges_all && replica.can_purge() {
+        let policy = self.policy.paused_if(is_upgrading);
+        if policy.replaces_segments() && segments.is_oversized() && replica.can_purge() {
             drop(self.compact(true).await);
-            sleep(RETRY_PAUSE).await;
-        } else if let Due::Now(max_bytes) = replica.garbage(segments.written_bytes(), self.policy, MIN_BYTES)
-        {
+            true
+        } else if let Due::Now(max_bytes) = replica.garbage(segments.written_bytes(), policy, MIN_BYTES) {
             if replica.fits(max_bytes, &self.environment).await {
-                drop(self.compact(self.policy.purges_all).await);
+                drop(self.compact(policy.purges_all).await);
             }
-        } else if replica.has_too_many_commands(self.policy) && replica.compact(false).await.is_err() {
-            sleep(RETRY_PAUSE).await;
+            false
+        } else {
+            replica.has_too_many_commands(policy) && replica.compact(false).await.is_err()
         }
     }
 

@@ -42,6 +42,8 @@ pub(super) struct Upkeep {
     looked: (Instant, u64),
     /// Whether there may be some that it hasn't freed.
     is_unsettled: bool,
+    /// Whether a member may run another program, as of the last tick.
+    is_upgrading: bool,
 }
 
 impl Upkeep {
@@ -58,6 +60,7 @@ impl Upkeep {
             shrinking,
             looked,
             is_unsettled: true,
+            is_upgrading: true,
         }
     }
 
@@ -102,6 +105,8 @@ impl Upkeep {
             self.growth.spawn(follow_growth(host, stores, factory.consensus.keep_bytes));
         }
         while self.shrinking.try_join_next().is_some() {}
+        let is_upgrading = !self.host.default.versions.are_equal(&self.host.default.changes);
+        self.is_unsettled |= std::mem::replace(&mut self.is_upgrading, is_upgrading) != is_upgrading;
         if self.is_unsettled && self.shrinking.is_empty() && self.looked.0.elapsed() >= IDLE_AFTER / 2 {
             self.free_garbage(factory);
         }
@@ -110,7 +115,8 @@ impl Upkeep {
     /// Lets the replicas whose files are mostly garbage take a snapshot. Once the logs have stopped changing, or have lost half of their bytes, it
     /// shrinks the shared log.
     fn free_garbage(&mut self, factory: &Factory) {
-        let (sizes, policy) = (factory.stores.sizes(), Policy::new(&factory.driver, &factory.consensus));
+        let policy = Policy::new(&factory.driver, &factory.consensus).paused_if(self.is_upgrading);
+        let sizes = factory.stores.sizes();
         let min_bytes = (MIN_BYTES / (sizes.len() as u64).max(1)).max(MIN_REPLICA_BYTES);
         let (total, mut due) = (sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), Vec::new());
         let (_, before) = std::mem::replace(&mut self.looked, (Instant::now(), total));
