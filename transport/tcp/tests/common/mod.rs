@@ -170,6 +170,7 @@ impl Log {
         writer()
     }
 
+    #[cfg(feature = "tls")]
     pub(crate) fn runtime(&self) -> tokio::runtime::Runtime {
         let log = self.clone();
         tokio::runtime::Builder::new_current_thread()
