@@ -119,7 +119,7 @@ impl Server {
                     recovered.certain
                 );
                 println!(
-                    "start the node with `synod-kv run`, and let new, empty nodes join; never start the other old nodes again"
+                    "start the node as usual, with `synod-kv serve` or `synod-kv run`, and let new, empty nodes join; never start the other old nodes again"
                 );
                 Ok(())
             }
