@@ -9,7 +9,7 @@ pub(crate) mod shrinking;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::group::Group;
@@ -32,6 +32,8 @@ pub(crate) struct Upkeep {
     options: DiskOptions,
     environment: Environment,
     started: Instant,
+    /// Changes whenever a full disk has room again.
+    freed: watch::Sender<()>,
 }
 
 /// A log, and the replicas that write to it: the default group alone, or all other groups.
@@ -51,7 +53,8 @@ impl Upkeep {
         options: DiskOptions,
         environment: Environment,
     ) -> Arc<Self> {
-        Arc::new(Self { group, monitor, options, environment, started: Instant::now() })
+        let freed = watch::Sender::new(());
+        Arc::new(Self { group, monitor, options, environment, started: Instant::now(), freed })
     }
 
     /// Starts the tasks for the default group and the free space. `router` reaches the other members.
@@ -72,7 +75,7 @@ impl Upkeep {
         });
     }
 
-    /// Scrubs the files of these replicas and replaces damaged ones, until the node stops.
+    /// Scrubs the files of these replicas, replaces damaged ones, and repeats their snapshots after a full disk, until the node stops.
     pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
         let set = Arc::new(set);
         // A step uses the stores, so the node must not release its directory before that has ended.
@@ -81,7 +84,14 @@ impl Upkeep {
             Arc::clone(&set),
             lifecycle.shutdown.clone(),
         ));
-        lifecycle.spawn(damage::repair(Arc::clone(self), set));
+        let (upkeep, freed) = (Arc::clone(self), self.freed.subscribe());
+        lifecycle.spawn(async move {
+            tokio::join!(
+                biased;
+                damage::repair(Arc::clone(&upkeep), Arc::clone(&set)),
+                full::repeat_snapshots(&upkeep, &set, freed),
+            );
+        });
     }
 
     async fn shrink(&self) {

@@ -170,3 +170,24 @@ async fn failing_snapshots_of_any_group_are_reported_until_one_succeeds() {
         assert!(failure.as_ref().is_none_or(|it| it.contains("it is broken")), "{failure:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_snapshots_are_repeated_once_a_full_disk_has_room_again() {
+    let build = |storage| Node::builder(storage, Brittle(false)).group_kind("brittle", Brittle::default);
+    let (cluster, scraper) = (Cluster::start_with(1, build).await.unwrap(), Scraper::new());
+    let (node, _recorder) = (cluster.node(0), set_default_local_recorder(&scraper.0));
+    node.groups().create("a", "brittle").await.unwrap();
+    // In memory, only the default group's snapshots need room, so the other group fails in its own way.
+    let group = node.groups().open::<Brittle>("a").await.unwrap();
+    group.call(&true).await.unwrap();
+    node.admin().snapshot(node.place().id.get()).await.unwrap_err();
+    group.call(&false).await.unwrap();
+    node.client().call(&false).await.unwrap();
+    cluster.storage(0).set_full(true);
+    pass(SETTLE).await;
+    assert_eq!(scraper.of(0, "synod_snapshots_failing"), 2.0);
+    cluster.storage(0).set_full(false);
+    pass(SETTLE * 2).await;
+    assert_eq!(scraper.of(0, "synod_snapshots_failing"), 0.0);
+    assert_eq!(node.admin().details().await.unwrap().snapshot_failure, None);
+}

@@ -7,10 +7,11 @@ use metrics::{counter, gauge};
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
 use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::compaction::Maintained;
-use super::{TICK, Upkeep};
+use super::compaction::{Maintained, compact_all};
+use super::{ReplicaSet, TICK, Upkeep};
 use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::group::Group;
@@ -44,7 +45,10 @@ pub(super) async fn measure(upkeep: &Upkeep) {
         let is_full = (available < needed && size > 0) || upkeep.monitor.is_stalled();
         match (was_full, is_full) {
             (false, true) => tracing::error!(%node, available, needed, "the disk is full"),
-            (true, false) => tracing::info!(%node, available, "the disk has room again"),
+            (true, false) => {
+                tracing::info!(%node, available, "the disk has room again");
+                upkeep.freed.send_replace(());
+            }
             _ => {}
         }
         group.space.note(group.store.0, is_full);
@@ -92,6 +96,19 @@ pub(super) async fn reclaim(upkeep: &Upkeep, replica: &Maintained) {
         }
         drop(hold);
         sleep(RECLAIM_PAUSE.max(begun.elapsed() * 10)).await;
+    }
+}
+
+/// Once the disk has room again, repeats the snapshots that have failed. A quiet replica would otherwise report its failure for ever.
+pub(super) async fn repeat_snapshots(upkeep: &Upkeep, set: &ReplicaSet, mut freed: watch::Receiver<()>) {
+    let mut pause = RECLAIM_PAUSE;
+    while freed.changed().await.is_ok() {
+        // A snapshot that doesn't fit fills the disk itself, and frees it when it fails.
+        sleep(pause).await;
+        let (begun, replicas) = (Instant::now(), (set.replicas)().into_iter());
+        let failed = replicas.filter(|it| it.handle.status().snapshot_failure.is_some());
+        compact_all(failed.map(|it| (it, false)).collect(), upkeep.group.election_timeout).await;
+        pause = RECLAIM_PAUSE.max(begun.elapsed() * 10);
     }
 }
 
