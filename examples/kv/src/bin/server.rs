@@ -50,6 +50,10 @@ struct OldFlags {
 }
 
 fn main() -> ExitCode {
+    // Where the kernel's mode is `always`, each 2 MiB of the heap would become resident with its first byte. mimalloc's feature `no_thp`
+    // only stops it from asking for huge pages.
+    #[cfg(target_os = "linux")]
+    let huge_pages = rustix::thread::disable_transparent_huge_pages(true);
     let logging = match init_logging() {
         Ok(logging) => logging,
         Err(error) => {
@@ -57,6 +61,10 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    #[cfg(target_os = "linux")]
+    if let Err(error) = huge_pages {
+        tracing::debug!(%error, "transparent huge pages stay enabled, so the node may use more memory");
+    }
     // Today's command lines begin with a task.
     let first = std::env::args_os().nth(1).unwrap_or_default();
     let is_old = first.as_encoded_bytes().starts_with(b"--") && first != "--help" && first != "--version";
