@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::io::BufWriter;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use clap::{Parser, ValueEnum};
 use synod_benches::figure::{parse, write_all};
 use synod_benches::measure::Effort;
@@ -248,20 +248,26 @@ fn measure(args: &Args) -> Result<()> {
         let mut figures = Vec::new();
         for run in name.runs(args) {
             eprintln!("running {} {}", run.binary, run.flags.join(" "));
+            let (lines, status) = output(&run)?;
             let new =
-                parse(&output(&run)?).with_context(|| format!("unexpected output of {}", run.binary))?;
+                parse(&lines).with_context(|| format!("unexpected output of {} ({status})", run.binary))?;
             if let Some(json) = &mut json {
                 write_all(&new, json).context("can't write the figures")?;
             }
             figures.extend(new);
+            if !status.success() {
+                // A program that fails because of a missed goal has printed all its figures.
+                println!("{}", render(&figures));
+                bail!("{} failed: {status}", run.binary);
+            }
         }
         println!("{}\n{}", name.description(), render(&figures));
     }
     Ok(())
 }
 
-/// Runs a program and returns its output.
-fn output(run: &Run<'_>) -> Result<String> {
+/// Runs a program, and returns its output and its exit status.
+fn output(run: &Run<'_>) -> Result<(String, ExitStatus)> {
     let binary = run.binary;
     let mut command = cargo();
     command
@@ -276,6 +282,6 @@ fn output(run: &Run<'_>) -> Result<String> {
         command.env("GLIBC_TUNABLES", "glibc.malloc.mmap_max=0:glibc.malloc.trim_threshold=17179869184");
     }
     let output = command.output().context("can't start cargo")?;
-    ensure!(output.status.success(), "{binary} failed: {}", output.status);
-    String::from_utf8(output.stdout).with_context(|| format!("unexpected output of {binary}"))
+    let lines = String::from_utf8(output.stdout).with_context(|| format!("unexpected output of {binary}"))?;
+    Ok((lines, output.status))
 }

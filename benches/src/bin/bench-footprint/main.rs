@@ -33,7 +33,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// Set in the process that has its own mount namespace.
 const IN_NAMESPACE: &str = "SYNOD_BENCH_IN_NAMESPACE";
 
-/// Prints each figure as a line of JSON. Fails if a write fails, or if Synod misses one of its goals.
+/// Prints each figure as a line of JSON. Fails at once if a write fails, and after the last run if Synod has missed a goal.
 #[derive(Parser, Debug)]
 struct Args {
     #[command(flatten)]
@@ -82,20 +82,33 @@ async fn main() -> Result<()> {
     runs.extend(args.etcd.clone().map(|etcd| ("etcd/large".to_owned(), System::Etcd(etcd), false)));
     runs.retain(|(name, ..)| args.only.is_empty() || args.only.iter().any(|it| name.contains(it)));
     ensure!(!runs.is_empty(), "no run has such a name");
+    let mut misses = Vec::new();
     for (name, system, is_small) in runs {
-        run(&args, system, is_small).await.with_context(|| format!("in the run {name}"))?;
+        let has_goals = !matches!(system, System::Etcd(_));
+        let goals = run(&args, system, is_small).await.with_context(|| format!("in the run {name}"))?;
+        for Goal { metric, bytes, limit } in goals.into_iter().filter(|it| has_goals && it.bytes > it.limit) {
+            let (used, limit) = (number(bytes) / number(MIB), limit / MIB);
+            misses.push(format!(
+                "{name} misses a goal: {metric} is {used:.1} MiB, and the goal is {limit} MiB"
+            ));
+        }
     }
+    ensure!(misses.is_empty(), "{}", misses.join("\n"));
     Ok(())
 }
 
-async fn run(args: &Args, system: System, is_small: bool) -> Result<()> {
+/// A measurement, and the most that it may be for Synod.
+struct Goal {
+    metric: &'static str,
+    bytes: u64,
+    limit: u64,
+}
+
+async fn run(args: &Args, system: System, is_small: bool) -> Result<Vec<Goal>> {
     let (directory, scale) = (data_directory(&args.data)?, if args.effort.quick { 8 } else { 1 });
     let volumes = [0, 1, 2].map(|node| directory.path().join(node.to_string()));
     let _mounts = volumes.iter().map(|it| Mount::new(it, is_small)).collect::<Result<Vec<_>>>()?;
-    let (name, has_goals) = (system.name(), !matches!(system, System::Etcd(_)));
-    // On a large volume, groups have no goal for their memory under load, and the unused default group keeps its first segment.
-    let has_large_logs = matches!(system, System::Groups) && !is_small;
-    let returned = RETURNED + if has_large_logs { 64 * MIB } else { 0 };
+    let name = system.name();
     let mut nodes = Nodes::start(system, volumes).await?;
 
     let begun = Instant::now();
@@ -108,12 +121,9 @@ async fn run(args: &Args, system: System, is_small: bool) -> Result<()> {
         Row::new(if is_small { "small state, 64 MiB volume" } else { "small state, large volume" }, name);
     let time = row.figure("time", begun.elapsed().as_secs_f64(), "s");
     print(&[mib(&row, "peak memory", memory), mib(&row, "peak disk", disk), time])?;
-    ensure!(
-        !has_goals || has_large_logs || memory <= MAX_MEMORY,
-        "a process has needed more than 64 MiB of memory"
-    );
+    let mut goals = vec![Goal { metric: "peak memory", bytes: memory, limit: MAX_MEMORY }];
     if is_small {
-        return Ok(());
+        return Ok(goals);
     }
 
     let keys = 200 * MIB / scale / LARGE_VALUE;
@@ -121,7 +131,7 @@ async fn run(args: &Args, system: System, is_small: bool) -> Result<()> {
     let (row, before) = (Row::new("after a deletion", name), nodes.disk()?);
     write(&nodes, keys, |key| (key, None)).await?;
     let begun = Instant::now();
-    while nodes.disk()? > returned && begun.elapsed() < LONGEST_WAIT {
+    while nodes.disk()? > RETURNED && begun.elapsed() < LONGEST_WAIT {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let (waited, after) = (row.figure("waited", begun.elapsed().as_secs_f64(), "s"), nodes.disk()?);
@@ -132,8 +142,9 @@ async fn run(args: &Args, system: System, is_small: bool) -> Result<()> {
         waited,
         mib(&row, "restart memory", memory),
     ])?;
-    ensure!(!has_goals || after <= returned && memory <= MAX_MEMORY, "the space hasn't come back");
-    Ok(())
+    goals.push(Goal { metric: "disk after the deletion", bytes: after, limit: RETURNED });
+    goals.push(Goal { metric: "restart memory", bytes: memory, limit: MAX_MEMORY });
+    Ok(goals)
 }
 
 /// One node misses every other round, and then catches up. In the middle and at the end, all are killed together.
