@@ -41,6 +41,27 @@ impl Credentials {
         Ok(Self(Source::Secret { old: Authority::new_secret()?, new: Authority::new_secret()? }))
     }
 
+    /// The same CAs, for a client that has a certificate instead of the secrets. It may use the directory for a moment.
+    pub(crate) fn for_certificates(&self, directory: &Path) -> Result<Self> {
+        let file = directory.join("authority");
+        let load = |text: String, is_secret: bool| {
+            fs::write(&file, text)?;
+            let authority = match is_secret {
+                true => Authority::from_secret_file(&file)?,
+                false => Authority::from_pem_files(&file, &file)?,
+            };
+            fs::remove_file(&file)?;
+            anyhow::Ok(Box::new(authority))
+        };
+        let [old, new] = match &self.0 {
+            Source::Secret { old, new } => [old, new].map(|secret| load(secret.clone(), true)),
+            Source::Pem { old, new } => {
+                [old, new].map(|it| load([it.certificate_pem(), it.key_pem()].concat(), false))
+            }
+        };
+        Ok(Self(Source::Pem { old: old?, new: new? }))
+    }
+
     /// The table `[tls]`.
     pub(crate) fn settings(&self) -> &'static str {
         match &self.0 {

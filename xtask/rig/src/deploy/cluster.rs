@@ -157,9 +157,12 @@ impl Cluster {
         }
         let visitor = self.network.directory("visitor");
         fs::create_dir_all(&visitor)?;
-        fs::write(visitor.join("synod.toml"), &self.config)?;
+        // A visitor that held both secrets would be certified by both.
+        let credentials = self.credentials.for_certificates(&visitor)?;
+        let config = self.config.replace(self.credentials.settings(), credentials.settings());
+        fs::write(visitor.join("synod.toml"), config)?;
         let visit = |phase| {
-            self.credentials.write(&visitor, "visitor", Role::Admin, phase)?;
+            credentials.write(&visitor, "visitor", Role::Admin, phase)?;
             self.client(&visitor)?.ask::<Vec<Member>>(&Request::Members)
         };
         visit(Phase::OnlyNew).context("the new CA isn't in use")?;
