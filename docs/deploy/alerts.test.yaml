@@ -414,7 +414,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, reason: expired }
             exp_annotations:
-              summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why.
+              summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why. Repair the files before the node restarts.
       - alertname: SynodLogLinesDropped
         eval_time: 30m
         exp_alerts:

@@ -129,7 +129,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why.
+          summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why. Repair the files before the node restarts.
       - alert: SynodLogLinesDropped
         expr: increase(synod_log_lines_dropped_total[10m]) > 0
         labels: { severity: warning }
