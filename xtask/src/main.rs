@@ -36,6 +36,9 @@ enum Task {
     /// over slow links, and `torture failover` the outage after a leader's death, next to etcd. Needs root.
     #[command(disable_help_flag = true)]
     Torture(Forward),
+    /// Run Kubernetes, Patroni and the test suites of etcd's clients on synod-etcd, and compare it with etcd. Needs root.
+    #[command(disable_help_flag = true)]
+    Etcd(Forward),
     /// Simulate Raft with many seeds and check its invariants after every step. `sim lease` and `sim paxos` do the same for locks and registers, and
     /// `sim node` for whole nodes. `sim membership` measures how groups find
     /// failed members, and `sim quorums` what quorums cost. Both write a report.
@@ -96,12 +99,15 @@ struct Forward {
 }
 
 /// It needs only the linearizability checker of `synod-sim`, which is quicker to run unoptimised than to optimise.
-const DEMO: Tool = Tool::of("synod-rig", "a minute")
-    .program("synod-demo")
-    .options(&["--no-default-features", "--config=profile.dev.package.synod-sim.opt-level=0"]);
+const DEMO: Tool = Tool::of("synod-rig", "a minute").program("synod-demo").options(&[
+    "--no-default-features",
+    "--features=demo",
+    "--config=profile.dev.package.synod-sim.opt-level=0",
+]);
 const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
+const ETCD: Tool = Tool::of("synod-etcd-check", "three minutes");
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");
 const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");
@@ -116,6 +122,10 @@ fn main() -> ExitCode {
         Task::Demo(it) => DEMO.run(&it.args),
         Task::Deploy(it) => DEPLOY.run(&it.args),
         Task::Torture(it) => TORTURE.run(&it.args),
+        Task::Etcd(it) if workspace_root().is_ok_and(|root| root.join("etcd/Cargo.toml").exists()) => {
+            ETCD.companions(&["synod-etcd"]).run(&it.args)
+        }
+        Task::Etcd(it) => ETCD.run(&it.args),
         Task::Sim(it) => match it.args.first().and_then(|name| name.to_str()) {
             Some(name @ ("membership" | "quorums")) => {
                 tool::run_optimised(&format!("sim-{name}"), name, it.args.get(1..).unwrap_or_default())

@@ -71,19 +71,18 @@ pub fn kubernetes(program: &str) -> Result<PathBuf> {
         return Ok(path);
     }
     if !unpacked.exists() {
-        let why = || {
-            Unavailable(format!(
-                "{program} is missing: put it on PATH, or micromamba to get it from conda-forge"
-            ))
-        };
-        let mut create = Command::new(on_path("micromamba").with_context(why)?);
-        create
-            .args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
-            .arg(&root);
         println!("Installing Kubernetes and etcd in {}.", root.display());
-        output(create.args(["kubernetes-server", "kubernetes-client", "etcd"])).with_context(why)?;
+        conda_forge(&root, &["kubernetes-server", "kubernetes-client", "etcd"])
+            .with_context(|| Unavailable(format!("{program} is not on PATH, and can't be installed")))?;
     }
     Ok(unpacked)
+}
+
+/// Creates an environment with these packages of conda-forge.
+pub fn conda_forge(root: &Path, packages: &[&str]) -> Result<()> {
+    let mut create = Command::new(on_path("micromamba").context("micromamba is missing")?);
+    create.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+    output(create.arg(root).args(packages)).map(drop)
 }
 
 /// Runs a program that must succeed, and returns its standard output.

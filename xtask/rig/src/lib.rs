@@ -1,17 +1,19 @@
-//! The tasks that run real processes, and what they share.
+//! The tasks that run real processes, and what they share. Without features, only the shared modules are compiled.
 
 #[cfg(feature = "hosts")]
 mod credentials;
+#[cfg(feature = "demo")]
 pub mod demo;
 #[cfg(feature = "hosts")]
 pub mod deploy;
+#[cfg(feature = "demo")]
 mod history;
-#[cfg(feature = "hosts")]
-mod network;
+pub mod network;
 #[cfg(feature = "hosts")]
 pub mod ntp;
-#[cfg(feature = "hosts")]
-mod process;
+pub mod process;
+pub mod sandbox;
+#[cfg(feature = "demo")]
 mod stage;
 #[cfg(feature = "hosts")]
 pub mod torture;

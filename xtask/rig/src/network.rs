@@ -15,7 +15,7 @@ const SWITCH: &str = "switch";
 
 /// A version of IP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub(crate) enum Family {
+pub enum Family {
     /// 10.0.0.0/24.
     Ipv4,
     /// fd00::/64, and no IPv4 at all.
@@ -24,7 +24,7 @@ pub(crate) enum Family {
 
 impl Family {
     /// The address with this last number.
-    pub(crate) fn address(self, number: u8) -> IpAddr {
+    pub fn address(self, number: u8) -> IpAddr {
         match self {
             Self::Ipv4 => IpAddr::from([10, 0, 0, number]),
             Self::Ipv6 => Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, number.into()).into(),
@@ -33,7 +33,7 @@ impl Family {
 }
 
 /// Dropping it removes the namespaces.
-pub(crate) struct Network {
+pub struct Network {
     family: Family,
     root: PathBuf,
     hosts: Vec<String>,
@@ -41,7 +41,7 @@ pub(crate) struct Network {
 
 impl Network {
     /// A switch without hosts. Their directories will be in `root`.
-    pub(crate) fn create(root: PathBuf, family: Family) -> Result<Self> {
+    pub fn create(root: PathBuf, family: Family) -> Result<Self> {
         tools::installed("ip", "iproute2")?;
         output(Command::new("ip").args(["netns", "add", &namespace(SWITCH)]))
             .with_context(|| Unavailable("cannot create network namespaces; that needs root".to_owned()))?;
@@ -50,25 +50,25 @@ impl Network {
     }
 
     /// Adds a host without an address.
-    pub(crate) fn add_host(&mut self, host: &str) -> Result<()> {
+    pub fn add_host(&mut self, host: &str) -> Result<()> {
         output(Command::new("ip").args(["netns", "add", &namespace(host)]))?;
         self.connect(host)
     }
 
     /// Makes this process a host. It must be in a network namespace of its own.
-    pub(crate) fn add_own_host(&mut self, host: &str) -> Result<()> {
+    pub fn add_own_host(&mut self, host: &str) -> Result<()> {
         let own = std::process::id().to_string();
         output(Command::new("ip").args(["netns", "attach", &namespace(host), &own]))?;
         self.connect(host)
     }
 
     /// Where a host keeps its files.
-    pub(crate) fn directory(&self, host: &str) -> PathBuf {
+    pub fn directory(&self, host: &str) -> PathBuf {
         self.root.join(host)
     }
 
     /// Runs a program on a host. `ip` gives it a mount namespace too, so nobody else sees its hosts file.
-    pub(crate) fn command(&self, host: &str, program: impl AsRef<OsStr>) -> Command {
+    pub fn command(&self, host: &str, program: impl AsRef<OsStr>) -> Command {
         let mut command = inside(host, "sh");
         command.args(["-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
         command.arg(self.directory(host).join("hosts")).arg(Path::new(&program));
@@ -76,12 +76,12 @@ impl Network {
     }
 
     /// Runs a program on the switch, whose ports are called `to-HOST`.
-    pub(crate) fn on_switch(&self, program: &str) -> Command {
+    pub fn on_switch(&self, program: &str) -> Command {
         inside(SWITCH, program)
     }
 
     /// Gives hosts the addresses with these last numbers. Afterwards, the hosts files have exactly their names.
-    pub(crate) fn assign<'a>(&self, numbers: impl IntoIterator<Item = (&'a str, u8)>) -> Result<()> {
+    pub fn assign<'a>(&self, numbers: impl IntoIterator<Item = (&'a str, u8)>) -> Result<()> {
         let rest = if self.family == Family::Ipv4 { "24 dev net" } else { "64 dev net nodad" };
         let mut names = String::new();
         for (host, number) in numbers {

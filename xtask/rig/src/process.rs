@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
-pub(crate) use xtask::tools::output;
+pub use xtask::tools::output;
 
 /// For anything that is waited for. A busy machine needs most of it.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -18,26 +18,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Dropping it kills the process.
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     log: PathBuf,
 }
 
 impl Process {
     /// Appends the output to `log`.
-    pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+    pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
         Self::spawn(command.stdin(Stdio::null()).stdout(append(log)?), log)
     }
 
     /// Leaves the output where the command has it. `name` is for error messages.
-    pub(crate) fn attached(command: &mut Command, name: &str) -> Result<Self> {
+    pub fn attached(command: &mut Command, name: &str) -> Result<Self> {
         let child =
             command.stdin(Stdio::null()).spawn().with_context(|| format!("cannot start {command:?}"))?;
         Ok(Self { child, log: name.into() })
     }
 
     /// Appends only the standard error to `log`.
-    pub(crate) fn with_pipes(command: &mut Command, log: &Path) -> Result<(Self, ChildStdin, ChildStdout)> {
+    pub fn with_pipes(command: &mut Command, log: &Path) -> Result<(Self, ChildStdin, ChildStdout)> {
         let mut process = Self::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()), log)?;
         let (input, output) =
             process.child.stdin.take().zip(process.child.stdout.take()).context("no pipes")?;
@@ -45,12 +45,12 @@ impl Process {
     }
 
     /// Its process id.
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Sends a signal, unless it has ended.
-    pub(crate) fn signal(&mut self, signal: Signal) -> Result<()> {
+    pub fn signal(&mut self, signal: Signal) -> Result<()> {
         if self.ended()?.is_none() {
             kill_process(Pid::from_child(&self.child), signal)?;
         }
@@ -58,12 +58,12 @@ impl Process {
     }
 
     /// How it has ended, if it has.
-    pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
     /// Waits for its end, or for an [interrupt](catch_interrupts).
-    pub(crate) fn wait(mut self) -> Result<ExitStatus> {
+    pub fn wait(mut self) -> Result<ExitStatus> {
         loop {
             let ended = self.ended()?;
             ensure!(!IS_INTERRUPTED.load(Ordering::Relaxed), "interrupted");
@@ -75,7 +75,7 @@ impl Process {
     }
 
     /// Fails if it has ended.
-    pub(crate) fn ensure_running(&mut self) -> Result<()> {
+    pub fn ensure_running(&mut self) -> Result<()> {
         match self.child.try_wait()? {
             Some(status) => bail!("the process of {} has ended ({status})", self.log.display()),
             None => Ok(()),
@@ -83,7 +83,7 @@ impl Process {
     }
 
     /// Sends SIGTERM, and expects a clean exit.
-    pub(crate) fn terminate(mut self) -> Result<()> {
+    pub fn terminate(mut self) -> Result<()> {
         self.ensure_running()?;
         self.signal(Signal::TERM)?;
         let status = eventually("a clean exit", || self.child.try_wait()?.context("it still runs"))?;
@@ -107,13 +107,13 @@ impl Drop for Process {
 }
 
 /// The body of a successful response. `curl` starts that program.
-pub(crate) fn fetch(mut curl: Command, url: &str, arguments: &[&str]) -> Result<String> {
+pub fn fetch(mut curl: Command, url: &str, arguments: &[&str]) -> Result<String> {
     curl.args(["--disable", "--silent", "--show-error", "--fail-with-body", "--globoff", "--noproxy", "*"]);
     output(curl.args(["--connect-timeout", "2", "--max-time", "60"]).args(arguments).arg(url))
 }
 
 /// Repeats an attempt until it succeeds.
-pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
         ensure!(!IS_INTERRUPTED.load(Ordering::Relaxed), "interrupted");
@@ -125,7 +125,7 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) 
 }
 
 /// Runs a part of a check, and prints how long it took.
-pub(crate) fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     let output = work().with_context(|| what.to_owned())?;
     println!("{:6.1} s  {what}", begun.elapsed().as_secs_f64());
@@ -133,7 +133,7 @@ pub(crate) fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T>
 }
 
 /// Turns SIGINT and SIGTERM into an error of [`eventually`], so that processes and namespaces are removed.
-pub(crate) fn catch_interrupts() -> Result<()> {
+pub fn catch_interrupts() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let mut interrupt = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
     let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
@@ -147,7 +147,7 @@ pub(crate) fn catch_interrupts() -> Result<()> {
 }
 
 /// Opens a log file.
-pub(crate) fn append(log: &Path) -> Result<File> {
+pub fn append(log: &Path) -> Result<File> {
     File::options()
         .create(true)
         .append(true)

@@ -3,7 +3,7 @@
 //! | Layer | Files |
 //! |---|---|
 //! | commands | `campaign`, `links`, `failover` |
-//! | hosts | `sandbox` contains a run, `cluster` supervises the nodes, `link`, `delay` and `disk` break things |
+//! | hosts | `crate::sandbox` contains a run, `cluster` supervises the nodes, `link`, `delay` and `disk` break things |
 //! | under test | `node` is the process, `app` its application, `control` how it is started and asked |
 
 mod app;
@@ -17,7 +17,6 @@ mod host;
 mod link;
 mod links;
 mod node;
-mod sandbox;
 
 use std::process::ExitCode;
 use std::time::Duration;

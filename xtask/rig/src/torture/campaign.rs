@@ -39,9 +39,9 @@ use synod_sim::linear::{Answer, Kind, Operation};
 use xtask::Verdict;
 use xtask::tools::installed;
 
+use crate::sandbox::{self, Output};
 use crate::torture::cluster::Cluster;
 use crate::torture::control::{IDS, Options, Request};
-use crate::torture::sandbox::{self, Output};
 use crate::torture::{disk, link};
 pub(crate) use args::Args;
 use args::Plant;
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         installed("strace", "strace")?;
         libfaketime()?;
         args.operator.then(site::synodctl_path).transpose()?;
-        return Output::claim(&args.name())?.repeat_inside();
+        return Output::claim("torture", &args.name())?.repeat_inside();
     };
     let mut cluster = start(args, &directory)?;
     let names = groups::names(args);

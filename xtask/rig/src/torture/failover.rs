@@ -19,9 +19,9 @@ use tokio::time::{interval, sleep, timeout};
 use xtask::Verdict;
 use xtask::tools;
 
+use crate::sandbox::{self, Output};
 use crate::torture::app::{Command, Store};
 use crate::torture::control::Engine;
-use crate::torture::sandbox::{self, Output};
 use system::{ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Program, System};
 
 /// Of our median to that of etcd.
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     ensure!(args.engine != Engine::Registers, "registers have no leader");
     let etcd = tools::etcd()?;
     let Some(directory) = sandbox::enter()? else {
-        return Output::claim(&format!("failover-{}", args.engine))?.repeat_inside();
+        return Output::claim("torture", &format!("failover-{}", args.engine))?.repeat_inside();
     };
     let version = output(std::process::Command::new(&etcd).arg("--version"))?;
     println!("{}; Synod with {}", version.lines().next().unwrap_or_default(), args.engine);

@@ -11,8 +11,8 @@ use crate::process::Process;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use xtask::Verdict;
 
+use crate::sandbox::{self, Output};
 use crate::torture::control::Engine;
-use crate::torture::sandbox::{self, Output};
 use measure::Outcome;
 use row::Row;
 
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return Ok(Verdict::Holds);
     }
     crate::torture::link::check_tools()?;
-    let output = Output::claim("links")?;
+    let output = Output::claim("torture", "links")?;
     // The longest begin first.
     rows.sort_by_key(|(_, row)| row.ideal_time());
     let mut done = run_all(&output.path, rows, args.jobs)?;

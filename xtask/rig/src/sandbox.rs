@@ -15,21 +15,22 @@ use xtask::tools::installed;
 use xtask::{Verdict, workspace_root};
 
 /// Tells the inner process where its files go.
-const DIRECTORY: &str = "TORTURE_SANDBOX";
+const DIRECTORY: &str = "RIG_SANDBOX";
 
 /// An empty directory for the files of a run. No other run gets it while this exists.
-pub(crate) struct Output {
-    pub(crate) path: PathBuf,
+pub struct Output {
+    /// `target/TASK/NAME`.
+    pub path: PathBuf,
     _lock: File,
 }
 
 impl Output {
     /// Also checks that sandboxes are possible, and lets Ctrl-C end them.
-    pub(crate) fn claim(name: &str) -> Result<Self> {
+    pub fn claim(task: &str, name: &str) -> Result<Self> {
         installed("unshare", "util-linux")?;
         installed("setpriv", "util-linux")?;
         output(unshare().arg("true")).context("cannot create namespaces; that needs Linux and root")?;
-        let root = workspace_root()?.join("target/torture");
+        let root = workspace_root()?.join("target").join(task);
         fs::create_dir_all(&root)?;
         let (path, lock) = (root.join(name), File::create(root.join(format!(".{name}.lock")))?);
         flock(&lock, FlockOperation::NonBlockingLockExclusive)
@@ -43,21 +44,21 @@ impl Output {
     }
 
     /// Repeats the command line of this process in a sandbox.
-    pub(crate) fn repeat_inside(&self) -> Result<Verdict> {
+    pub fn repeat_inside(&self) -> Result<Verdict> {
         let mut command = command(&self.path)?;
         verdict(Process::attached(command.args(std::env::args_os().skip(1)), "the sandbox")?.wait()?)
     }
 }
 
 /// This program in a new sandbox, still without arguments. It ends with the thread that starts it.
-pub(crate) fn command(directory: impl AsRef<OsStr>) -> Result<Command> {
+pub fn command(directory: impl AsRef<OsStr>) -> Result<Command> {
     let mut command = unshare();
     command.arg(std::env::current_exe()?).env(DIRECTORY, directory);
     Ok(command)
 }
 
 /// In a sandbox, this finishes its setup and returns the directory for its files.
-pub(crate) fn enter() -> Result<Option<PathBuf>> {
+pub fn enter() -> Result<Option<PathBuf>> {
     let Some(directory) = std::env::var_os(DIRECTORY) else { return Ok(None) };
     ensure!(std::process::id() == 1, "{DIRECTORY} is set, but this is no sandbox");
     // `ip` keeps namespaces in the one, and libfaketime files by process id in the other.

@@ -1,0 +1,8 @@
+//! What the scenarios of `cargo xtask etcd` share. The scenarios themselves are modules of `main.rs`.
+
+pub mod cluster;
+mod scenario;
+pub mod tools;
+
+pub use scenario::{Options, Run, Scenario, execute};
+pub use synod_rig::process;

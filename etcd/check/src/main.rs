@@ -1,0 +1,70 @@
+//! `cargo xtask etcd`: runs etcd's real clients on synod-etcd, and compares it with etcd.
+
+mod smoke;
+
+use std::process::{Command, ExitCode};
+
+use anyhow::{Context as _, Result, bail};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use synod_etcd_check::{Options, Scenario, execute};
+use xtask::Verdict;
+
+/// The scenarios that run if none is named.
+const ACCEPTANCE: &[&str] = &[
+    // One per line.
+    "smoke",
+];
+
+/// Runs one scenario, or all acceptance scenarios. Needs root. Logs go to target/etcd, and downloads to target/etcd-tools or
+/// $SYNOD_ETCD_TOOLS.
+#[derive(Parser)]
+#[command(name = "cargo xtask etcd", bin_name = "cargo xtask etcd")]
+struct Cli {
+    #[command(subcommand)]
+    scenario: Option<Task>,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Subcommand)]
+enum Task {
+    /// Write with etcdctl while the leader is killed, wiped, paused and partitioned.
+    Smoke(smoke::Smoke),
+}
+
+impl Task {
+    fn scenario(&self) -> &dyn Scenario {
+        match self {
+            Self::Smoke(it) => it,
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    xtask::finish(match cli.scenario.as_ref().zip(matches.subcommand_name()) {
+        Some((task, name)) => execute(name, task.scenario(), cli.options),
+        None => run_all(),
+    })
+}
+
+/// Repeats the command line for each acceptance scenario.
+fn run_all() -> Result<Verdict> {
+    let mut failed = Vec::new();
+    for name in ACCEPTANCE {
+        println!("== {name}");
+        let mut command = Command::new(std::env::current_exe()?);
+        let status = command.arg(name).args(std::env::args_os().skip(1)).status();
+        match status.context("cannot start this program again")?.code() {
+            Some(0) => {}
+            Some(1) => failed.push(*name),
+            _ => bail!("{name} wasn't completed"),
+        }
+    }
+    if failed.is_empty() {
+        return Ok(Verdict::Holds);
+    }
+    println!("FAILED: {}", failed.join(", "));
+    Ok(Verdict::Broken)
+}

@@ -1,0 +1,108 @@
+//! Installs other people's programs, once. Packages are only unpacked, so no service is ever installed or started.
+//!
+//! A sandbox has no network. So a scenario asks for its tools in `prepare`, and again in `run` for their paths.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
+use rustix::fs::{FlockOperation, flock};
+use xtask::tools::{Unavailable, conda_forge, installed, output};
+use xtask::workspace_root;
+
+/// Debian 13 has etcd 3.5.16. Its programs also run on Debian 12, whose etcd is too old for Kubernetes.
+const DEBIAN_13: &str = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main\n";
+
+/// The server of etcd 3.5.
+pub fn etcd() -> Result<PathBuf> {
+    Ok(once("etcd", install_etcd)?.join("usr/bin/etcd"))
+}
+
+/// The command line of etcd 3.5.
+pub fn etcdctl() -> Result<PathBuf> {
+    Ok(etcd()?.with_file_name("etcdctl"))
+}
+
+/// A program of Kubernetes 1.34, such as `kube-apiserver` or `kubectl`.
+pub fn kubernetes(program: &str) -> Result<PathBuf> {
+    Ok(conda("kubernetes", &["kubernetes-server=1.34", "kubernetes-client=1.34"])?.join("bin").join(program))
+}
+
+/// An environment with these packages of conda-forge.
+pub fn conda(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    once(name, |root| conda_forge(root, packages))
+}
+
+/// A directory with the files of these packages of the host's Debian release, and of those dependencies that the host lacks.
+pub fn debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    once(name, |root| {
+        let archives = root.join("archives");
+        fs::create_dir_all(archives.join("partial"))?;
+        let mut apt = Command::new("apt-get");
+        apt.args(["install", "--download-only", "--reinstall", "--no-install-recommends", "--yes"]);
+        apt.arg("-oDebug::NoLocking=1").arg(format!("-oDir::Cache::Archives={}", archives.display()));
+        output(apt.args(packages)).context("apt-get update may help")?;
+        unpack(&archives, root)
+    })
+}
+
+/// A virtual environment of Python with these arguments of `pip install`.
+pub fn pypi(name: &str, requirements: &[&str]) -> Result<PathBuf> {
+    once(name, |root| {
+        output(Command::new(installed("python3", "python3-venv")?).args(["-m", "venv"]).arg(root))?;
+        output(Command::new(root.join("bin/pip")).arg("install").args(requirements)).map(drop)
+    })
+}
+
+/// The directory of a tool. Unless an earlier call has succeeded, `install` must create and fill it. Other processes wait for that.
+pub fn once(name: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let tools = match std::env::var_os("SYNOD_ETCD_TOOLS") {
+        Some(path) => std::path::absolute(path)?,
+        None => workspace_root()?.join("target/etcd-tools"),
+    };
+    fs::create_dir_all(&tools).with_context(|| format!("cannot create {}", tools.display()))?;
+    let (root, lock) = (tools.join(name), File::create(tools.join(format!(".{name}.lock")))?);
+    flock(&lock, FlockOperation::LockExclusive)?;
+    let marker = root.join(".installed");
+    if !marker.exists() {
+        eprintln!("Installing {name} in {}.", root.display());
+        if root.exists() {
+            fs::remove_dir_all(&root)?;
+        }
+        install(&root).with_context(|| Unavailable(format!("cannot install {name}")))?;
+        File::create(marker)?;
+    }
+    Ok(root)
+}
+
+/// Apt gets sources and lists of its own, so the host's stay as they are.
+fn install_etcd(root: &Path) -> Result<()> {
+    let state = root.join("apt");
+    fs::create_dir_all(state.join("lists/partial"))?;
+    fs::write(state.join("sources.list"), DEBIAN_13)?;
+    let paths = [
+        ("Etc::SourceList", "sources.list"),
+        ("Etc::SourceParts", "none"),
+        ("State::Lists", "lists"),
+        ("Cache", "."),
+    ];
+    let options = paths.map(|(key, path)| format!("-oDir::{key}={}", state.join(path).display()));
+    for arguments in [&["update"][..], &["download", "etcd-server", "etcd-client"]] {
+        output(
+            Command::new(installed("apt-get", "apt")?).current_dir(&state).args(&options).args(arguments),
+        )?;
+    }
+    unpack(&state, root)
+}
+
+/// Extracts the Debian packages in a directory, and removes that directory.
+fn unpack(archives: &Path, root: &Path) -> Result<()> {
+    for entry in fs::read_dir(archives)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "deb") {
+            output(Command::new("dpkg-deb").arg("--extract").arg(path).arg(root))?;
+        }
+    }
+    Ok(fs::remove_dir_all(archives)?)
+}
