@@ -69,7 +69,7 @@ pub use synod_membership as membership;
 #[cfg(any(feature = "paxos", feature = "registers"))]
 pub use synod_paxos as paxos;
 #[cfg(feature = "tls")]
-pub use synod_tcp::{Authority, Credentials, Issued, Tls, TlsError, TlsMode};
+pub use synod_tcp::{Authority, Credentials, Issued, PemFiles, Tls, TlsError, TlsMode};
 pub use synod_transport as transport;
 #[cfg(feature = "raft")]
 pub use {

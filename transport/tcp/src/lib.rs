@@ -45,5 +45,5 @@ pub use progress::{Progress, Superseded};
 pub use role::Role;
 pub use status::Stats;
 #[cfg(feature = "tls")]
-pub use tls::{Authority, Credentials, Issued, Tls, TlsError, TlsMode};
+pub use tls::{Authority, Credentials, Issued, PemFiles, Tls, TlsError, TlsMode};
 pub use transport::TcpTransport;

@@ -12,6 +12,7 @@ mod error;
 mod files;
 mod flaw;
 mod pem;
+mod pem_files;
 mod reload;
 mod secret;
 mod stream;
@@ -25,25 +26,28 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::UnixTime;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub use self::authority::{Authority, Issued};
-use self::config::Source;
+use self::config::{Profile, Source};
 pub use self::credentials::Credentials;
-use self::credentials::{NO_ROLE, role_name};
 pub use self::error::TlsError;
 use self::files::absolute;
 use self::flaw::Cause;
+pub use self::pem_files::PemFiles;
 use self::reload::Reloader;
 use self::stream::{TlsStream, buffered, denied, fail};
 use crate::handshake::linger;
 use crate::network::Stream;
+#[cfg(doc)]
 use crate::role::Role;
+
+const NO_CLIENT_CA: &str = "a client certificate is required, but no CA is trusted for clients";
 
 /// Credentials for mutual TLS, and whom they trust. Clones are cheap and share them.
 ///
-/// - Load: [`from_pem_files`](Self::from_pem_files) or [`from_secret_file`](Self::from_secret_file)
+/// - Load: [`from_pem_files`](Self::from_pem_files), [`from_secret_file`](Self::from_secret_file) or [`from_files`](Self::from_files)
 /// - Use: [`TcpOptions::tls`](crate::TcpOptions::tls), or [`accept`](Self::accept) and [`connect`](Self::connect) on any stream
 ///
 /// The files are read again when a handshake begins, at most once a second. If they are broken, or their certificate couldn't
@@ -77,8 +81,16 @@ impl Tls {
         key: impl AsRef<Path>,
         ca: impl AsRef<Path>,
     ) -> Result<Self, TlsError> {
-        let (cert, key, ca) = (absolute(cert.as_ref())?, absolute(key.as_ref())?, absolute(ca.as_ref())?);
-        Self::load(Source::Pem { cert, key, ca })
+        Self::from_files(PemFiles::mutual(cert, key, ca))
+    }
+
+    /// Reads PEM files whose certificates may lack roles, or that serve only for accepting or only for dialling.
+    ///
+    /// # Errors
+    /// As for [`from_pem_files`](Self::from_pem_files), and [`TlsError::Issue`] if the name of a host or a protocol is invalid.
+    pub fn from_files(files: PemFiles) -> Result<Self, TlsError> {
+        let (source, profile) = files.validate()?;
+        Self::load(source, profile)
     }
 
     /// Derives a CA from a shared secret, and issues itself a certificate with the role [`Role::Peer`].
@@ -92,11 +104,11 @@ impl Tls {
     /// either a comment or a passphrase.
     pub fn from_secret_file(path: impl AsRef<Path>) -> Result<Self, TlsError> {
         let hosts = ["localhost", "127.0.0.1", "::1"].map(String::from).into();
-        Self::load(Source::Secret { path: absolute(path.as_ref())?, hosts })
+        Self::load(Source::Secret { path: absolute(path.as_ref())?, hosts }, Profile::default())
     }
 
-    fn load(source: Source) -> Result<Self, TlsError> {
-        Ok(Self { reloader: Arc::new(Reloader::new(source)?), mode: TlsMode::default() })
+    fn load(source: Source, profile: Profile) -> Result<Self, TlsError> {
+        Ok(Self { reloader: Arc::new(Reloader::new(source, profile)?), mode: TlsMode::default() })
     }
 
     /// Sets the mode. It is for the callers of [`accept`](Self::accept) and [`connect`](Self::connect), which always use TLS.
@@ -120,18 +132,19 @@ impl Tls {
         self.mode
     }
 
-    /// Who we are to others.
+    /// Who we are to others. A [`PemFiles::client`] without a certificate has an empty name. Its role is [`Role::ReadOnly`], and
+    /// so is that of a `client` or `server` whose certificate names no role and gets none by default.
     pub fn credentials(&self) -> Credentials {
         self.reloader.current().credentials.clone()
     }
 
-    /// When the first certificate of our chain expires, or `None` with a secret. Reads the files on the calling thread if they
+    /// When the first certificate of our chain expires, or `None` with a secret or without a certificate. Reads the files on the calling thread if they
     /// weren't checked within the last second.
     pub fn expires_at(&self) -> Option<SystemTime> {
         self.reloader.refresh_blocking().expires_at().and_then(system_time)
     }
 
-    /// When the next CA that we trust expires, or `None` with a secret. A CA that has expired counts only if it is ours, or if no
+    /// When the next CA that we trust expires, or `None` with a secret or without a CA. A CA that has expired counts only if it is ours, or if no
     /// other is left. Reads the files like [`expires_at`](Self::expires_at).
     pub fn ca_expires_at(&self) -> Option<SystemTime> {
         self.reloader.refresh_blocking().ca_expires_at(UnixTime::now()).and_then(system_time)
@@ -167,7 +180,7 @@ impl Tls {
     /// [`io::ErrorKind::PermissionDenied`] if either side refuses the other, or the client doesn't speak TLS 1.3. Errors of the
     /// stream keep their kind.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Credentials)> {
-        self.accept_with(stream, |config| &config.server, |credentials| credentials.ok_or(NO_ROLE)).await
+        self.accept_with(stream, |config| &config.server, |credentials| credentials.ok_or(NO_CLIENT_CA)).await
     }
 
     /// Like [`accept`](Self::accept), but also accepts a client that has no certificate, such as a health check. That client has no
@@ -196,7 +209,8 @@ impl Tls {
             Err((error, mut stream)) => return Err(fail(error, &mut stream, &config).await),
         };
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let credentials = leaf.map(|leaf| Credentials::from_der(leaf)).transpose();
+        let credentials =
+            leaf.map(|leaf| Credentials::from_der(leaf, config.profile.default_role)).transpose();
         if let (Some(leaf), Ok(Some(credentials))) = (leaf, &credentials) {
             config.note_client(leaf, credentials.name());
         }
@@ -210,15 +224,15 @@ impl Tls {
         }
     }
 
-    /// Makes the client's handshake, and verifies that the server has the role [`Role::Peer`]. The stream behaves like that of
-    /// [`accept`](Self::accept).
+    /// Makes the client's handshake, and verifies that the server has the role [`Role::Peer`], or the host name of a
+    /// [`PemFiles::client`]. The stream behaves like that of [`accept`](Self::accept).
     ///
     /// # Errors
     /// As for `accept`. In TLS 1.3 the client finishes first, so if the server refuses us, the first read returns that error.
     pub async fn connect(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let config = self.reloader.refresh().await;
         let connector = TlsConnector::from(Arc::clone(&config.client));
-        let name = ServerName::try_from(role_name(Role::Peer)).map_err(io::Error::other)?;
+        let name = config.profile.server_name().map_err(io::Error::other)?;
         match connector.connect(name, buffered(stream)).into_fallible().await {
             Ok(stream) => Ok(Box::new(TlsStream(stream, config))),
             Err((error, mut stream)) => Err(fail(error, &mut stream, &config).await),

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustls::client::Resumption;
+use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::NoServerSessionStorage;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName, UnixTime};
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
-use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
+use rustls::{
+    CertificateError, ClientConfig, Error, ServerConfig, SignatureScheme, SupportedProtocolVersion,
+};
 
 use super::authority::Authority;
 use super::credentials::{Credentials, NO_ROLE, role_name};
@@ -18,7 +20,7 @@ use super::error::TlsError;
 use super::files::File;
 use super::flaw::{Cause, Flaw};
 use super::pem::{self, Identity};
-use super::trust::{Chain, Diagnosis, Optional, Trust};
+use super::trust::{Chain, Diagnosis, Optional, Trust, Usage};
 use crate::role::Role;
 
 /// How many of a file's secrets certify the node. Each adds a certificate to the handshake.
@@ -26,30 +28,94 @@ const MAX_SIGNING_SECRETS: usize = 8;
 /// How many clients of a secret that is being retired are named in the log.
 const MAX_NAMED_CLIENTS: usize = 1024;
 
-/// Where credentials come from.
+const ONLY_TLS13: &[&SupportedProtocolVersion] = &[&TLS13];
+
+/// How credentials are used. A reload doesn't change it.
+#[derive(Debug, Clone)]
+pub(super) struct Profile {
+    pub(super) side: Side,
+    pub(super) default_role: Option<Role>,
+    pub(super) alpn: Vec<Vec<u8>>,
+    pub(super) versions: &'static [&'static SupportedProtocolVersion],
+}
+
+/// Which side of a handshake we take. Only with `Both` does the other side trust the same CAs as we do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Side {
+    Both,
+    Server,
+    Client { host: String },
+}
+
+impl Profile {
+    /// The name under which we dial.
+    pub(super) fn server_name(&self) -> Result<ServerName<'static>, InvalidDnsNameError> {
+        ServerName::try_from(match &self.side {
+            Side::Client { host } => host.clone(),
+            Side::Both | Side::Server => role_name(Role::Peer),
+        })
+    }
+}
+
+impl Default for Profile {
+    fn default() -> Self {
+        Self { side: Side::Both, default_role: None, alpn: Vec::new(), versions: ONLY_TLS13 }
+    }
+}
+
+/// Where credentials come from. `own` is a certificate and its key.
 #[derive(Debug)]
 pub(super) enum Source {
-    Pem { cert: PathBuf, key: PathBuf, ca: PathBuf },
+    Pem { own: Option<[PathBuf; 2]>, ca: Option<PathBuf> },
     Secret { path: PathBuf, hosts: Vec<String> },
 }
 
 /// What a [`Source`] held at one time.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Contents {
-    Pem { cert: File, key: File, ca: File },
+    Pem { own: Option<[File; 2]>, ca: Option<File> },
     Secret { file: File, hosts: Vec<String> },
 }
 
 impl Source {
     pub(super) fn read(&self) -> Result<Contents, TlsError> {
         Ok(match self {
-            Self::Pem { cert, key, ca } => {
-                Contents::Pem { cert: File::read(cert)?, key: File::read(key)?, ca: File::read(ca)? }
+            Self::Pem { own, ca } => {
+                let own = match own {
+                    Some([cert, key]) => Some([File::read(cert)?, File::read(key)?]),
+                    None => None,
+                };
+                Contents::Pem { own, ca: ca.as_deref().map(File::read).transpose()? }
             }
             Self::Secret { path, hosts } => {
                 Contents::Secret { file: File::read(path)?, hosts: hosts.clone() }
             }
         })
+    }
+}
+
+impl Contents {
+    /// The file to blame for a fault in our certificate.
+    fn certificate_file(&self) -> Option<&File> {
+        match self {
+            Self::Pem { own, .. } => own.as_ref().map(|[cert, _]| cert),
+            Self::Secret { file, .. } => Some(file),
+        }
+    }
+
+    /// The file to blame for a fault in a CA.
+    fn ca_file(&self) -> Option<&File> {
+        match self {
+            Self::Pem { ca, .. } => ca.as_ref(),
+            Self::Secret { file, .. } => Some(file),
+        }
+    }
+}
+
+fn invalid(file: Option<&File>, reason: String) -> TlsError {
+    match file {
+        Some(file) => file.invalid(reason),
+        None => TlsError::issue(reason),
     }
 }
 
@@ -62,7 +128,8 @@ pub(super) struct Config {
     pub(super) credentials: Credentials,
     pub(super) contents: Contents,
     pub(super) trust: Arc<Trust>,
-    identity: Identity,
+    pub(super) profile: Profile,
+    identity: Option<Identity>,
     /// The CAs of the secrets that have certified us, beginning with the one that this process has known longest.
     signers: Vec<CertificateDer<'static>>,
     /// The subjects of the CAs of all secrets but the first.
@@ -72,10 +139,13 @@ pub(super) struct Config {
 }
 
 impl Config {
-    pub(super) fn new(contents: Contents, previous: Option<&Self>) -> Result<Self, Flaw> {
+    pub(super) fn new(contents: Contents, profile: Profile, previous: Option<&Self>) -> Result<Self, Flaw> {
         let (mut signers, mut retiring) = (Vec::new(), Vec::new());
-        let (identity, authorities, origin, ca) = match &contents {
-            Contents::Pem { cert, key, ca } => (Identity::parse(cert, key)?, pem::authorities(ca)?, cert, ca),
+        let (identity, authorities) = match &contents {
+            Contents::Pem { own, ca } => (
+                own.as_ref().map(|[cert, key]| Identity::parse(cert, key)).transpose()?,
+                ca.as_ref().map(pem::authorities).transpose()?.unwrap_or_default(),
+            ),
             Contents::Secret { file, hosts } => {
                 let certificates = |all: &[Authority]| all.iter().flat_map(|it| it.trusted.clone()).collect();
                 let mut all = Authority::of_each_secret(file)?;
@@ -87,20 +157,25 @@ impl Config {
                 all.truncate(MAX_SIGNING_SECRETS);
                 all.sort_by_key(|it| known.iter().take_while(|der| !it.trusted.contains(der)).count());
                 signers = certificates(&all);
-                (Authority::issue_to_self(&all, hosts)?, trusted, file, file)
+                (Some(Authority::issue_to_self(&all, hosts)?), trusted)
             }
         };
-        let credentials = Credentials::from_der(&identity.leaf).map_err(|reason| {
-            if reason == NO_ROLE { Cause::Role } else { Cause::Invalid }.with(origin.invalid(reason))
+        let (origin, is_mutual) = (contents.certificate_file(), profile.side == Side::Both);
+        let own_role = profile.default_role.or((!is_mutual).then_some(Role::ReadOnly));
+        let credentials = identity.as_ref().map(|it| Credentials::from_der(&it.leaf, own_role));
+        let credentials = credentials.unwrap_or_else(|| Ok(Credentials::anonymous())).map_err(|reason| {
+            if reason == NO_ROLE { Cause::Role } else { Cause::Invalid }.with(invalid(origin, reason.into()))
         })?;
         #[allow(deprecated, reason = "only because ring has no post-quantum key exchange")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let known = previous.iter().flat_map(|it| &it.identity.issuers).chain(&identity.issuers).cloned();
-        let trust = Trust::new(authorities, known.collect(), Arc::clone(&provider))
+        let identities = previous.iter().flat_map(|it| &it.identity).chain(&identity);
+        let known = identities.flat_map(|it| it.issuers.clone()).collect();
+        let peer_by_default = is_mutual && profile.default_role == Some(Role::Peer);
+        let trust = Trust::new(authorities, known, peer_by_default, Arc::clone(&provider))
             .map(Arc::new)
-            .map_err(|error| ca.invalid(format!("a CA certificate is unusable: {error}")))?;
-        let ([server, open_server], client) =
-            configure(&identity, &trust, provider).map_err(|error| origin.invalid(error.to_string()))?;
+            .map_err(|error| invalid(contents.ca_file(), format!("a CA certificate is unusable: {error}")))?;
+        let ([server, open_server], client) = configure(identity.as_ref(), &trust, &profile, provider)
+            .map_err(|error| invalid(origin, error.to_string()))?;
         let (client, named) = (Arc::new(client), Mutex::default());
         Ok(Self {
             server,
@@ -109,6 +184,7 @@ impl Config {
             credentials,
             contents,
             trust,
+            profile,
             identity,
             signers,
             retiring,
@@ -119,13 +195,13 @@ impl Config {
     /// When the first certificate of our chain expires, in Unix time. `None` with a secret.
     pub(super) fn expires_at(&self) -> Option<u64> {
         let Contents::Pem { .. } = self.contents else { return None };
-        self.chain().parsed().map(|it| u64::try_from(it.validity().not_after.timestamp()).unwrap_or(0)).min()
+        self.chain()?.parsed().map(|it| u64::try_from(it.validity().not_after.timestamp()).unwrap_or(0)).min()
     }
 
     /// When our own CA has expired, or else when the next CA will, in Unix time. `None` with a secret.
     pub(super) fn ca_expires_at(&self, now: UnixTime) -> Option<u64> {
         let Contents::Pem { .. } = self.contents else { return None };
-        match self.verify_own(None, now) {
+        match self.verify_own(now) {
             Err(error @ CertificateError::ExpiredContext { not_after, .. })
                 if self.trust.expired(&error).is_some() =>
             {
@@ -137,29 +213,39 @@ impl Config {
 
     /// Why somebody with the same CAs would refuse us as a client, and as a server if we are one.
     pub(super) fn flaws(&self, is_server: bool, now: UnixTime) -> [Option<Flaw>; 2] {
-        let Contents::Pem { cert, ca, .. } = &self.contents else { return [None, None] };
-        let as_client = self.verify_own(None, now).err().map(|error| self.explain(&error, "clientAuth", ca));
-        let as_server = if !is_server {
-            None
-        } else if self.credentials.role() == Role::Peer {
-            let name = ServerName::try_from(role_name(Role::Peer)).ok();
-            self.verify_own(name.as_ref(), now).err().map(|error| self.explain(&error, "serverAuth", ca))
-        } else {
-            Some((Cause::Role, "the certificate lacks the role peer (the DNS name peer.synod)".to_owned()))
+        let (Contents::Pem { own: Some([cert, _]), ca }, Some(chain)) = (&self.contents, self.chain()) else {
+            return [None, None];
         };
-        [as_client, as_server].map(|found| {
+        let check = |usage| {
+            let chain = Chain { usage, ..chain };
+            self.verify(chain, now).err().map(|error| self.explain(&error, chain))
+        };
+        let found = if self.profile.side != Side::Both {
+            // Our CAs are for the other side's certificates, so they needn't include our issuer.
+            [check(chain.usage).filter(|(cause, _)| *cause != Cause::UnknownCa), None]
+        } else if !is_server {
+            [check(Usage::Client), None]
+        } else if self.credentials.role() == Role::Peer {
+            [check(Usage::Client), check(Usage::Server(None))]
+        } else {
+            let reason = "the certificate lacks the role peer (the DNS name peer.synod)";
+            [check(Usage::Client), Some((Cause::Role, reason.to_owned()))]
+        };
+        found.map(|found| {
             let (cause, reason) = found?;
-            Some(cause.with(if cause == Cause::CaExpired { ca } else { cert }.invalid(reason)))
+            Some(
+                cause.with(ca.as_ref().filter(|_| cause == Cause::CaExpired).unwrap_or(cert).invalid(reason)),
+            )
         })
     }
 
-    /// Verifies our own certificate, as a client's or as that of the server with this name.
-    pub(super) fn verify_own(
-        &self,
-        server: Option<&ServerName<'_>>,
-        now: UnixTime,
-    ) -> Result<(), CertificateError> {
-        self.trust.verify(Chain { server, ..self.chain() }, now).map_err(|error| match error {
+    /// Verifies our own certificate, if we have one.
+    pub(super) fn verify_own(&self, now: UnixTime) -> Result<(), CertificateError> {
+        self.chain().map_or(Ok(()), |chain| self.verify(chain, now))
+    }
+
+    fn verify(&self, chain: Chain<'_>, now: UnixTime) -> Result<(), CertificateError> {
+        self.trust.verify(chain, now).map_err(|error| match error {
             Error::InvalidCertificate(error) => error,
             other => CertificateError::Other(rustls::OtherError(Arc::new(other))),
         })
@@ -179,16 +265,20 @@ impl Config {
         }
     }
 
-    fn chain(&self) -> Chain<'_> {
-        Chain { leaf: &self.identity.leaf, intermediates: &self.identity.issuers, server: None }
+    /// Our certificate as a client's, unless we are only a server.
+    fn chain(&self) -> Option<Chain<'_>> {
+        let usage = if self.profile.side == Side::Server { Usage::Server(None) } else { Usage::Client };
+        self.identity.as_ref().map(|it| Chain { leaf: &it.leaf, intermediates: &it.issuers, usage })
     }
 
-    fn explain(&self, error: &CertificateError, usage: &str, ca: &File) -> (Cause, String) {
+    fn explain(&self, error: &CertificateError, chain: Chain<'_>) -> (Cause, String) {
         if let Some(anchor) = self.trust.expired(error) {
             return (Cause::CaExpired, anchor.to_string());
         }
-        let issuer = self.chain().parsed().last().map(|it| it.issuer().to_string()).unwrap_or_default();
-        let (ca, subject) = (ca.path.display(), "the certificate or one of its intermediates");
+        let issuer = chain.parsed().last().map(|it| it.issuer().to_string()).unwrap_or_default();
+        let ca = self.contents.ca_file().map(|it| it.path.display().to_string()).unwrap_or_default();
+        let subject = "the certificate or one of its intermediates";
+        let usage = if matches!(chain.usage, Usage::Client) { "clientAuth" } else { "serverAuth" };
         match (error, Diagnosis::of(error)) {
             (_, Some(Diagnosis::Algorithm(text))) => (Cause::Algorithm(text), text.to_owned()),
             (_, Some(Diagnosis::MissingIntermediate)) => (
@@ -225,28 +315,51 @@ impl Config {
 
 /// Sessions are never resumed, because that would skip the check against the current CAs.
 fn configure(
-    identity: &Identity,
+    identity: Option<&Identity>,
     trust: &Arc<Trust>,
+    profile: &Profile,
     provider: Arc<CryptoProvider>,
 ) -> Result<([Arc<ServerConfig>; 2], ClientConfig), Error> {
-    let own = CertifiedKey::new(identity.chain(), Arc::clone(&identity.signer));
-    let own = Arc::new(SingleCertAndKey::from(own));
+    let own = identity.map(|it| Arc::new(CertifiedKey::new(it.chain(), Arc::clone(&it.signer))));
+    let own = Arc::new(OwnCertificate(own));
     let server = |verifier| {
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&[&TLS13])?
+            .with_protocol_versions(profile.versions)?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::clone(&own) as _);
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+        server.alpn_protocols.clone_from(&profile.alpn);
         Ok::<_, Error>(Arc::new(server))
     };
     let servers = [server(Arc::clone(trust) as _)?, server(Arc::new(Optional(Arc::clone(trust))) as _)?];
     let mut client = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])?
+        .with_protocol_versions(profile.versions)?
         // rustls calls every verifier of ours dangerous. This one runs the stock verifier first.
         .dangerous()
         .with_custom_certificate_verifier(Arc::clone(trust) as _)
         .with_client_cert_resolver(own);
     client.resumption = Resumption::disabled();
+    client.alpn_protocols.clone_from(&profile.alpn);
     Ok((servers, client))
+}
+
+/// Presents our certificate, if we have one, to everybody.
+#[derive(Debug)]
+struct OwnCertificate(Option<Arc<CertifiedKey>>);
+
+impl ResolvesServerCert for OwnCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.0.clone()
+    }
+}
+
+impl ResolvesClientCert for OwnCertificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.0.clone()
+    }
+
+    fn has_certs(&self) -> bool {
+        self.0.is_some()
+    }
 }

@@ -36,7 +36,7 @@ impl Credentials {
         let (der, leaf) = leaf.ok_or_else(|| file.invalid("has only CA certificates, which have no role"))?;
         let valid =
             leaf.validity().not_before.to_datetime().into()..leaf.validity().not_after.to_datetime().into();
-        Ok((Self::from_der(der).map_err(|reason| file.invalid(reason))?, valid))
+        Ok((Self::from_der(der, None).map_err(|reason| file.invalid(reason))?, valid))
     }
 
     /// The subject's common name. If that is missing, longer than 64 bytes or not printable, 32 hexadecimal digits of a SHA-256
@@ -45,20 +45,25 @@ impl Credentials {
         &self.name
     }
 
-    /// The highest role among the subject alternative names.
+    /// The highest role among the subject alternative names, or else the [default role](crate::PemFiles::default_role).
     pub fn role(&self) -> Role {
         self.role
     }
 
-    pub(super) fn from_der(der: &[u8]) -> Result<Self, &'static str> {
+    /// Stands for a client without a certificate.
+    pub(super) fn anonymous() -> Self {
+        Self { name: "".into(), role: Role::ReadOnly }
+    }
+
+    pub(super) fn from_der(der: &[u8], default_role: Option<Role>) -> Result<Self, &'static str> {
         const DAMAGED: &str = "the certificate is damaged";
         let certificate = parse(der).ok_or(DAMAGED)?;
-        let names = certificate.subject_alternative_name().map_err(|_| DAMAGED)?.ok_or(NO_ROLE)?;
-        let roles = names.value.general_names.iter().filter_map(|name| match name {
+        let names = certificate.subject_alternative_name().map_err(|_| DAMAGED)?;
+        let roles = names.iter().flat_map(|it| &it.value.general_names).filter_map(|name| match name {
             GeneralName::DNSName(name) => role_of(name),
             _ => None,
         });
-        let role = roles.max().ok_or(NO_ROLE)?;
+        let role = roles.max().or(default_role).ok_or(NO_ROLE)?;
         let common = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
         let name =
             common.filter(|name| is_usable(name)).map_or_else(|| digest(&certificate).into(), Arc::from);

@@ -36,7 +36,7 @@ impl Identity {
                 "; that file has only CA certificates, so are the arguments swapped?"
             } else if parsed.any(|it| it.version() != X509Version::V3) {
                 return Err(cert_file
-                    .invalid("it has a certificate of X.509 version 1, which can't carry a role")
+                    .invalid("it has a certificate of X.509 version 1, which can't carry a role and is not supported")
                     .into());
             } else {
                 ""

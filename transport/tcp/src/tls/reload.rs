@@ -14,7 +14,7 @@ use rustls::pki_types::UnixTime;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use super::config::{Config, Contents, Source};
+use super::config::{Config, Contents, Profile, Source};
 use super::error::TlsError;
 use super::files::File;
 use super::flaw::{Cause, Flaw};
@@ -39,18 +39,18 @@ pub(super) struct Reloader {
 
 impl Reloader {
     /// Accepts credentials with a flaw, because there are no others, and they may become valid or be replaced.
-    pub(super) fn new(source: Source) -> Result<Self, TlsError> {
+    pub(super) fn new(source: Source, profile: Profile) -> Result<Self, TlsError> {
         let contents = source.read()?;
-        let this = Self::with_contents(source, contents)?;
+        let this = Self::with_contents(source, profile, contents)?;
         let config = this.current();
         warn_of(&config, Flaw::worst(config.flaws(false, UnixTime::now())));
         Ok(this)
     }
 
-    fn with_contents(source: Source, contents: Contents) -> Result<Self, TlsError> {
+    fn with_contents(source: Source, profile: Profile, contents: Contents) -> Result<Self, TlsError> {
         Ok(Self {
             source,
-            current: Mutex::new(Arc::new(Config::new(contents, None)?)),
+            current: Mutex::new(Arc::new(Config::new(contents, profile, None)?)),
             last_check: Arc::new(Instant::now().into()),
             warning: Mutex::default(),
             failure: Mutex::default(),
@@ -71,7 +71,7 @@ impl Reloader {
         let Contents::Secret { file, mut hosts } = self.current().contents.clone() else { return Ok(None) };
         hosts.push(host.to_owned());
         let source = Source::Secret { path: file.path.clone(), hosts: hosts.clone() };
-        Self::with_contents(source, Contents::Secret { file, hosts }).map(Some)
+        Self::with_contents(source, Profile::default(), Contents::Secret { file, hosts }).map(Some)
     }
 
     pub(super) fn source(&self) -> &Source {
@@ -159,13 +159,13 @@ impl Reloader {
     /// Takes only the CA file, if it fits the certificate that is in use. The caller has an error to report in any case.
     fn replace_authorities(&self, now: UnixTime) {
         let previous = self.current();
-        let (Source::Pem { ca: path, .. }, Contents::Pem { cert, key, ca: old }) =
+        let (Source::Pem { ca: Some(path), .. }, Contents::Pem { own, ca: Some(old) }) =
             (&self.source, &previous.contents)
         else {
             return;
         };
         let Some(ca) = File::read(path).ok().filter(|ca| ca != old) else { return };
-        let contents = Contents::Pem { cert: cert.clone(), key: key.clone(), ca };
+        let contents = Contents::Pem { own: own.clone(), ca: Some(ca) };
         let config = self.successor(&previous, contents, now).ok();
         if let Some(config) = config.filter(|it| it.trust.overlaps(&previous.trust)) {
             tracing::info!(?path, "reloaded only the CAs");
@@ -176,7 +176,7 @@ impl Reloader {
     /// Fails if the contents fare worse than the previous ones. Each direction counts by itself, because a flaw in one that
     /// is never used must not excuse a flaw in the other.
     fn successor(&self, previous: &Config, contents: Contents, now: UnixTime) -> Result<Config, Flaw> {
-        let config = Config::new(contents, Some(previous))?;
+        let config = Config::new(contents, previous.profile.clone(), Some(previous))?;
         let is_server = self.is_server.load(Ordering::Relaxed);
         let severity = |flaw: &Option<Flaw>| flaw.as_ref().map(|it| it.cause.severity());
         let pairs = config.flaws(is_server, now).into_iter().zip(previous.flaws(is_server, now));
@@ -237,7 +237,8 @@ mod tests {
             fs::write(&own, [issued.certificate_pem(), issued.key_pem()].concat()).unwrap();
         };
         install("old", 0);
-        let reloader = Reloader::new(Source::Pem { cert: own.clone(), key: own.clone(), ca }).unwrap();
+        let source = Source::Pem { own: Some([own.clone(), own.clone()]), ca: Some(ca) };
+        let reloader = Reloader::new(source, Profile::default()).unwrap();
 
         install("new", 100);
         assert!(reloader.reload(at(99)).is_err());

@@ -9,7 +9,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 
-use super::config::Config;
+use super::config::{Config, Side};
 use super::trust::{Anchor, Diagnosis};
 use crate::error::ConnectionError;
 use crate::handshake::linger;
@@ -157,6 +157,7 @@ impl AsyncWrite for Gathering {
 }
 
 const OURS_INCOMPLETE: &str = "the other side refused our certificate, whose intermediate certificate is missing; append it to our certificate file";
+const NO_PROTOCOL: &str = "the two sides have no application protocol (ALPN) in common";
 const TOO_OLD: &str = "the other side does not support TLS 1.3 with our algorithms";
 
 /// Why a handshake was refused, or `None` if it failed for another reason than credentials or configuration.
@@ -170,7 +171,7 @@ fn refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
                 (_, Some(Diagnosis::MissingIntermediate)) => {
                     "the other side's intermediate certificate is missing; append it to that side's certificate file"
                 }
-                _ => certificate_reason(error),
+                _ => certificate_reason(error, &config.profile.side),
             }
         }
         Error::AlertReceived(_) => return late_refusal(error, config),
@@ -182,6 +183,7 @@ fn refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
             | InvalidMessage::UnknownProtocolVersion
             | InvalidMessage::MessageTooLarge,
         ) => "the other side does not speak TLS; check the port, and configure TLS on both sides",
+        Error::NoApplicationProtocol => NO_PROTOCOL,
         Error::PeerIncompatible(_) => TOO_OLD,
         _ => return None,
     }))
@@ -194,17 +196,21 @@ fn late_refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
     use AlertDescription::{CertificateExpired, CertificateUnknown, DecryptError, UnknownCA};
     let Error::AlertReceived(alert) = error.get_ref()?.downcast_ref()? else { return None };
     let reason = alert_reason(*alert)?;
-    let Err(own) = config.verify_own(None, UnixTime::now()) else { return Some(denied(reason)) };
+    let Err(own) = config.verify_own(UnixTime::now()) else { return Some(denied(reason)) };
     Some(match (alert, Diagnosis::of(&own)) {
         (CertificateExpired, _) => config.trust.expired(&own).map_or_else(|| denied(reason), ca_expired),
         (CertificateUnknown | DecryptError, Some(Diagnosis::Algorithm(text))) => denied(text),
         (CertificateUnknown | UnknownCA, Some(Diagnosis::MissingIntermediate)) => denied(OURS_INCOMPLETE),
-        (CertificateUnknown, _) if own == CertificateError::UnknownIssuer => denied(OURS_INCOMPLETE),
+        (CertificateUnknown, _)
+            if own == CertificateError::UnknownIssuer && config.profile.side == Side::Both =>
+        {
+            denied(OURS_INCOMPLETE)
+        }
         _ => denied(reason),
     })
 }
 
-fn certificate_reason(error: &CertificateError) -> &'static str {
+fn certificate_reason(error: &CertificateError, side: &Side) -> &'static str {
     match error {
         CertificateError::UnknownIssuer => {
             "the other side's certificate is not from a CA that we trust, or its intermediate certificate is missing; both \
@@ -219,8 +225,17 @@ fn certificate_reason(error: &CertificateError) -> &'static str {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "the other side's certificate is not valid yet; check the clocks"
         }
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "the server's certificate lacks the role peer (the DNS name peer.synod)"
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => match side {
+            Side::Client { .. } => {
+                "the server's certificate is not valid for the host name or IP address that we dialled"
+            }
+            _ => "the server's certificate lacks the role peer (the DNS name peer.synod)",
+        },
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }
+            if *side != Side::Both =>
+        {
+            "the other side's certificate is not for this use; a server needs the extended key usage serverAuth, and a \
+             client needs clientAuth"
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "the other side's certificate is not for this use; a server needs the role peer and the extended key usage \
@@ -252,6 +267,7 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
             "the other side refused our certificate; check its role, extended key usage, algorithms and \
              intermediates, and that it is not marked CA:TRUE"
         }
+        AlertDescription::NoApplicationProtocol => NO_PROTOCOL,
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => TOO_OLD,
         _ => return None,
     })

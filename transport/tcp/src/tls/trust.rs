@@ -2,25 +2,31 @@
 //!
 //! webpki keeps only the name and the key of a CA, so it would trust one for ever. Here, a chain must also lead to a CA that
 //! hasn't expired. And where webpki's error hides the cause, a [`Diagnosis`] replaces it. Neither accepts more than webpki does.
+//!
+//! Where a certificate without a role counts as a peer's, a server's role is checked instead of the name `peer.synod`.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
 
+use super::credentials::Credentials;
 use super::{algorithms, pem};
+use crate::role::Role;
 
-/// The CAs that we trust.
+/// The CAs that we trust. Without any, clients aren't asked for certificates, and no chain is valid.
 #[derive(Debug)]
 pub(super) struct Trust {
     anchors: Vec<Anchor>,
@@ -28,6 +34,8 @@ pub(super) struct Trust {
     all: Stock,
     /// Intermediates that we know. They serve only to recognise a chain that lacks one.
     known: Vec<CertificateDer<'static>>,
+    /// Whether a server whose certificate names no role is a peer.
+    peer_by_default: bool,
     provider: Arc<CryptoProvider>,
 }
 
@@ -45,8 +53,15 @@ pub(super) struct Anchor {
 pub(super) struct Chain<'a> {
     pub(super) leaf: &'a CertificateDer<'a>,
     pub(super) intermediates: &'a [CertificateDer<'a>],
-    /// The name that a server must have. `None` for a client.
-    pub(super) server: Option<&'a ServerName<'a>>,
+    pub(super) usage: Usage<'a>,
+}
+
+/// What a certificate must be good for.
+#[derive(Clone, Copy)]
+pub(super) enum Usage<'a> {
+    Client,
+    /// With the name that the server must have, if any.
+    Server(Option<&'a ServerName<'a>>),
 }
 
 /// A cause for which rustls has no error.
@@ -62,11 +77,12 @@ impl Trust {
     pub(super) fn new(
         authorities: Vec<CertificateDer<'static>>,
         known: Vec<CertificateDer<'static>>,
+        peer_by_default: bool,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
         let anchors = authorities.into_iter().map(Anchor::new).collect::<Option<Vec<_>>>();
         let anchors = anchors.ok_or(CertificateError::BadEncoding)?;
-        Ok(Self { all: Stock::new(&anchors, &provider)?, anchors, known, provider })
+        Ok(Self { all: Stock::new(&anchors, &provider)?, anchors, known, peer_by_default, provider })
     }
 
     /// A chain whose CA has expired gets `ExpiredContext` with that CA's time, so the other side gets the alert for an expiry.
@@ -102,9 +118,10 @@ impl Trust {
         next.map(|it| it.not_after).min().or_else(|| self.anchors.iter().map(|it| it.not_after).max())
     }
 
-    /// Whether we trust one of the keys that the other does.
+    /// Whether we trust one of the keys that the other does, or the other trusts none.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        self.anchors.iter().any(|ours| other.anchors.iter().any(|theirs| ours.key == theirs.key))
+        other.anchors.is_empty()
+            || self.anchors.iter().any(|ours| other.anchors.iter().any(|theirs| ours.key == theirs.key))
     }
 
     fn diagnose(&self, error: &Error, chain: Chain<'_>, now: UnixTime) -> Option<Diagnosis> {
@@ -174,8 +191,12 @@ impl From<Diagnosis> for Error {
 }
 
 impl ClientCertVerifier for Trust {
+    fn offer_client_auth(&self) -> bool {
+        self.all.clients.is_some()
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.all.clients.root_hint_subjects()
+        self.all.clients.as_ref().map_or(&[], |it| it.root_hint_subjects())
     }
 
     fn verify_client_cert(
@@ -184,7 +205,7 @@ impl ClientCertVerifier for Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(Chain { leaf, intermediates, server: None }, now)
+        self.verify(Chain { leaf, intermediates, usage: Usage::Client }, now)
             .map(|()| ClientCertVerified::assertion())
     }
 
@@ -194,7 +215,7 @@ impl ClientCertVerifier for Trust {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.all.clients.verify_tls12_signature(message, leaf, signature)
+        verify_tls12_signature(message, leaf, signature, &self.all.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -203,11 +224,11 @@ impl ClientCertVerifier for Trust {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.all.clients.verify_tls13_signature(message, leaf, signature)
+        verify_tls13_signature(message, leaf, signature, &self.all.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.all.clients.supported_verify_schemes()
+        self.all.algorithms.supported_schemes()
     }
 }
 
@@ -216,12 +237,16 @@ impl ClientCertVerifier for Trust {
 pub(super) struct Optional(pub(super) Arc<Trust>);
 
 impl ClientCertVerifier for Optional {
+    fn offer_client_auth(&self) -> bool {
+        self.0.offer_client_auth()
+    }
+
     fn client_auth_mandatory(&self) -> bool {
         false
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.all.clients.root_hint_subjects()
+        ClientCertVerifier::root_hint_subjects(&*self.0)
     }
 
     fn verify_client_cert(
@@ -239,7 +264,7 @@ impl ClientCertVerifier for Optional {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.all.clients.verify_tls12_signature(message, leaf, signature)
+        verify_tls12_signature(message, leaf, signature, &self.0.all.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -248,11 +273,11 @@ impl ClientCertVerifier for Optional {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.all.clients.verify_tls13_signature(message, leaf, signature)
+        verify_tls13_signature(message, leaf, signature, &self.0.all.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.all.clients.supported_verify_schemes()
+        self.0.all.algorithms.supported_schemes()
     }
 }
 
@@ -265,7 +290,9 @@ impl ServerCertVerifier for Trust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let chain = Chain { leaf, intermediates, server: Some(name) };
+        let is_peer = self.peer_by_default
+            && Credentials::from_der(leaf, Some(Role::Peer)).is_ok_and(|it| it.role() == Role::Peer);
+        let chain = Chain { leaf, intermediates, usage: Usage::Server((!is_peer).then_some(name)) };
         self.verify(chain, now).map(|()| ServerCertVerified::assertion())
     }
 
@@ -275,7 +302,7 @@ impl ServerCertVerifier for Trust {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.all.servers.verify_tls12_signature(message, leaf, signature)
+        verify_tls12_signature(message, leaf, signature, &self.all.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -284,39 +311,54 @@ impl ServerCertVerifier for Trust {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.all.servers.verify_tls13_signature(message, leaf, signature)
+        verify_tls13_signature(message, leaf, signature, &self.all.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.all.servers.supported_verify_schemes()
+        self.all.algorithms.supported_schemes()
     }
 }
 
 /// rustls's verifiers for some anchors.
 #[derive(Debug)]
 struct Stock {
-    clients: Arc<dyn ClientCertVerifier>,
-    servers: Arc<WebPkiServerVerifier>,
+    roots: Arc<RootCertStore>,
+    /// `None` without anchors.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Stock {
-    /// Fails without anchors.
     fn new<'a>(
         anchors: impl IntoIterator<Item = &'a Anchor>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         anchors.into_iter().try_for_each(|it| roots.add(it.der.clone()))?;
-        let (roots, failed) = (Arc::new(roots), |error| Error::Other(OtherError(Arc::new(error))));
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider));
-        Ok(Self { clients: clients.build().map_err(failed)?, servers: servers.build().map_err(failed)? })
+        let roots = Arc::new(roots);
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
+        let clients = (!roots.is_empty()).then(|| builder.build()).transpose();
+        let clients = clients.map_err(|error| Error::Other(OtherError(Arc::new(error))))?;
+        Ok(Self { roots, clients, algorithms: provider.signature_verification_algorithms })
     }
 
-    fn verify(&self, Chain { leaf, intermediates, server }: Chain<'_>, now: UnixTime) -> Result<(), Error> {
-        match server {
-            Some(name) => self.servers.verify_server_cert(leaf, intermediates, name, &[], now).map(drop),
-            None => self.clients.verify_client_cert(leaf, intermediates, now).map(drop),
+    fn verify(&self, Chain { leaf, intermediates, usage }: Chain<'_>, now: UnixTime) -> Result<(), Error> {
+        match usage {
+            Usage::Server(name) => {
+                let (leaf, algorithms) = (ParsedCertificate::try_from(leaf)?, self.algorithms.all);
+                verify_server_cert_signed_by_trust_anchor(
+                    &leaf,
+                    &self.roots,
+                    intermediates,
+                    now,
+                    algorithms,
+                )?;
+                name.map_or(Ok(()), |name| verify_server_name(&leaf, name))
+            }
+            Usage::Client => {
+                let clients = self.clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+                clients.verify_client_cert(leaf, intermediates, now).map(drop)
+            }
         }
     }
 }

@@ -1,0 +1,91 @@
+use std::path::{Path, PathBuf};
+
+use rustls::pki_types::ServerName;
+
+use super::config::{Profile, Side, Source};
+use super::error::TlsError;
+use super::files::absolute;
+use crate::role::Role;
+
+/// Describes a [`Tls`](crate::Tls) for certificates or programs that know nothing of Synod. Load it with
+/// [`Tls::from_files`](crate::Tls::from_files).
+///
+/// ```no_run
+/// use synod_tcp::{PemFiles, Role, Tls};
+///
+/// let node = Tls::from_files(PemFiles::mutual("peer.crt", "peer.key", "ca.crt").default_role(Role::Peer))?;
+/// let https = Tls::from_files(PemFiles::server("server.crt", "server.key", None).alpn(&["h2", "http/1.1"]))?;
+/// # Ok::<(), synod_tcp::TlsError>(())
+/// ```
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct PemFiles {
+    /// The certificate and its key.
+    own: Option<[PathBuf; 2]>,
+    ca: Option<PathBuf>,
+    profile: Profile,
+}
+
+impl PemFiles {
+    /// For the nodes of a cluster and their clients, like [`Tls::from_pem_files`](crate::Tls::from_pem_files).
+    pub fn mutual(cert: impl AsRef<Path>, key: impl AsRef<Path>, ca: impl AsRef<Path>) -> Self {
+        Self::new(Side::Both, Some([cert.as_ref(), key.as_ref()]), Some(ca.as_ref()))
+    }
+
+    /// For a server that never dials. Its certificate may have any issuer, and needs no role and only the usage `serverAuth`.
+    ///
+    /// Without `client_ca`, no client is asked for a certificate. Then use [`accept_optional`](crate::Tls::accept_optional),
+    /// because `accept` refuses everybody.
+    pub fn server(cert: impl AsRef<Path>, key: impl AsRef<Path>, client_ca: Option<&Path>) -> Self {
+        Self::new(Side::Server, Some([cert.as_ref(), key.as_ref()]), client_ca)
+    }
+
+    /// For a client that verifies the server's host name or IP address instead of its role. The client's own certificate may have
+    /// any issuer, and needs no role.
+    pub fn client(host: &str, ca: impl AsRef<Path>, cert_and_key: Option<(&Path, &Path)>) -> Self {
+        Self::new(Side::Client { host: host.to_owned() }, cert_and_key.map(Into::into), Some(ca.as_ref()))
+    }
+
+    /// Gives this role to each certificate of a trusted CA that names none. A certificate that names a role keeps it.
+    ///
+    /// With [`Role::Peer`], every such certificate has full control of the cluster, and every one with the usage `serverAuth` can
+    /// pose as any node, whatever its host names. So the CA must issue certificates for this cluster only.
+    pub fn default_role(mut self, role: Role) -> Self {
+        self.profile.default_role = Some(role);
+        self
+    }
+
+    /// Negotiates one of these application protocols (RFC 7301), preferring the first. A server refuses a client that offers only
+    /// others, and accepts one that offers none. Loading fails unless each name has 1 to 255 bytes.
+    pub fn alpn(mut self, protocols: &[&str]) -> Self {
+        self.profile.alpn = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
+        self
+    }
+
+    /// Also speaks TLS 1.2, with ECDHE and AEAD ciphers, if the other side lacks TLS 1.3.
+    #[cfg(feature = "tls12")]
+    pub fn allow_tls12(mut self) -> Self {
+        self.profile.versions = rustls::ALL_VERSIONS;
+        self
+    }
+
+    fn new(side: Side, own: Option<[&Path; 2]>, ca: Option<&Path>) -> Self {
+        let (own, ca) = (own.map(|paths| paths.map(Path::to_owned)), ca.map(Path::to_owned));
+        Self { own, ca, profile: Profile { side, ..Profile::default() } }
+    }
+
+    pub(super) fn validate(self) -> Result<(Source, Profile), TlsError> {
+        if let Side::Client { host } = &self.profile.side {
+            ServerName::try_from(host.as_str())
+                .map_err(|_| TlsError::issue(format!("{host:?} is neither a host name nor an IP address")))?;
+        }
+        if self.profile.alpn.iter().any(|name| !(1..=255).contains(&name.len())) {
+            return Err(TlsError::issue("the name of an application protocol must have 1 to 255 bytes"));
+        }
+        let own = match self.own {
+            Some([cert, key]) => Some([absolute(&cert)?, absolute(&key)?]),
+            None => None,
+        };
+        Ok((Source::Pem { own, ca: self.ca.as_deref().map(absolute).transpose()? }, self.profile))
+    }
+}

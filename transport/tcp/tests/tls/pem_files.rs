@@ -1,0 +1,195 @@
+//! Certificates without roles, and credentials for only one side of a handshake.
+
+use synod_tcp::{Authority, PemFiles, Role, Tls};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::files::assert_invalid;
+use super::fixtures::{DAY, Pki, accepted, assert_denied, exchange, refused, sockets, today};
+use super::interop::{CA, EC, certify, foreign, serve};
+use crate::common::within;
+
+const NODE: &str = "extendedKeyUsage=serverAuth,clientAuth\nsubjectAltName=DNS:db-0,IP:127.0.0.1";
+const SERVER: &str = "extendedKeyUsage=serverAuth\nsubjectAltName=DNS:db-0,IP:127.0.0.1";
+const CLIENT: &str = "extendedKeyUsage=clientAuth";
+
+/// The CA `ca` has issued `node` and `client`, and the CA `other` has issued `server` and `stranger`.
+fn pki() -> Pki {
+    let pki = foreign();
+    certify(&pki, ["other"; 2], EC, "/CN=other", CA);
+    for (name, issuer, extensions) in [
+        ("node", "ca", NODE),
+        ("client", "ca", CLIENT),
+        ("server", "other", SERVER),
+        ("stranger", "other", NODE),
+    ] {
+        certify(&pki, [name, issuer], EC, &format!("/CN={name}"), extensions);
+    }
+    pki
+}
+
+fn paths(pki: &Pki, name: &str) -> [std::path::PathBuf; 2] {
+    ["pem", "key"].map(|extension| pki.path(&format!("{name}.{extension}")))
+}
+
+fn mutual(pki: &Pki, name: &str) -> PemFiles {
+    let [cert, key] = paths(pki, name);
+    PemFiles::mutual(cert, key, pki.path("ca.pem"))
+}
+
+fn peer(pki: &Pki, name: &str) -> Tls {
+    load(mutual(pki, name).default_role(Role::Peer))
+}
+
+fn server(pki: &Pki, client_ca: Option<&str>) -> PemFiles {
+    let [cert, key] = paths(pki, "server");
+    PemFiles::server(cert, key, client_ca.map(|it| pki.path(it)).as_deref()).default_role(Role::Client)
+}
+
+fn client(pki: &Pki, host: &str, name: Option<&str>) -> PemFiles {
+    let own = name.map(|name| paths(pki, name));
+    PemFiles::client(host, pki.path("other.pem"), own.as_ref().map(|[cert, key]| (&**cert, &**key)))
+}
+
+fn load(files: PemFiles) -> Tls {
+    Tls::from_files(files).unwrap()
+}
+
+/// Replaces the certificate by one that has expired.
+fn expire(pki: &Pki, [name, issuer]: [&str; 2]) {
+    let [cert, key] = paths(pki, issuer);
+    let valid = today().start - DAY..today().start;
+    let issued = Authority::from_pem_files(cert, key).unwrap().issue(name, Role::Peer, &[], valid).unwrap();
+    pki.write(&format!("{name}.pem"), issued.certificate_pem());
+    pki.write(&format!("{name}.key"), issued.key_pem());
+}
+
+#[tokio::test]
+async fn only_a_certificate_without_a_role_gets_the_default() {
+    let pki = pki();
+    certify(&pki, ["reader", "ca"], EC, "/CN=reader", "subjectAltName=DNS:read-only.synod");
+    let node = peer(&pki, "node");
+    for (name, role) in [("node", Role::Peer), ("client", Role::Peer), ("reader", Role::ReadOnly)] {
+        let credentials = accepted(&peer(&pki, name), &node).await;
+        assert_eq!((credentials.name(), credentials.role()), (name, role));
+    }
+    refused(&peer(&pki, "stranger"), &node, ["same CA"; 2]).await;
+    assert_invalid(Tls::from_files(mutual(&pki, "node")), "node.pem", "no role");
+}
+
+#[tokio::test]
+async fn a_dialled_node_needs_the_ca_server_auth_and_no_lesser_role() {
+    let pki = pki();
+    certify(&pki, ["admin", "ca"], EC, "/CN=admin", "subjectAltName=DNS:admin.synod");
+    let node = peer(&pki, "node");
+    for (name, words) in [("stranger", "not from a CA"), ("client", "serverAuth"), ("admin", "role peer")] {
+        assert_denied(exchange(&node, &peer(&pki, name)).await.0, words);
+    }
+    for files in [mutual(&pki, "admin"), mutual(&pki, "client").default_role(Role::Admin)] {
+        assert_denied(exchange(&load(files), &node).await.0, "role peer");
+    }
+}
+
+#[test]
+fn a_renewal_without_a_role_is_checked_like_any_other() {
+    let pki = pki();
+    let node = peer(&pki, "node");
+    node.mark_as_server();
+    for (issuer, extensions, failure) in [
+        ("ca", CLIENT, Some("usage")),
+        ("ca", "subjectAltName=DNS:client.synod", Some("role")),
+        ("other", NODE, Some("unknown_ca")),
+        ("ca", NODE, None),
+    ] {
+        certify(&pki, ["node", issuer], EC, "/CN=renewed", extensions);
+        assert_eq!((node.reload().is_ok(), node.reload_failure()), (failure.is_none(), failure));
+    }
+    assert_eq!(node.credentials().name(), "renewed");
+    assert!(node.expires_at().is_some() && node.ca_expires_at().is_some());
+}
+
+#[tokio::test]
+async fn a_server_verifies_clients_against_another_ca_than_its_own() {
+    let pki = pki();
+    let server = load(server(&pki, Some("ca.pem")));
+    let client = |name| load(client(&pki, "db-0", name));
+    assert_eq!(accepted(&client(Some("client")), &server).await.role(), Role::Client);
+    refused(&client(None), &server, ["requires a certificate", "no certificate"]).await;
+    refused(&client(Some("stranger")), &server, ["does not trust the CA", "not from a CA"]).await;
+    expire(&pki, ["client", "ca"]);
+    refused(&client(Some("client")), &server, ["has expired"; 2]).await;
+}
+
+#[tokio::test]
+async fn a_server_without_a_ca_authenticates_nobody() {
+    let pki = pki();
+    let server = load(server(&pki, None));
+    for name in [None, Some("stranger")] {
+        let (client, (near, far)) = (load(client(&pki, "db-0", name)), sockets().await);
+        let both =
+            async { tokio::try_join!(client.connect(Box::new(near)), server.accept_optional(Box::new(far))) };
+        let (mut near, (mut far, credentials)) = within("the handshake", both).await.unwrap();
+        near.write_u8(7).await.unwrap();
+        near.flush().await.unwrap();
+        assert_eq!((far.read_u8().await.unwrap(), credentials), (7, None));
+        assert_denied(exchange(&client, &server).await.1, "no CA is trusted");
+    }
+    assert!(server.expires_at().is_some() && server.ca_expires_at().is_none());
+}
+
+#[test]
+fn a_server_takes_renewals_from_any_issuer_if_they_can_work() {
+    for client_ca in [None, Some("other.pem")] {
+        let pki = pki();
+        let server = load(server(&pki, client_ca));
+        certify(&pki, ["server", "other"], EC, "/CN=server", CLIENT);
+        assert_invalid(server.reload(), "server.pem", "serverAuth");
+        expire(&pki, ["server", "ca"]);
+        assert_invalid(server.reload(), "server.pem", "expired");
+        certify(&pki, ["server", "ca"], EC, "/CN=renewed", SERVER);
+        assert!(server.reload().unwrap());
+        assert_eq!(server.credentials().name(), "renewed");
+    }
+}
+
+#[tokio::test]
+async fn a_client_verifies_the_host_even_with_a_default_role() {
+    let pki = pki();
+    let server = load(server(&pki, Some("ca.pem")));
+    let client = |host| Tls::from_files(client(&pki, host, Some("client")).default_role(Role::Peer));
+    for host in ["db-0", "127.0.0.1"] {
+        accepted(&client(host).unwrap(), &server).await;
+    }
+    for host in ["db-1", "127.0.0.2", "peer.synod"] {
+        assert_denied(exchange(&client(host).unwrap(), &server).await.0, "not valid for the host");
+    }
+    assert!(client("a b").unwrap_err().to_string().contains("neither a host name"));
+}
+
+const S_CLIENT: &str = "openssl s_client -connect 127.0.0.1:PORT -ign_eof -cert client.pem -key client.key";
+
+#[tokio::test]
+async fn both_sides_negotiate_the_application_protocol() {
+    let pki = pki();
+    let tls = load(server(&pki, Some("ca.pem")).alpn(&["h2", "http/1.1"]));
+    for (offer, chosen) in
+        [("-alpn http/1.1,h2", "protocol: h2"), ("-alpn http/1.1", "protocol: http/1.1"), ("", "No ALPN")]
+    {
+        let (served, output) = serve(&pki, &tls, &format!("{S_CLIENT} {offer}")).await;
+        assert!(served.is_ok() && output.contains(chosen), "{output}");
+    }
+    refused(&load(client(&pki, "db-0", Some("client")).alpn(&["imap"])), &tls, ["ALPN"; 2]).await;
+    assert!(Tls::from_files(server(&pki, None).alpn(&[""])).unwrap_err().to_string().contains("1 to 255"));
+}
+
+#[tokio::test]
+async fn tls_12_is_spoken_only_on_request() {
+    let pki = pki();
+    let (files, line) = (server(&pki, Some("ca.pem")), format!("{S_CLIENT} -tls1_2"));
+    assert_denied(serve(&pki, &load(files.clone()), &line).await.0, "TLS 1.3");
+    #[cfg(feature = "tls12")]
+    {
+        let tls = load(files.allow_tls12());
+        assert_eq!(serve(&pki, &tls, &line).await.0.unwrap().name(), "client");
+        assert_denied(serve(&pki, &tls, &line.replace("client.", "stranger.")).await.0, "not from a CA");
+    }
+}
