@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use synod::groups::Groups;
-use synod::{Admin, Remote, Tls};
+use synod::{Admin, PemFiles, Remote, Role, Tls};
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Connection")]
@@ -26,6 +26,9 @@ pub(crate) struct Options {
     /// The CA's certificate [env: SYNOD_TLS_CA].
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// The role of certificates that name none. Use peer if the nodes have such certificates, as those made for etcd.
+    #[arg(long, global = true, value_name = "ROLE", conflicts_with = "secret_file")]
+    default_role: Option<Role>,
     /// How long to wait for the cluster, at least 1s. It doesn't limit the transfer of a backup.
     #[arg(long, global = true, default_value = "10s", value_name = "TIME", value_parser = timeout)]
     pub(crate) timeout: Duration,
@@ -77,9 +80,15 @@ impl Options {
         let (cert, key) =
             (self.pem(self.cert.as_ref(), "SYNOD_TLS_CERT"), self.pem(self.key.as_ref(), "SYNOD_TLS_KEY"));
         Ok(match (self.secret_file(), cert, key, self.ca()) {
+            (_, None, None, None) if self.default_role.is_some() => {
+                bail!("--default-role needs --cert, --key and --ca")
+            }
             (None, None, None, None) => None,
             (Some(secret), None, None, None) => Some(Tls::from_secret_file(secret)?),
-            (None, Some(cert), Some(key), Some(ca)) => Some(Tls::from_pem_files(cert, key, ca)?),
+            (None, Some(cert), Some(key), Some(ca)) => {
+                let files = PemFiles::mutual(cert, key, ca);
+                Some(Tls::from_files(self.default_role.into_iter().fold(files, PemFiles::default_role))?)
+            }
             (Some(_), ..) => bail!(
                 "the environment names both a secret file and PEM files; choose with --secret-file or --cert"
             ),

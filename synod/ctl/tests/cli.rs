@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::service::Format;
-use synod::{App, Authority, Node, NodeBuilder, Replica, Role, Start, Tls};
+use synod::{App, Authority, Node, NodeBuilder, PemFiles, Replica, Role, Start, Tls};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -377,6 +377,24 @@ async fn a_ca_issues_certificates_and_no_file_is_overwritten() {
     shell.fails("cert show old.pem", "has expired").await;
     shell.fails("cert show ca.key", "no certificate").await;
     shell.fails(&format!("{issue} x --role client --name x --valid 500000000000years"), "too long").await;
+}
+
+#[tokio::test]
+async fn certificates_without_roles_need_a_default_role() {
+    let mut shell = Shell::new();
+    shell.ok("cert new-ca ca").await;
+    let request = "req -x509 -CA ca.pem -CAkey ca.key -newkey ed25519 -noenc -subj /CN=db -keyout db.key -out db.pem \
+                   -addext basicConstraints=CA:FALSE";
+    let made = Command::new("openssl").args(request.split(' ')).current_dir(&shell.data).output().await;
+    assert!(made.as_ref().unwrap().status.success(), "{made:?}");
+    let files = PemFiles::mutual(shell.path("db.pem"), shell.path("db.key"), shell.path("ca.pem"));
+    let tls = Tls::from_files(files.default_role(Role::Peer)).unwrap();
+    let nodes = [shell.node("1").tls(tls).start(Start::Found).await.unwrap()];
+    shell.point_at(&nodes);
+    let backup = "backup saved --cert db.pem --key db.key --ca ca.pem";
+    shell.fails(backup, "no role").await;
+    shell.ok(&format!("{backup} --default-role peer")).await;
+    shell.fails("status --default-role peer", "needs --cert").await;
 }
 
 #[tokio::test]
