@@ -8,7 +8,9 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
 
-use super::{Certificates, Protocol, Server, Spec, hosts};
+use super::hosts;
+use super::spec::{Protocol, Server, Spec};
+use super::tls::Certificates;
 use crate::process::Process;
 use crate::tools;
 
