@@ -21,6 +21,25 @@ pub(crate) use node::print_log_tails;
 pub use spec::{Protocol, Server, Spec};
 pub use tls::Certificates;
 
+/// All kinds of faults.
+pub const FAULTS: [Fault; 4] = [
+    Fault { name: "kill", inject: Cluster::kill, repair: Cluster::restart },
+    Fault { name: "wipe", inject: Cluster::wipe, repair: Cluster::restart },
+    Fault { name: "pause", inject: Cluster::pause, repair: Cluster::resume },
+    Fault { name: "partition", inject: Cluster::partition, repair: Cluster::heal },
+];
+
+/// Something that can happen to one node.
+#[derive(Clone, Copy)]
+pub struct Fault {
+    /// A verb.
+    pub name: &'static str,
+    /// Begins the fault.
+    pub inject: fn(&mut Cluster, usize) -> Result<()>,
+    /// Ends the fault, and doesn't wait until the node is ready.
+    pub repair: fn(&mut Cluster, usize) -> Result<()>,
+}
+
 /// Dropping it kills the nodes.
 pub struct Cluster {
     spec: Spec,

@@ -1,5 +1,6 @@
 //! `cargo xtask etcd`: runs etcd's real clients on synod-etcd, and compares it with etcd.
 
+mod kubernetes;
 mod smoke;
 
 use std::process::{Command, ExitCode};
@@ -13,6 +14,7 @@ use xtask::Verdict;
 const ACCEPTANCE: &[&str] = &[
     // One per line.
     "smoke",
+    "kubernetes",
 ];
 
 /// Runs one scenario, or all acceptance scenarios. Needs root. Logs go to target/etcd, and downloads to target/etcd-tools or
@@ -30,12 +32,15 @@ struct Cli {
 enum Task {
     /// Write with etcdctl while the leader is killed, wiped, paused and partitioned.
     Smoke(smoke::Smoke),
+    /// Run kube-apiserver and kube-controller-manager under faults, on a new cluster and after an import from etcd.
+    Kubernetes(kubernetes::Kubernetes),
 }
 
 impl Task {
     fn scenario(&self) -> &dyn Scenario {
         match self {
             Self::Smoke(it) => it,
+            Self::Kubernetes(it) => it,
         }
     }
 }

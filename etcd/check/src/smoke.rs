@@ -1,19 +1,9 @@
 //! The quickest check of a server and of the harness: one write during each kind of fault.
 
 use anyhow::{Result, ensure};
-use synod_etcd_check::cluster::{Cluster, Spec};
+use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Spec};
 use synod_etcd_check::process::{eventually, output, step};
 use synod_etcd_check::{Run, Scenario};
-
-type Action = fn(&mut Cluster, usize) -> Result<()>;
-
-/// Each fault, and its repair.
-const FAULTS: [(&str, Action, Action); 4] = [
-    ("kill", Cluster::kill, Cluster::restart),
-    ("wipe", Cluster::wipe, Cluster::restart),
-    ("pause", Cluster::pause, Cluster::resume),
-    ("partition", Cluster::partition, Cluster::heal),
-];
 
 #[derive(clap::Args)]
 pub(crate) struct Smoke {}
@@ -22,7 +12,7 @@ impl Scenario for Smoke {
     fn run(&self, run: &Run) -> Result<()> {
         let spec = Spec { namespaces: true, tls: true, ..Spec::new(run.server()?, 3) };
         let mut cluster = step("start three nodes", || Cluster::start(&run.directory.join("nodes"), spec))?;
-        for (name, inject, repair) in FAULTS {
+        for Fault { name, inject, repair } in FAULTS {
             step(&format!("{name} the leader"), || {
                 let leader = cluster.leader()?;
                 inject(&mut cluster, leader)?;

@@ -1,0 +1,171 @@
+//! An unmodified control plane of Kubernetes works on three nodes that suffer faults, also after an import from etcd.
+
+mod control_plane;
+mod events;
+mod import;
+mod stream;
+mod watcher;
+mod workload;
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Protocol, Server, Spec};
+use synod_etcd_check::process::step;
+use synod_etcd_check::{Run, Scenario, tools};
+
+use control_plane::{Api, ControlPlane};
+use stream::Stream;
+use watcher::Resource;
+
+/// Watches of ConfigMaps go straight to etcd, so that they can resume after every fault. Secrets take the usual path.
+const UNCACHED: Resource = Resource { name: "configmaps", is_cached: false };
+const CACHED: Resource = Resource { name: "secrets", is_cached: true };
+
+/// How long a fault lasts at least. A partitioned node of etcd ends its watches after about three seconds.
+const FAULT_TIME: Duration = Duration::from_secs(8);
+
+#[derive(clap::Args)]
+pub(crate) struct Kubernetes {
+    /// Run only this part [default: both, and with --sample only the import].
+    part: Option<Part>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Part {
+    /// Kubernetes starts on an empty cluster.
+    Fresh,
+    /// Kubernetes starts on etcd, and moves.
+    Import,
+}
+
+impl Scenario for Kubernetes {
+    fn prepare(&self, _run: &Run) -> Result<()> {
+        tools::kubernetes("kubectl").map(drop)
+    }
+
+    fn run(&self, run: &Run) -> Result<()> {
+        let is_sample = run.options.sample;
+        let only = self.part.or(is_sample.then_some(Part::Import));
+        let mut servers = vec![run.server()?];
+        if let (Server::Synod { program, .. }, None, false) = (run.server()?, run.options.protocol, is_sample)
+        {
+            servers.push(Server::Synod { program, protocol: Protocol::Paxos });
+        }
+        for server in servers {
+            for part in
+                [Part::Fresh, Part::Import].into_iter().filter(|it| only.is_none_or(|only| only == *it))
+            {
+                let name = match &server {
+                    Server::Etcd => format!("{part:?}-etcd"),
+                    Server::Synod { protocol, .. } => format!("{part:?}-{protocol:?}"),
+                };
+                println!("{}", name.to_lowercase());
+                check(&run.directory.join(name.to_lowercase()), &server, part, is_sample)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Result<()> {
+    let api = &Api::create(directory)?;
+    let flags = [
+        format!("--watch-cache-sizes={}#0", UNCACHED.name),
+        format!("--event-ttl={}s", workload::EVENT_TTL.as_secs()),
+        // A revision stays readable for one interval, so a watcher may lag by that much.
+        "--etcd-compaction-interval=20s".to_owned(),
+    ];
+    let first = if part == Part::Import { &Server::Etcd } else { server };
+    let mut cluster = step("start three nodes", || start(&directory.join("first"), first))?;
+    let mut plane = step("start Kubernetes", || ControlPlane::start(api, &cluster, &flags))?;
+    step("two Deployments get their Pods", || {
+        ["kept", "doomed"].into_iter().try_for_each(|namespace| workload::deploy(api, namespace))?;
+        ["kept", "doomed"].into_iter().try_for_each(|namespace| workload::scale(api, namespace, 3))
+    })?;
+    let large = step("store an object of 1.5 MB", || workload::store_large_object(api))?;
+    let mut streams = [Stream::start(api, UNCACHED)?, Stream::start(api, CACHED)?];
+
+    if part == Part::Import {
+        // etcd can't import. Keeping its cluster still tests the rest of this part.
+        let is_synod = matches!(server, Server::Synod { .. });
+        let target = is_synod.then(|| start(&directory.join("second"), server)).transpose()?;
+        while_writing(&mut streams, || workload::create_event(api, "imported").map(drop))?;
+        plane.ensure_running()?;
+        drop(plane);
+        if let (Server::Synod { program, .. }, Some(target)) = (server, target) {
+            step("stop Kubernetes, and import its etcd", || import::run(program, &cluster, &target))?;
+            cluster = target;
+        }
+        plane = step("start Kubernetes again", || ControlPlane::start(api, &cluster, &flags))?;
+        step("watch from a resource version before that", || streams[0].replay())?;
+    }
+
+    workload::create_event(api, "under-faults")?;
+    suffer_faults(api, &mut cluster, &mut streams, is_sample)?;
+    step("the namespace is deleted", || workload::await_deletion(api, "doomed"))?;
+    step("the large object is intact", || workload::check_large_object(api, large))?;
+    step("the watch cache gets progress notifications", || workload::check_progress(api))?;
+    if !is_sample {
+        step("Events expire on time", || {
+            workload::watch_expiry(api)?;
+            ["imported", "under-faults"].into_iter().try_for_each(|name| workload::await_expiry(api, name))
+        })?;
+        step("the API server compacts", || workload::await_compaction(api, large))?;
+    }
+    streams.iter().for_each(|stream| println!("          {}", stream.summary()));
+    plane.ensure_running().and(cluster.ensure_running())
+}
+
+fn start(directory: &Path, server: &Server) -> Result<Cluster> {
+    Cluster::start(directory, Spec { namespaces: true, tls: true, ..Spec::new(server.clone(), 3) })
+}
+
+/// During each fault the Deployment must get another Pod. The deletion of the namespace begins before the first.
+fn suffer_faults(
+    api: &Api,
+    cluster: &mut Cluster,
+    streams: &mut [Stream<'_>],
+    is_sample: bool,
+) -> Result<()> {
+    let [kill, wipe, _, partition] = FAULTS;
+    let all = [
+        ("leader", wipe),
+        ("leader", partition),
+        ("leader", kill),
+        ("follower", wipe),
+        ("follower", partition),
+        ("follower", kill),
+    ];
+    workload::delete_namespace(api, "doomed")?;
+    let faults = all.into_iter().take(if is_sample { 1 } else { all.len() });
+    for (replicas, (role, Fault { name, inject, repair })) in (4..).zip(faults) {
+        let suffer = || {
+            let node = (cluster.leader()? + usize::from(role == "follower")) % 3;
+            let end = Instant::now() + if is_sample { Duration::ZERO } else { FAULT_TIME };
+            inject(cluster, node)?;
+            workload::scale(api, "kept", replicas)?;
+            std::thread::sleep(end.saturating_duration_since(Instant::now()));
+            repair(cluster, node)?;
+            cluster.wait_until_ready()
+        };
+        step(&format!("{name} the {role}, and scale to {replicas} Pods"), || while_writing(streams, suffer))?;
+    }
+    Ok(())
+}
+
+/// Each stream writes and watches on a thread of its own until `work` is done.
+fn while_writing(streams: &mut [Stream<'_>], work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let is_done = &AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let spawn =
+            streams.iter_mut().map(|it| scope.spawn(|| it.write_until(|| is_done.load(Ordering::Relaxed))));
+        let threads = Vec::from_iter(spawn);
+        let result = work();
+        is_done.store(true, Ordering::Relaxed);
+        threads.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a writer has panicked"))?)?;
+        result
+    })
+}
