@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_node::{Consistency, Handle, ProposeError, ReadError};
-use synod_service::internal::{Feed, owned_request};
+use synod_service::internal::{Feed, is_for_leader, owned_request};
 use synod_service::{Diverged, WatchError};
 use synod_transport::ids::NodeId;
 
@@ -45,6 +45,12 @@ pub(crate) trait Serve: Sync {
     }
 
     async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
+        if is_for_leader(&query) {
+            let status = self.handle().status();
+            if status.leader != Some(status.id) {
+                return self.redirect(status.leader);
+            }
+        }
         self.handle().query(consistency, query).await.map_or_else(|error| self.unread(error), Response::Done)
     }
 

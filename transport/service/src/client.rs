@@ -16,7 +16,7 @@ use crate::codec::{Format, MARK};
 use crate::connection::{Abandoned, Connection};
 use crate::error::CallError;
 use crate::extension::Fence;
-use crate::query::{self, Query};
+use crate::query::{self, Freshness, Query};
 use crate::reply::{NoReply, read_outcome};
 use crate::watch::Watch;
 
@@ -106,7 +106,16 @@ impl<A: App> Client<A> {
     /// # Errors
     /// [`CallError::Refused`] if the query isn't listed in [`App::queries`]. Queries change nothing, so you can always retry.
     pub async fn ask<Q: Query<A>>(&self, query: &Q) -> Result<Q::Reply, CallError> {
-        Ok(self.typed(query, Ask::Query).await?.1)
+        Ok(self.typed(query, Freshness::Linearizable).await?.1)
+    }
+
+    /// Like [`ask`](Self::ask), and always on the leader. So the query can use what only the leader keeps, outside the log, such as the
+    /// times of heartbeats. It may run more than once, and on a node that has just been deposed.
+    ///
+    /// # Errors
+    /// Like [`ask`](Self::ask). Nodes of release d5204a4 refuse it.
+    pub async fn ask_leader<Q: Query<A>>(&self, query: &Q) -> Result<Q::Reply, CallError> {
+        Ok(self.typed(query, Freshness::OnLeader).await?.1)
     }
 
     /// Runs a typed query on any node. It answers at once, even if it has lost contact with the others, so the reply may be stale.
@@ -114,7 +123,7 @@ impl<A: App> Client<A> {
     /// # Errors
     /// Like [`ask`](Self::ask).
     pub async fn ask_stale<Q: Query<A>>(&self, query: &Q) -> Result<Q::Reply, CallError> {
-        Ok(self.typed(query, Ask::Stale).await?.1)
+        Ok(self.typed(query, Freshness::Stale).await?.1)
     }
 
     /// Like [`ask`](Self::ask), and follows exactly the commands that the reply doesn't reflect. [`Watch::after`] is the index of the read.
@@ -122,7 +131,7 @@ impl<A: App> Client<A> {
     /// # Errors
     /// Like [`ask`](Self::ask).
     pub async fn ask_and_watch<Q: Query<A>>(&self, query: &Q) -> Result<(Q::Reply, Watch<A>), CallError> {
-        let (index, reply) = self.typed(query, Ask::Query).await?;
+        let (index, reply) = self.typed(query, Freshness::Linearizable).await?;
         Ok((reply, self.watch(index)))
     }
 
@@ -136,7 +145,7 @@ impl<A: App> Client<A> {
     /// # Errors
     /// [`CallError`] if no node answers.
     pub async fn watch_from_now(&self) -> Result<Watch<A>, CallError> {
-        Ok(self.watch(self.named("", &[], Ask::Query).await?.0))
+        Ok(self.watch(self.named("", &[], Freshness::Linearizable).await?.0))
     }
 
     /// Runs a read-only command: see [`App::query`]. The reply reflects every command that was acknowledged before.
@@ -191,22 +200,17 @@ impl<A: App> Client<A> {
     async fn typed<Q: Query<A>>(
         &self,
         query: &Q,
-        ask: fn(Bytes) -> Ask,
+        freshness: Freshness,
     ) -> Result<(u64, Q::Reply), CallError> {
-        let (index, outcome) = self.named(Q::NAME, &encode(Format::Cbor, query)?, ask).await?;
+        let (index, outcome) = self.named(Q::NAME, &encode(Format::Cbor, query)?, freshness).await?;
         Ok((index, reply_in(Format::Cbor, &outcome, CallError::Refused)?))
     }
 
-    async fn named(
-        &self,
-        name: &str,
-        query: &[u8],
-        ask: fn(Bytes) -> Ask,
-    ) -> Result<(u64, Bytes), CallError> {
+    async fn named(&self, name: &str, query: &[u8], freshness: Freshness) -> Result<(u64, Bytes), CallError> {
         let _open = self.cluster().enter().map_err(CallError::Unavailable)?;
-        let request = query::request(name, query);
+        let request = query::request(name, query, freshness);
         let request = request.ok_or_else(|| CallError::Refused(format!("the name {name:?} is too long")))?;
-        let (reply, _) = retry(&**self.cluster(), &ask(request), self.deadline()).await?;
+        let (reply, _) = retry(&**self.cluster(), &request, self.deadline()).await?;
         let (index, outcome) = query::split_reply(&reply).ok_or(CallError::Reply)?;
         Ok((index, reply.slice_ref(outcome)))
     }

@@ -55,6 +55,7 @@ pub mod internal {
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};
+    pub use crate::query::is_for_leader;
     pub use crate::reply::extension_reply;
     pub use crate::request::{extension_request, owned_request};
     pub use crate::snapshot_head::extension_section;

@@ -4,7 +4,8 @@
 //!  request:  mark │ 0xff │ length u8 │ name │ query in CBOR        reply:  index u64 │ outcome
 //! ```
 //!
-//! No CBOR value begins with `0xff`. Queries aren't stored, so they are CBOR in every cluster. The empty name asks for the index alone.
+//! A query for the leader has `0xfe` instead of `0xff`. No CBOR value begins with either. Queries aren't stored, so they are CBOR in every
+//! cluster. The empty name asks for the index alone.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -14,11 +15,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_transport::store::StoreError;
 
+use crate::cluster::Ask;
 use crate::codec::{Format, Limits, MARK};
 use crate::panics::catch;
 use crate::reply::{failure, outcome};
 
 const TYPED: u8 = 0xff;
+const FOR_LEADER: u8 = 0xfe;
 
 /// A read-only request to the application `A`, with a reply type of its own. List it in [`App::queries`](crate::App::queries), and send it
 /// with [`Client::ask`](crate::Client::ask).
@@ -102,7 +105,7 @@ impl<A> Queries<A> {
 
     /// `None` unless this is a typed query. `index` is that of the last command.
     pub(crate) fn answer(&self, app: &A, index: u64, request: &[u8]) -> Option<Bytes> {
-        let [TYPED, len, rest @ ..] = request.strip_prefix(MARK)? else { return None };
+        let [TYPED | FOR_LEADER, len, rest @ ..] = request.strip_prefix(MARK)? else { return None };
         let (name, query) = rest.split_at_checked(usize::from(*len))?;
         let outcome = match self.handlers.get(name) {
             Some(handler) => handler(app, query),
@@ -122,9 +125,25 @@ impl<A> fmt::Debug for Queries<A> {
     }
 }
 
+/// Which replica may answer a query, and from how recent a state.
+#[derive(Clone, Copy)]
+pub(crate) enum Freshness {
+    Stale,
+    Linearizable,
+    OnLeader,
+}
+
 /// `None` if the name is too long.
-pub(crate) fn request(name: &str, query: &[u8]) -> Option<Bytes> {
-    Some([MARK.as_slice(), &[TYPED, u8::try_from(name.len()).ok()?], name.as_bytes(), query].concat().into())
+pub(crate) fn request(name: &str, query: &[u8], freshness: Freshness) -> Option<Ask> {
+    let kind = if matches!(freshness, Freshness::OnLeader) { FOR_LEADER } else { TYPED };
+    let head = [kind, u8::try_from(name.len()).ok()?];
+    let request = [MARK.as_slice(), &head, name.as_bytes(), query].concat().into();
+    Some(if matches!(freshness, Freshness::Stale) { Ask::Stale(request) } else { Ask::Query(request) })
+}
+
+/// Whether a follower must send the client of this query to the leader.
+pub fn is_for_leader(request: &[u8]) -> bool {
+    request.strip_prefix(MARK).is_some_and(|rest| rest.starts_with(&[FOR_LEADER]))
 }
 
 /// The index and the outcome.

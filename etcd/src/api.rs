@@ -1,0 +1,9 @@
+//! etcd's methods, independent of gRPC and JSON. Each service has a module.
+
+mod cluster;
+mod kv;
+mod lease;
+mod maintenance;
+mod recipes;
+pub(crate) mod service;
+mod validate;

@@ -1,0 +1,68 @@
+//! The service `Cluster`. Members have the ids that `synodctl` shows.
+
+use std::sync::Arc;
+
+use synod::{AdminError, Consistency};
+use tonic::Status;
+
+use super::service::Api;
+use crate::error::{BAD_TRANSFEREE, MEMBER_NOT_FOUND, NOT_A_LEARNER};
+use crate::wire::cluster::{Member, MemberId, MemberListRequest, MemberListResponse, MoveLeaderRequest};
+use crate::wire::kv::Done;
+
+impl Api {
+    pub(crate) async fn member_list(self: Arc<Self>, request: MemberListRequest) -> Result<MemberListResponse, Status> {
+        let consistency = if request.linearizable { Consistency::Linearizable } else { self.replica.local().await };
+        let announced = self.replica.read(consistency, |it| it.state.members.clone()).await?;
+        let configuration = self.replica.members();
+        let members = configuration.iter().map(|(id, node)| {
+            // A member without a name hasn't started, as in etcd.
+            let mut member = announced.get(&id.get()).map(|it| Member::clone(it)).unwrap_or_default();
+            if member.peer_urls.is_empty() {
+                member.peer_urls.push(format!("http://{}", node.address));
+            }
+            Member { id: id.get(), is_learner: !configuration.votes(id), ..member }
+        });
+        Ok(MemberListResponse { header: self.replica.header(0), members: members.collect() })
+    }
+
+    /// It passes the same safety check as `synodctl members remove`.
+    pub(crate) async fn member_remove(self: Arc<Self>, MemberId { id }: MemberId) -> Result<MemberListResponse, Status> {
+        self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)?;
+        let before = Arc::clone(&self).member_list(MemberListRequest::default()).await?;
+        self.replica.admin.remove(id).await.map_err(admin_failed)?;
+        // This node may be the one that is gone.
+        Ok(MemberListResponse { members: before.members.into_iter().filter(|it| it.id != id).collect(), ..before })
+    }
+
+    pub(crate) async fn member_promote(self: Arc<Self>, MemberId { id }: MemberId) -> Result<MemberListResponse, Status> {
+        if self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)? {
+            return Err(NOT_A_LEARNER.into());
+        }
+        self.replica.admin.add(id).await.map_err(admin_failed)?;
+        self.member_list(MemberListRequest { linearizable: true }).await
+    }
+
+    /// Unlike in etcd, any member takes this request.
+    pub(crate) async fn move_leader(self: Arc<Self>, request: MoveLeaderRequest) -> Result<Done, Status> {
+        if self.votes(request.target_id).await? != Some(true) {
+            return Err(BAD_TRANSFEREE.into());
+        }
+        self.replica.admin.transfer(Some(request.target_id)).await.map_err(admin_failed)?;
+        Ok(self.done(0))
+    }
+
+    /// `None` if there is no such member.
+    async fn votes(&self, id: u64) -> Result<Option<bool>, Status> {
+        self.replica.read(Consistency::Linearizable, |_| ()).await?;
+        let members = self.replica.members();
+        Ok(members.get(id.into()).map(|_| members.votes(id.into())))
+    }
+}
+
+pub(super) fn admin_failed(error: AdminError) -> Status {
+    match error {
+        AdminError::Refused(why) => Status::failed_precondition(format!("synod-etcd: {why}")),
+        error => Status::unavailable(format!("synod-etcd: {error}")),
+    }
+}

@@ -1,0 +1,75 @@
+//! The service `KV`.
+
+use std::sync::Arc;
+
+use synod::Consistency;
+use tonic::Status;
+
+use super::service::Api;
+use super::validate::validate;
+use crate::error::{REQUEST_TOO_LARGE, UNEXPECTED_REPLY};
+use crate::leader::sweep;
+use crate::store::state::State;
+use crate::wire::kv::{
+    CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Done, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, Request, RequestOp, Response, TxnRequest, TxnResponse,
+};
+use crate::wire::log::{Import, Outcome};
+
+/// Defines a method that executes one kind of operation, and completes the header of its response.
+macro_rules! operations {
+    ($($method:ident: $variant:ident($request:ident) -> $response:ident,)*) => {$(
+        pub(crate) async fn $method(self: Arc<Self>, request: $request) -> Result<$response, Status> {
+            let (Some(Response::$variant(response)), revision) = self.execute(Request::$variant(request)).await? else {
+                return Err(UNEXPECTED_REPLY.into());
+            };
+            Ok($response { header: self.replica.header(revision), ..response })
+        }
+    )*};
+}
+
+impl Api {
+    operations! {
+        range: Range(RangeRequest) -> RangeResponse,
+        put: Put(PutRequest) -> PutResponse,
+        delete_range: DeleteRange(DeleteRangeRequest) -> DeleteRangeResponse,
+        txn: Txn(TxnRequest) -> TxnResponse,
+    }
+
+    pub(crate) async fn compact(self: Arc<Self>, request: CompactionRequest) -> Result<Done, Status> {
+        let CompactionRequest { revision, physical } = request;
+        let outcome = self.replica.call(request).await?;
+        if physical {
+            sweep(&self.replica, revision).await?;
+        }
+        Ok(self.done(outcome.revision))
+    }
+
+    /// Our own method, for `synod-etcd import`.
+    pub(crate) async fn import(self: Arc<Self>, step: Import) -> Result<Outcome, Status> {
+        self.replica.call(step).await
+    }
+
+    /// Returns the response, and the revision after the operation.
+    async fn execute(&self, request: Request) -> Result<(Option<Response>, i64), Status> {
+        let options = &self.replica.options;
+        validate(&request, options.max_txn_ops)?;
+        if request.any(|it| !matches!(it, Request::Range(_))) {
+            if request.encoded_len() > options.max_request_bytes {
+                return Err(REQUEST_TOO_LARGE.into());
+            }
+            let outcome = self.replica.call(RequestOp { kind: Some(request) }).await?;
+            return Ok((outcome.response.and_then(|it| it.kind), outcome.revision));
+        }
+        // A transaction that only compares is linearizable too.
+        let is_serializable = request.any(|it| matches!(it, Request::Range(it) if it.serializable))
+            && !request.any(|it| matches!(it, Request::Range(it) if !it.serializable));
+        let consistency = if is_serializable { self.replica.local().await } else { Consistency::Linearizable };
+        let is_quick = matches!(&request, Request::Range(it) if it.range_end.is_empty() && it.revision <= 0);
+        let query = move |state: &State| state.query(&request).map(|it| (it.kind, state.keys.history.revision));
+        if is_quick {
+            return Ok(self.replica.read(consistency, |it| query(&it.state)).await??);
+        }
+        self.scan(consistency, query).await
+    }
+}

@@ -1,0 +1,64 @@
+//! The service `Lease`.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use synod::Consistency;
+use tonic::Status;
+
+use super::service::{Api, Messages};
+use crate::app::TimeToLive;
+use crate::wire::kv::{Done, Empty};
+use crate::wire::lease::{LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse, LeaseTimeToLiveRequest};
+
+/// Shorter TTLs are raised to this, as in etcd with its default election timeout.
+const MIN_TTL: i64 = 2;
+/// How many keep-alives of one stream share a round trip to the quorum.
+const PIPELINE: usize = 256;
+
+impl Api {
+    pub(crate) async fn lease_grant(self: Arc<Self>, request: LeaseGrantRequest) -> Result<LeaseResponse, Status> {
+        let id = match request.id {
+            0 => {
+                let bits = getrandom::u64().map_err(|it| Status::internal(format!("synod-etcd: no random bits: {it}")))?;
+                i64::try_from(bits >> 1).unwrap_or_default().max(1)
+            }
+            id => id,
+        };
+        let ttl = request.ttl.max(MIN_TTL);
+        let outcome = self.replica.call(LeaseGrantRequest { ttl, id }).await?;
+        Ok(LeaseResponse { header: self.replica.header(outcome.revision), id, ttl, ..LeaseResponse::default() })
+    }
+
+    pub(crate) async fn lease_revoke(self: Arc<Self>, request: LeaseId) -> Result<Done, Status> {
+        Ok(self.done(self.replica.call(request).await?.revision))
+    }
+
+    /// The TTL of a lease that doesn't exist is zero here.
+    pub(crate) fn lease_keep_alive(self: Arc<Self>, requests: Messages<LeaseId>) -> Messages<LeaseResponse> {
+        let renew = move |LeaseId { id }| Arc::clone(&self).ask(TimeToLive { id, renew: true, with_keys: false });
+        requests.map_ok(renew).try_buffered(PIPELINE).map_ok(|it| LeaseResponse { ttl: it.ttl.max(0), ..it }).boxed()
+    }
+
+    pub(crate) async fn lease_time_to_live(
+        self: Arc<Self>,
+        request: LeaseTimeToLiveRequest,
+    ) -> Result<LeaseResponse, Status> {
+        self.ask(TimeToLive { id: request.id, renew: false, with_keys: request.keys }).await
+    }
+
+    pub(crate) async fn lease_leases(self: Arc<Self>, _: Empty) -> Result<LeaseLeasesResponse, Status> {
+        let listed = self.scan(Consistency::Linearizable, |state| {
+            state.require_complete()?;
+            Ok((state.leases.keys().map(|id| LeaseId { id: *id }).collect(), state.keys.history.revision))
+        });
+        let (leases, revision) = listed.await?;
+        Ok(LeaseLeasesResponse { header: self.replica.header(revision), leases })
+    }
+
+    async fn ask(self: Arc<Self>, query: TimeToLive) -> Result<LeaseResponse, Status> {
+        let response = self.replica.time_to_live(query).await?;
+        let revision = response.header.as_ref().map_or(0, |it| it.revision);
+        Ok(LeaseResponse { header: self.replica.header(revision), ..response })
+    }
+}

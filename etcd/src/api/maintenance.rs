@@ -1,0 +1,110 @@
+//! The service `Maintenance`.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use synod::Consistency;
+use tonic::Status;
+
+use super::cluster::admin_failed;
+use super::service::{Api, ETCD_VERSION};
+use crate::error::{PERMISSION_DENIED, UNKNOWN_ENUM};
+use crate::leader::sweep;
+use crate::store::range::KeyRange;
+use crate::store::state::State;
+use crate::wire::cluster::{
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, HashRequest, HashResponse, StatusResponse,
+};
+use crate::wire::kv::{Done, Empty};
+
+/// Clients choose the ids in alarms, so their number needs a limit.
+const MAX_ALARMS: usize = 256;
+
+impl Api {
+    pub(crate) async fn status(self: Arc<Self>, _: Empty) -> Result<StatusResponse, Status> {
+        let state = self.state(self.replica.local().await).await?;
+        let (node, size) = (self.replica.status.borrow().clone(), i64::try_from(state.bytes()).unwrap_or(i64::MAX));
+        let no_leader = node.leader.is_none().then(|| "etcdserver: no leader".to_owned());
+        let alarms = self.alarms(&state).into_iter().map(|it| format!("memberID:{} alarm:NOSPACE ", it.member));
+        let importing = state.require_complete().err().map(|it| it.1.to_owned());
+        Ok(StatusResponse {
+            header: self.replica.header(state.keys.history.revision),
+            version: ETCD_VERSION.to_owned(),
+            db_size: size,
+            leader: node.leader.map_or(0, u64::from),
+            raft_index: node.commit_index.get(),
+            term: node.term.get(),
+            raft_applied_index: node.applied_index.get(),
+            errors: no_leader.into_iter().chain(alarms).chain(importing).collect(),
+            db_size_in_use: size,
+            is_learner: !self.replica.members().votes(node.id),
+        })
+    }
+
+    pub(crate) async fn alarm(self: Arc<Self>, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+        let known = AlarmAction::from_number(request.action).zip(AlarmType::from_number(request.alarm));
+        let (known, state) = (known.ok_or(UNKNOWN_ENUM)?, self.state(Consistency::Linearizable).await?);
+        let changed = AlarmMember { member: request.member, alarm: request.alarm };
+        let alarms = match known {
+            (AlarmAction::Get, AlarmType::None | AlarmType::NoSpace) => self.alarms(&state),
+            (AlarmAction::Activate, AlarmType::Corrupt) => {
+                return Err(Status::unimplemented("synod-etcd has no alarm CORRUPT: a damaged node repairs itself"));
+            }
+            (AlarmAction::Activate, AlarmType::NoSpace) if state.alarms.len() >= MAX_ALARMS => {
+                return Err(Status::resource_exhausted("synod-etcd: there are too many alarms"));
+            }
+            (AlarmAction::Deactivate, AlarmType::NoSpace) if !state.alarms.contains_key(&request.member) => Vec::new(),
+            (_, AlarmType::NoSpace) => self.replica.call(request).await.map(|_| vec![changed])?,
+            (_, AlarmType::None | AlarmType::Corrupt) => Vec::new(),
+        };
+        Ok(AlarmResponse { header: self.replica.header(state.keys.history.revision), alarms })
+    }
+
+    /// For callers that may not change them.
+    pub(crate) async fn list_alarms(self: Arc<Self>, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+        if request.action != AlarmAction::Get as i32 {
+            return Err(PERMISSION_DENIED.into());
+        }
+        self.alarm(request).await
+    }
+
+    /// There is no file to defragment. This frees what is compacted, in memory and then on this member's disk.
+    pub(crate) async fn defragment(self: Arc<Self>, _: Empty) -> Result<Done, Status> {
+        let revision = self.state(self.replica.local().await).await?.keys.history.revision;
+        sweep(&self.replica, revision).await?;
+        self.replica.admin.snapshot(self.replica.member_id).await.map_err(admin_failed)?;
+        Ok(self.done(revision))
+    }
+
+    /// Members with the same compacted revision have the same hash for a revision, however far they have swept. It differs from etcd's.
+    pub(crate) async fn hash(self: Arc<Self>, request: HashRequest) -> Result<HashResponse, Status> {
+        let hashed = self.scan(self.replica.local().await, move |State { keys, .. }| {
+            let (last, compacted) = (keys.history.resolve(request.revision)?, keys.history.compacted);
+            let changes = keys.history.since(compacted + 1).map(|it| &it.kv).take_while(|kv| kv.mod_revision <= last);
+            let versions = keys.range(KeyRange::new(&[0], &[0]), compacted).chain(changes);
+            let hash = versions.fold(0, |hash, kv| crc32c::crc32c_append(hash, &kv.encode_to_vec()));
+            Ok((hash, compacted, keys.history.revision))
+        });
+        let (hash, compact_revision, revision) = hashed.await?;
+        Ok(HashResponse { header: self.replica.header(revision), hash, compact_revision })
+    }
+
+    /// Why `/health` fails, if it does.
+    pub(crate) async fn check_health(&self, consistency: Consistency) -> Result<(), String> {
+        let state = self.state(consistency).await.map_err(|it| it.message().to_owned())?;
+        state.require_complete().map_err(|it| it.1)?;
+        if self.alarms(&state).is_empty() { Ok(()) } else { Err("ALARM NOSPACE".to_owned()) }
+    }
+
+    async fn state(&self, consistency: Consistency) -> Result<State, Status> {
+        self.replica.read(consistency, |it| it.state.clone()).await
+    }
+
+    /// Those that an operator has raised, and this member's own while the state exceeds its quota.
+    fn alarms(&self, state: &State) -> Vec<AlarmMember> {
+        let own = self.replica.member_id;
+        let is_full = state.bytes() >= self.replica.options.quota_bytes && !state.alarms.contains_key(&own);
+        let members = state.alarms.keys().copied().chain(is_full.then_some(own));
+        members.map(|member| AlarmMember { member, alarm: AlarmType::NoSpace as i32 }).collect()
+    }
+}

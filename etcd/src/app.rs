@@ -1,0 +1,94 @@
+//! How the store becomes a Synod application, alone or as a part of another.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use synod::service::{Frozen, StoreError};
+use synod::{App, Queries, Query};
+
+use crate::store::state::State;
+use crate::store::{Command, Reply, Store};
+
+/// An application that has a [`Store`] among its fields, and passes the store's commands on to it. The [crate's documentation](crate) has an
+/// example. Its [`App::queries`] must call [`add_queries`].
+pub trait Embed: App<Command: Send + Sync, Reply: Send> + Sized {
+    /// The field.
+    fn store(&self) -> &Store;
+
+    /// The command for which the application calls [`Store::apply`].
+    fn command(command: Command) -> Self::Command;
+
+    /// What [`Store::apply`] has returned, or `None` for any other reply.
+    fn reply(reply: Self::Reply) -> Option<Reply>;
+}
+
+/// Registers the query with which keep-alives reach the leader.
+pub fn add_queries<A: Embed>(queries: &mut Queries<A>) {
+    queries.add::<TimeToLive>();
+}
+
+/// The application of a node that only serves etcd's API. It streams its snapshots, so they take no memory.
+#[derive(Clone, Debug, Default)]
+pub struct Etcd(Store);
+
+/// The arguments of [`Store::time_to_live`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct TimeToLive {
+    pub(crate) id: i64,
+    pub(crate) renew: bool,
+    pub(crate) with_keys: bool,
+}
+
+impl<A: Embed> Query<A> for TimeToLive {
+    const NAME: &'static str = "synod-etcd/time-to-live";
+    type Reply = Option<Bytes>;
+
+    fn run(self, app: &A) -> Option<Bytes> {
+        app.store().time_to_live(self.id, self.renew, self.with_keys).map(|it| it.encode_to_vec().into())
+    }
+}
+
+impl App for Etcd {
+    type Command = Command;
+    type Reply = Reply;
+
+    fn apply(&mut self, command: Command, index: u64) -> Reply {
+        self.0.apply(command, index)
+    }
+
+    fn queries(queries: &mut Queries<Self>) {
+        add_queries(queries);
+    }
+
+    fn frees_space(command: &Command) -> bool {
+        command.frees_space()
+    }
+}
+
+impl Embed for Etcd {
+    fn store(&self) -> &Store {
+        &self.0
+    }
+
+    fn command(command: Command) -> Command {
+        command
+    }
+
+    fn reply(reply: Reply) -> Option<Reply> {
+        Some(reply)
+    }
+}
+
+impl synod::State for Etcd {
+    fn freeze(&self) -> Result<Frozen, StoreError> {
+        let state = self.0.state.clone();
+        Ok(Box::new(move |out| state.write_to(out)))
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        self.0 = State::read_from(snapshot)?.into();
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! Why a request is refused. Clients recognise etcd's errors by their code and their exact text.
+
+use tonic::{Code, Status};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Refusal(pub(crate) Code, pub(crate) &'static str);
+
+macro_rules! refusals {
+    ($($name:ident: $code:ident $text:literal,)*) => {
+        $(pub(crate) const $name: Refusal = Refusal(Code::$code, $text);)*
+    };
+}
+
+// Those of etcd.
+refusals! {
+    EMPTY_KEY: InvalidArgument "etcdserver: key is not provided",
+    KEY_NOT_FOUND: InvalidArgument "etcdserver: key not found",
+    VALUE_PROVIDED: InvalidArgument "etcdserver: value is provided",
+    LEASE_PROVIDED: InvalidArgument "etcdserver: lease is provided",
+    INVALID_SORT: InvalidArgument "etcdserver: invalid sort option",
+    TOO_MANY_OPERATIONS: InvalidArgument "etcdserver: too many operations in txn request",
+    DUPLICATE_KEY: InvalidArgument "etcdserver: duplicate key given in txn request",
+    REQUEST_TOO_LARGE: InvalidArgument "etcdserver: request is too large",
+    COMPACTED: OutOfRange "etcdserver: mvcc: required revision has been compacted",
+    FUTURE_REVISION: OutOfRange "etcdserver: mvcc: required revision is a future revision",
+    NO_SPACE: ResourceExhausted "etcdserver: mvcc: database space exceeded",
+    TOO_MANY_REQUESTS: ResourceExhausted "etcdserver: too many requests",
+    LEASE_NOT_FOUND: NotFound "etcdserver: requested lease not found",
+    LEASE_EXISTS: FailedPrecondition "etcdserver: lease already exists",
+    TTL_TOO_LARGE: OutOfRange "etcdserver: too large lease TTL",
+    MEMBER_NOT_FOUND: NotFound "etcdserver: member not found",
+    NOT_A_LEARNER: FailedPrecondition "etcdserver: can only promote a learner member",
+    BAD_TRANSFEREE: FailedPrecondition "etcdserver: bad leader transferee",
+    PERMISSION_DENIED: PermissionDenied "etcdserver: permission denied",
+    NO_LEADER: Unavailable "etcdserver: no leader",
+    TIMED_OUT: Unavailable "etcdserver: request timed out",
+    STOPPED: Unavailable "etcdserver: server stopped",
+    SESSION_EXPIRED: Unknown "mutex: session is expired",
+    ELECTION_NOT_LEADER: Unknown "election: not leader",
+    ELECTION_NO_LEADER: Unknown "election: no leader",
+    MISSING_LEADER_KEY: Unknown "\"leader\" field must be provided",
+}
+
+// Our own.
+refusals! {
+    UNKNOWN_ENUM: InvalidArgument "synod-etcd: the request has an unknown enum value",
+    TOO_DEEP: InvalidArgument "synod-etcd: transactions may be nested 32 levels deep",
+    RESPONSE_TOO_LARGE: ResourceExhausted "synod-etcd: the response would exceed 32 MiB for a write, or 2 GiB for a read; nothing was changed",
+    STALE_EPOCH: Aborted "synod-etcd: another leader measures the leases now",
+    IMPORTING: Unavailable "synod-etcd: an import is unfinished; wait for it, or run `synod-etcd import` again",
+    NOT_EMPTY: FailedPrecondition "synod-etcd: this cluster has been written to; import only into a new one",
+    IMPORT_REPLACED: Aborted "synod-etcd: another import has begun",
+    INVALID_IMPORT: InvalidArgument "synod-etcd: the revisions or leases of the import contradict each other",
+    UNEXPECTED_REPLY: Internal "synod-etcd: the application's reply doesn't belong to the command",
+}
+
+impl From<Refusal> for Status {
+    fn from(Refusal(code, text): Refusal) -> Self {
+        Self::new(code, text)
+    }
+}

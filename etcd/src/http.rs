@@ -1,0 +1,7 @@
+//! The client port. gRPC, the JSON gateway and the probes share it, as in etcd.
+
+mod call;
+mod gateway;
+pub(crate) mod grpc;
+pub(crate) mod listener;
+pub(crate) mod routes;

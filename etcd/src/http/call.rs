@@ -1,0 +1,128 @@
+//! Runs one method for a request in either encoding.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message;
+use synod::Role;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::{gateway, grpc};
+use crate::api::service::{Api, Health, Messages};
+use crate::error::{NO_LEADER, PERMISSION_DENIED, STOPPED};
+use crate::wire::json::Json;
+
+/// How long a client may take to send the only message of a request.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) type Responding = BoxFuture<'static, Response>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Grpc,
+    Json,
+}
+
+pub(super) struct Call {
+    pub(super) api: Arc<Api>,
+    pub(super) encoding: Encoding,
+    pub(super) role: Role,
+    /// The client prefers an error, and another member, to a member that is cut off.
+    pub(super) requires_leader: bool,
+    pub(super) body: Body,
+}
+
+impl Call {
+    pub(super) fn unary<Q, R, F>(self, role: Role, method: fn(Arc<Api>, Q) -> F) -> Responding
+    where
+        Q: Message + Json + Default + 'static,
+        R: Message + Json + 'static,
+        F: Future<Output = Result<R, Status>> + Send + 'static,
+    {
+        let (api, encoding) = (Arc::clone(&self.api), self.encoding);
+        let requests = self.admit(role);
+        let response = async move {
+            let request = timeout(SEND_TIMEOUT, requests?.try_next()).await;
+            let request = request.map_err(|_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time"))??;
+            method(api, request.unwrap_or_default()).await
+        };
+        Box::pin(async move {
+            match (response.await, encoding) {
+                (Ok(response), Encoding::Grpc) => grpc::respond(stream::iter([Ok(response)])),
+                (Ok(response), Encoding::Json) => gateway::respond_once(&response),
+                (Err(error), _) => encoding.refuse(error),
+            }
+        })
+    }
+
+    pub(super) fn streaming<Q, R>(self, role: Role, method: fn(Arc<Api>, Messages<Q>) -> Messages<R>) -> Responding
+    where
+        Q: Message + Json + Default + 'static,
+        R: Message + Json + 'static,
+    {
+        let (api, encoding, requires_leader) = (Arc::clone(&self.api), self.encoding, self.requires_leader);
+        let responses = self.admit(role).map(|it| while_healthy(&api, requires_leader, method(Arc::clone(&api), it)));
+        Box::pin(std::future::ready(match (responses, encoding) {
+            (Ok(responses), Encoding::Grpc) => grpc::respond(responses),
+            (Ok(responses), Encoding::Json) => gateway::respond(responses),
+            (Err(error), _) => encoding.refuse(error),
+        }))
+    }
+
+    pub(super) fn refuse(self, error: Status) -> Responding {
+        Box::pin(std::future::ready(self.encoding.refuse(error)))
+    }
+
+    fn admit<Q: Message + Json + Default + 'static>(self, role: Role) -> Result<Messages<Q>, Status> {
+        if self.role < role {
+            return Err(PERMISSION_DENIED.into());
+        }
+        if let Some(error) = failure(*self.api.health.borrow(), self.requires_leader) {
+            return Err(error);
+        }
+        let max_bytes = self.api.replica.options.message_bytes();
+        Ok(match self.encoding {
+            Encoding::Grpc => grpc::requests(self.body, max_bytes).boxed(),
+            Encoding::Json => gateway::requests(self.body, max_bytes).boxed(),
+        })
+    }
+}
+
+impl Encoding {
+    fn refuse(self, error: Status) -> Response {
+        match self {
+            Self::Grpc => error.into_http(),
+            Self::Json => gateway::refuse(&error),
+        }
+    }
+}
+
+fn failure(health: Health, requires_leader: bool) -> Option<Status> {
+    match health {
+        Health::Stopped => Some(STOPPED.into()),
+        Health::CutOff if requires_leader => Some(NO_LEADER.into()),
+        Health::CutOff | Health::Serving => None,
+    }
+}
+
+/// Ends a stream with its first error, or with one that sends the client to another member.
+fn while_healthy<R: Send + 'static>(api: &Api, requires_leader: bool, responses: Messages<R>) -> Messages<R> {
+    let mut health = api.health.subscribe();
+    let failed = Box::pin(async move {
+        let health = health.wait_for(|it| failure(*it, requires_leader).is_some()).await;
+        health.ok().and_then(|it| failure(*it, requires_leader)).unwrap_or_else(|| STOPPED.into())
+    });
+    let responses = stream::try_unfold((responses, failed), async |(mut responses, mut failed)| {
+        tokio::select! {
+            biased;
+            error = &mut failed => Err(error),
+            response = responses.try_next() => Ok(response?.map(|it| (it, (responses, failed)))),
+        }
+    });
+    responses.boxed()
+}

@@ -1,0 +1,93 @@
+//! Accepts connections, and serves each in a task of its own.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::FutureExt as _;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use synod::{Role, Stream, Tls};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::routes::Routes;
+use crate::api::service::Health;
+
+/// A connection must make its first request within this time, and over HTTP/1 each later one too.
+const SILENCE: Duration = Duration::from_secs(60);
+/// How long connections may take to close once the node has stopped.
+const GRACE: Duration = Duration::from_secs(1);
+/// Further requests on the same connection wait in the client.
+const MAX_STREAMS: u32 = 1 << 16;
+
+/// Returns once the node has stopped.
+pub(crate) async fn serve(routes: &Routes, listener: TcpListener, tls: Option<Tls>) {
+    let (shutdown, mut connections, mut health) = (GracefulShutdown::new(), JoinSet::new(), routes.api.health.subscribe());
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            _ = health.wait_for(|it| *it == Health::Stopped) => break,
+        };
+        while connections.try_join_next().is_some() {}
+        match accepted {
+            Ok(_) if connections.len() >= routes.api.replica.options.max_connections => {
+                metrics::counter!("synod_refusals_total", "reason" => "etcd_connections").increment(1);
+            }
+            Ok((socket, client)) => {
+                let served = connection(routes.clone(), socket, tls.clone(), shutdown.watcher());
+                connections.spawn(served.map(move |result| match result {
+                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                        tracing::warn!(%client, "refused a client: {error}");
+                    }
+                    result => tracing::debug!(%client, ?result, "a connection has ended"),
+                }));
+            }
+            Err(error) => {
+                // Probably too many files are open.
+                tracing::warn!(%error, "cannot accept a connection");
+                sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+    drop(listener);
+    if timeout(GRACE, shutdown.shutdown()).await.is_err() {
+        tracing::info!("closed connections with unfinished requests");
+    }
+}
+
+async fn connection(routes: Routes, socket: TcpStream, tls: Option<Tls>, shutdown: Watcher) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let (stream, role) = timeout(SILENCE, handshake(socket, tls)).await??;
+    let has_spoken = Arc::new(AtomicBool::new(false));
+    let spoken = Arc::clone(&has_spoken);
+    let service = service_fn(move |request| {
+        spoken.store(true, Ordering::Relaxed);
+        routes.respond(request.map(Body::new), role).map(Ok::<_, Infallible>)
+    });
+    let mut http = auto::Builder::new(TokioExecutor::new());
+    http.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE);
+    // The pings end the watches of clients that have vanished.
+    http.http2().timer(TokioTimer::new()).keep_alive_interval(SILENCE).max_concurrent_streams(MAX_STREAMS);
+    let silent = async {
+        sleep(SILENCE).await;
+        if has_spoken.load(Ordering::Relaxed) { std::future::pending().await } else { io::ErrorKind::TimedOut.into() }
+    };
+    tokio::select! {
+        result = shutdown.watch(http.serve_connection(TokioIo::new(stream), service)) => result.map_err(io::Error::other),
+        error = silent => Err(error),
+    }
+}
+
+/// A client without TLS may do everything.
+async fn handshake(socket: TcpStream, tls: Option<Tls>) -> io::Result<(Box<dyn Stream>, Role)> {
+    let Some(tls) = tls else { return Ok((Box::new(socket), Role::Admin)) };
+    let (stream, credentials) = tls.accept(Box::new(socket)).await?;
+    Ok((stream, credentials.role()))
+}

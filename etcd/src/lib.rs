@@ -1,0 +1,28 @@
+#![doc = include_str!("../README.md")]
+
+mod api;
+mod app;
+mod error;
+mod http;
+mod import;
+mod leader;
+mod options;
+mod replica;
+mod server;
+mod store;
+mod watch;
+mod wire;
+
+pub use app::{Embed, Etcd, add_queries};
+pub use import::{Endpoint, ImportError, Imported, import};
+pub use options::{Options, Retention};
+pub use server::{Server, StartError};
+pub use store::{Command, Reply, Store};
+
+/// For this crate's tests, checks and benchmarks. It may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::import::client::Client;
+    pub use crate::wire::json::Json;
+    pub use crate::wire::{cluster::*, kv::*, lease::*, recipes::*, watch::*};
+}

@@ -1,0 +1,113 @@
+//! The program `synod-etcd`.
+
+mod flags;
+mod node;
+mod tls;
+mod url;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::{Parser, Subcommand};
+use synod::process::{Signals, init_logging};
+use synod_etcd::Endpoint;
+
+use crate::flags::Flags;
+
+/// A batch allocates and frees more blocks of one size than glibc caches per thread.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// A server with etcd's v3 API. Without arguments, it starts a single node on loopback.
+///
+/// Each flag has a variable, such as ETCD_DATA_DIR. Synod's own settings have variables such as SYNOD_PROTOCOL.
+#[derive(Parser)]
+#[command(name = "synod-etcd", version, args_conflicts_with_subcommands = true)]
+struct Cli {
+    #[command(subcommand)]
+    task: Option<Task>,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+#[derive(Subcommand)]
+enum Task {
+    /// Copy a running etcd that has no writers into a new cluster of synod-etcd, with its revisions and leases.
+    Import(Import),
+    /// After a majority is lost for good: make this stopped node the only member of a new cluster. Give it the node's usual flags.
+    Recover(Box<Flags>),
+}
+
+#[derive(clap::Args)]
+struct Import {
+    /// A client URL of etcd.
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// A client URL of synod-etcd.
+    #[arg(long, value_name = "URL")]
+    to: String,
+    /// Fail if a key is put within this time. The default exceeds the interval at which an idle kube-apiserver writes.
+    #[arg(long, value_name = "DURATION", default_value = "12s", value_parser = humantime::parse_duration)]
+    quiet: Duration,
+    #[command(flatten)]
+    tls: tls::ImportFlags,
+}
+
+fn main() -> ExitCode {
+    let logging = match init_logging() {
+        Ok(logging) => logging,
+        Err(error) => {
+            eprintln!("synod-etcd: cannot start logging: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    #[cfg(unix)]
+    if let Err(error) = prepare_process() {
+        tracing::debug!(%error, "the process keeps its limit for open files, or its transparent huge pages");
+    }
+    match run(Cli::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            logging.print(&format!("synod-etcd: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Raises the soft limit for open files, as Go programs do. Huge pages would make each 2 MiB of the heap resident with its first byte.
+#[cfg(unix)]
+fn prepare_process() -> std::io::Result<()> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    #[cfg(target_os = "linux")]
+    rustix::thread::disable_transparent_huge_pages(true)?;
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+}
+
+fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
+    // The node's disk has threads of its own, and long reads run on the blocking ones. They need the other cores.
+    let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 8));
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        runtime.worker_threads(workers);
+    }
+    runtime.enable_all().build()?.block_on(async {
+        match task {
+            None => {
+                let signals = Signals::catch().context("signals cannot be caught")?;
+                // On a worker, so that no request has to wake the main thread.
+                tokio::spawn(node::serve(flags, signals)).await?
+            }
+            Some(Task::Recover(flags)) => node::recover(&flags).await,
+            Some(Task::Import(task)) => import(task).await,
+        }
+    })
+}
+
+async fn import(Import { from, to, quiet, tls }: Import) -> anyhow::Result<()> {
+    let (source, target) = (Endpoint::new(&from, tls.source(&from)?), Endpoint::new(&to, tls.target(&to)?));
+    let done = synod_etcd::import(&source, &target, quiet).await?;
+    println!("imported {} versions of keys and {} leases, up to revision {}", done.versions, done.leases, done.revision);
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! The node as the API uses it: without the application's type, with deadlines, and with etcd's errors.
+
+use std::any::Any;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use prost::Message as _;
+use synod::membership::configuration::Configuration;
+use synod::{Admin, CallError, Client, Consistency, Node, ReadError};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+
+use crate::app::{Embed, TimeToLive};
+use crate::error::{NO_LEADER, NO_SPACE, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS, UNEXPECTED_REPLY};
+use crate::options::Options;
+use crate::store::{Command, Reply, Store};
+use crate::wire::kv::Header;
+use crate::wire::lease::LeaseResponse;
+use crate::wire::log::{Change, Outcome};
+
+/// The writes in progress may have this many bytes, each with an overhead that allows 16,384 small ones.
+const PENDING_BYTES: usize = 256 << 20;
+const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
+/// How long a local read waits for a write that this node has acknowledged, but not applied.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// The pause before a question about a lease is repeated.
+const LEASE_RETRY: Duration = Duration::from_millis(20);
+
+type Reader = Box<dyn FnOnce(&Store) -> Box<dyn Any + Send> + Send>;
+
+/// Everything that depends on the application's type.
+trait AnyNode: Send + Sync {
+    fn call(&self, command: Command) -> BoxFuture<'_, Result<Option<Reply>, CallError>>;
+    fn read(&self, consistency: Consistency, reader: Reader) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>>;
+    fn ask_leader(&self, query: TimeToLive) -> BoxFuture<'_, Result<Option<Bytes>, CallError>>;
+    fn members(&self) -> Configuration;
+    fn stopped(&self) -> BoxFuture<'_, Option<String>>;
+}
+
+pub(crate) struct Replica {
+    node: Box<dyn AnyNode>,
+    pub(crate) options: Options,
+    pub(crate) admin: Admin,
+    pub(crate) status: watch::Receiver<synod::Status>,
+    pub(crate) cluster_id: u64,
+    pub(crate) member_id: u64,
+    /// The last log index whose reply this node has passed on. A follower can have that before it applies the entry.
+    acknowledged: AtomicU64,
+    pending: Semaphore,
+}
+
+impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
+    fn call(&self, command: Command) -> BoxFuture<'_, Result<Option<Reply>, CallError>> {
+        // With a clone of its own, a call doesn't wait for those that others have abandoned.
+        Box::pin(async move { self.1.clone().call(&A::command(command)).await.map(A::reply) })
+    }
+
+    fn read(&self, consistency: Consistency, reader: Reader) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>> {
+        Box::pin(self.0.read(consistency, |app| reader(app.store())))
+    }
+
+    fn ask_leader(&self, query: TimeToLive) -> BoxFuture<'_, Result<Option<Bytes>, CallError>> {
+        Box::pin(async move { self.1.ask_leader(&query).await })
+    }
+
+    fn members(&self) -> Configuration {
+        self.0.members()
+    }
+
+    fn stopped(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(self.0.stopped())
+    }
+}
+
+impl Replica {
+    pub(crate) fn new<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Self {
+        let (high, low) = (node.place().cluster.get() >> 64, node.place().cluster.get() & u128::from(u64::MAX));
+        Self {
+            node: Box::new((node.clone(), node.client().with_timeout(options.request_timeout))),
+            options,
+            admin: node.admin(),
+            status: node.handle().watch(),
+            cluster_id: u64::try_from(high ^ low).unwrap_or_default().max(1),
+            member_id: node.place().id.get(),
+            acknowledged: AtomicU64::new(0),
+            pending: Semaphore::new(PENDING_BYTES),
+        }
+    }
+
+    pub(crate) fn header(&self, revision: i64) -> Option<Header> {
+        let raft_term = self.status.borrow().term.get();
+        Some(Header { cluster_id: self.cluster_id, member_id: self.member_id, revision, raft_term })
+    }
+
+    pub(crate) fn members(&self) -> Configuration {
+        self.node.members()
+    }
+
+    pub(crate) async fn stopped(&self) {
+        self.node.stopped().await;
+    }
+
+    /// Executes a command exactly once, also if the leader changes meanwhile.
+    pub(crate) async fn call(&self, change: impl Into<Change>) -> Result<Outcome, Status> {
+        let change = change.into();
+        let bytes = u32::try_from(change.encoded_len() + WRITE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
+        let _room = self.pending.try_acquire_many(bytes).map_err(|_| TOO_MANY_REQUESTS)?;
+        let reply = self.node.call(Command::new(change, self.options.quota_bytes)).await;
+        let Reply(outcome) = reply.map_err(|error| self.call_failed(error))?.ok_or(UNEXPECTED_REPLY)?;
+        self.acknowledged.fetch_max(outcome.index, Ordering::Relaxed);
+        match i32::try_from(outcome.code).map_or(Code::Unknown, Code::from) {
+            Code::Ok => Ok(outcome),
+            code => Err(Status::new(code, outcome.message)),
+        }
+    }
+
+    /// No command is applied while `reader` runs, so it must be quick. For more, return a clone of the state.
+    pub(crate) async fn read<R: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        reader: impl FnOnce(&Store) -> R + Send + 'static,
+    ) -> Result<R, Status> {
+        let read = self.node.read(consistency, Box::new(|store| Box::new(reader(store))));
+        match timeout(self.options.request_timeout, read).await {
+            Ok(Ok(result)) => Ok(*result.downcast().map_err(|_| UNEXPECTED_REPLY)?),
+            Ok(Err(ReadError::Stopped)) => Err(STOPPED.into()),
+            Ok(Err(ReadError::Busy)) => Err(TOO_MANY_REQUESTS.into()),
+            Ok(Err(error @ ReadError::Stalled(_))) => Err(Status::unavailable(format!("synod-etcd: {error}"))),
+            Ok(Err(_)) | Err(_) => Err(self.unavailable()),
+        }
+    }
+
+    /// The consistency for a read that etcd serves locally. Clients expect such a read to see their own writes through the same member.
+    pub(crate) async fn local(&self) -> Consistency {
+        let acknowledged = self.acknowledged.load(Ordering::Relaxed);
+        if self.status.borrow().applied_index.get() < acknowledged {
+            // Without a quorum, the read is served all the same, as a stale one.
+            drop(timeout(CATCH_UP, self.read(Consistency::Linearizable, |_| ())).await);
+        }
+        Consistency::Stale
+    }
+
+    /// Asks the node that measures the leases.
+    pub(crate) async fn time_to_live(&self, query: TimeToLive) -> Result<LeaseResponse, Status> {
+        let ask = async {
+            loop {
+                match self.node.ask_leader(query).await.map_err(|error| self.call_failed(error))? {
+                    Some(reply) => return LeaseResponse::decode(reply).map_err(|_| UNEXPECTED_REPLY.into()),
+                    None => sleep(LEASE_RETRY).await,
+                }
+            }
+        };
+        timeout(self.options.request_timeout, ask).await.unwrap_or_else(|_| Err(self.unavailable()))
+    }
+
+    /// Fails unless the application has registered our query.
+    pub(crate) async fn probe_queries(&self) -> Result<(), Status> {
+        let asked = self.node.ask_leader(TimeToLive { id: 0, renew: false, with_keys: false }).await;
+        asked.map(drop).map_err(|error| self.call_failed(error))
+    }
+
+    fn call_failed(&self, error: CallError) -> Status {
+        tracing::debug!(%error, "a request has failed");
+        match error {
+            CallError::Unknown(_) => TIMED_OUT.into(),
+            CallError::Unavailable(_) => self.unavailable(),
+            CallError::DiskFull(_) => NO_SPACE.into(),
+            CallError::Refused(why) => Status::failed_precondition(format!("synod-etcd: {why}")),
+            error => Status::internal(format!("synod-etcd: {error}")),
+        }
+    }
+
+    fn unavailable(&self) -> Status {
+        match &*self.status.borrow() {
+            synod::Status { stopped: true, .. } => STOPPED.into(),
+            synod::Status { leader: None, .. } => NO_LEADER.into(),
+            _ => TIMED_OUT.into(),
+        }
+    }
+}

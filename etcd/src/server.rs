@@ -1,0 +1,102 @@
+//! Adds the API to a running node.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use synod::{Consistency, Node, Tls};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tonic::{Code, Status};
+
+use crate::api::service::Api;
+use crate::app::Embed;
+use crate::error::STOPPED;
+use crate::http::listener;
+use crate::http::routes::Routes;
+use crate::leader;
+use crate::options::Options;
+use crate::replica::Replica;
+use crate::wire::cluster::Member;
+use crate::wire::log::Announce;
+
+/// etcd's API on one node. It keeps the node running until it is dropped.
+///
+/// **Start one on every node that can become the leader**, even if that node serves no clients, because the leader's server ends the leases.
+pub struct Server {
+    routes: Routes,
+    _tasks: JoinSet<()>,
+}
+
+/// Why a [`Server`] hasn't started.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// An option is out of range.
+    #[error("{0}")]
+    Options(&'static str),
+    /// The application or the node's options don't fit the server. The text says what to change.
+    #[error("the node can't serve etcd's API: {0}")]
+    Refused(String),
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+impl Server {
+    /// Adds this node to the member list, and waits until it has all acknowledged writes. That needs a quorum, so it can wait indefinitely.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Result<Self, StartError> {
+        options.check().map_err(StartError::Options)?;
+        let (api, mut tasks) = (Arc::new(Api::new(Replica::new(node, options))), JoinSet::new());
+        announce(&api.replica).await?;
+        let (leading, replica) = (node.clone(), Arc::clone(&api.replica));
+        tasks.spawn(async move { drop(leading.while_leader(|| leader::lead(Arc::clone(&replica))).await) });
+        Ok(Self::run(api, synod::http::router(node), tasks))
+    }
+
+    fn run(api: Arc<Api>, node: Router, mut tasks: JoinSet<()>) -> Self {
+        let (watching, monitoring) = (Arc::clone(&api), Arc::clone(&api));
+        tasks.spawn(async move { watching.hub.run(&watching.replica).await });
+        tasks.spawn(async move { monitoring.monitor().await });
+        Self { routes: Routes { api, node }, _tasks: tasks }
+    }
+
+    /// Serves gRPC, the JSON gateway, `/health`, `/version` and the routes of [`synod::http`], until the node stops. Call it once for each port.
+    ///
+    /// Without `tls`, whoever can connect may read, write and remove members. With it, each client's certificate decides.
+    pub async fn serve(&self, listener: TcpListener, tls: Option<Tls>) {
+        listener::serve(&self.routes, listener, tls).await;
+    }
+}
+
+async fn announce(replica: &Replica) -> Result<(), StartError> {
+    while let Err(error) = try_to_announce(replica).await {
+        match error.code() {
+            _ if error.message() == STOPPED.1 => return Err(StartError::Stopped),
+            Code::Unavailable | Code::ResourceExhausted => tracing::warn!("waiting for a quorum: {}", error.message()),
+            _ => return Err(StartError::Refused(error.message().to_owned())),
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
+async fn try_to_announce(replica: &Replica) -> Result<(), Status> {
+    let Options { name, client_urls, peer_urls, .. } = replica.options.clone();
+    let member = Member { id: replica.member_id, name, peer_urls, client_urls, is_learner: false };
+    replica.call(Announce { cluster: replica.cluster_id, member: Some(member) }).await?;
+    replica.read(Consistency::Linearizable, |_| ()).await?;
+    // An application that has forgotten `add_queries` would otherwise lose all its leases later.
+    replica.probe_queries().await
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("options", &self.routes.api.replica.options).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,212 @@
+//! A watch stream, which carries any number of watchers.
+//!
+//! A stream produces a response only when its client can take one, and is the only source of its responses. So a progress notification can't
+//! overtake an event, and nothing piles up for a slow client.
+
+pub(crate) mod hub;
+mod watcher;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use prost::Message as _;
+use tokio::sync::Notify;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tonic::Status;
+
+use self::hub::{Hub, View};
+use self::watcher::Watcher;
+use crate::replica::Replica;
+use crate::wire::watch::{Event, Filter, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
+
+/// The id in a response that concerns no watcher, or all of them.
+const NO_WATCHER: i64 = -1;
+/// A watcher keeps its key and the end of its range in memory.
+const MAX_KEY_BYTES: usize = 16 << 10;
+
+struct WatchStream {
+    replica: Arc<Replica>,
+    hub: Arc<Hub>,
+    number: u64,
+    wake: Arc<Notify>,
+    watchers: BTreeMap<i64, Watcher>,
+    next_id: i64,
+    last_served: i64,
+    /// A request for progress waits until no watcher is behind.
+    owes_progress: bool,
+    ready: VecDeque<WatchResponse>,
+}
+
+/// The responses continue after the last request, until the client goes away.
+pub(crate) fn serve(
+    replica: Arc<Replica>,
+    hub: Arc<Hub>,
+    requests: BoxStream<'static, Result<WatchRequest, Status>>,
+) -> BoxStream<'static, Result<WatchResponse, Status>> {
+    let period = replica.options.progress_interval;
+    let mut ticks = interval_at(Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let state = (Box::new(WatchStream::new(replica, hub)), requests.fuse(), ticks);
+    let responses = stream::try_unfold(state, |(mut this, mut requests, mut ticks)| async move {
+        loop {
+            if let Some(response) = this.ready.pop_front() {
+                return Ok(Some((response, (this, requests, ticks))));
+            }
+            tokio::task::consume_budget().await;
+            tokio::select! {
+                Some(request) = requests.next() => this.handle(request?).await?,
+                () = this.wake.notified() => this.deliver(),
+                _ = ticks.tick() => this.notify_quiet_watchers(),
+            }
+            this.answer_progress();
+        }
+    });
+    responses.boxed()
+}
+
+impl WatchStream {
+    fn new(replica: Arc<Replica>, hub: Arc<Hub>) -> Self {
+        let wake = Arc::default();
+        let number = hub.lock().open(Arc::clone(&wake));
+        let (watchers, ready) = (BTreeMap::new(), VecDeque::new());
+        Self { replica, hub, number, wake, watchers, next_id: 0, last_served: 0, owes_progress: false, ready }
+    }
+
+    async fn handle(&mut self, request: WatchRequest) -> Result<(), Status> {
+        match request.kind {
+            Some(WatchAction::Create(request)) => {
+                let view = |it: &crate::store::Store| it.state.require_complete().map(|()| View::of(it));
+                let view = self.replica.read(self.replica.local().await, view).await??;
+                self.create(request, view);
+            }
+            Some(WatchAction::Cancel(request)) => self.cancel(request.watch_id, 0),
+            Some(WatchAction::Progress(_)) => self.owes_progress = true,
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, request: WatchCreateRequest, view: View) {
+        let (mut watcher, hub) = (Watcher::new(request), Arc::clone(&self.hub));
+        let mut all = hub.lock();
+        if let Some(reason) = self.refusal(&watcher, all.count) {
+            let refusal = self.response(NO_WATCHER, view.1.revision);
+            let cancel_reason = reason.to_owned();
+            return self.ready.push_back(WatchResponse { created: true, canceled: true, cancel_reason, ..refusal });
+        }
+        let mut id = watcher.request.watch_id;
+        if id == 0 {
+            id = (self.next_id..).find(|it| !self.watchers.contains_key(it)).unwrap_or_default();
+            self.next_id = id + 1;
+        }
+        all.add((self.number, id), &watcher.request.key, &watcher.request.range_end, view);
+        hub.refresh();
+        let revision = all.history.revision;
+        watcher.floor = all.history.compacted;
+        match watcher.next {
+            0 => watcher.next = revision + 1,
+            start if start <= revision => all.set_behind((self.number, id), start),
+            _ => {}
+        }
+        self.watchers.insert(id, watcher);
+        self.ready.push_back(WatchResponse { created: true, ..self.response(id, revision) });
+    }
+
+    fn refusal(&self, watcher: &Watcher, watchers_of_node: usize) -> Option<&'static str> {
+        let WatchCreateRequest { key, range_end, watch_id, filters, .. } = &watcher.request;
+        Some(if watcher.keys().is_empty() {
+            "mvcc: watcher range is empty"
+        } else if *watch_id != 0 && self.watchers.contains_key(watch_id) {
+            "mvcc: duplicate watch ID provided on the WatchStream"
+        } else if filters.len() > 16 || filters.iter().any(|it| Filter::from_number(*it).is_none()) {
+            "synod-etcd: a watch takes only the filters NOPUT and NODELETE"
+        } else if key.len().max(range_end.len()) > MAX_KEY_BYTES {
+            "synod-etcd: the keys of a watch may have 16 KiB"
+        } else if watchers_of_node >= self.replica.options.max_watchers {
+            "synod-etcd: this member has too many watchers"
+        } else {
+            return None;
+        })
+    }
+
+    fn cancel(&mut self, id: i64, compact_revision: i64) {
+        let Some(watcher) = self.watchers.remove(&id) else { return };
+        let mut all = self.hub.lock();
+        let response = self.response(id, all.history.revision);
+        all.remove((self.number, id), &watcher.request.key);
+        self.ready.push_back(WatchResponse { canceled: true, compact_revision, ..response });
+    }
+
+    /// Reads one batch of events for one watcher.
+    fn deliver(&mut self) {
+        let mut all = self.hub.lock();
+        let Some((id, missed_from)) = all.take_behind((self.number, self.last_served)) else { return };
+        let history = all.history.clone();
+        drop(all);
+        let Some(watcher) = self.watchers.get_mut(&id) else { return };
+        (self.last_served, watcher.next) = (id, watcher.next.max(missed_from));
+        let Some(events) = watcher.read(&history) else { return self.cancel(id, history.compacted) };
+        if watcher.next <= history.revision {
+            self.hub.lock().set_behind((self.number, id), watcher.next);
+        }
+        if !events.is_empty() {
+            watcher.is_quiet = false;
+            let max_bytes = if watcher.request.fragment { self.replica.options.max_request_bytes } else { usize::MAX };
+            self.send(id, history.revision, events, max_bytes);
+        }
+    }
+
+    /// Splits the events into fragments if they exceed `max_bytes`.
+    fn send(&mut self, id: i64, revision: i64, events: Vec<Event>, max_bytes: usize) {
+        let (mut response, mut bytes) = (self.response(id, revision), 0);
+        for event in events {
+            let length = event.encoded_len();
+            if bytes > 0 && bytes + length > max_bytes {
+                let full = std::mem::replace(&mut response, self.response(id, revision));
+                self.ready.push_back(WatchResponse { fragment: true, ..full });
+                bytes = 0;
+            }
+            bytes += length;
+            response.events.push(event);
+        }
+        self.ready.push_back(response);
+    }
+
+    fn notify_quiet_watchers(&mut self) {
+        let all = self.hub.lock();
+        let revision = all.history.revision;
+        for (id, watcher) in &mut self.watchers {
+            let is_due = std::mem::replace(&mut watcher.is_quiet, true) && watcher.request.progress_notify;
+            if is_due && watcher.request.start_revision <= revision && !all.is_behind((self.number, *id)) {
+                let header = self.replica.header(revision);
+                self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() });
+            }
+        }
+    }
+
+    /// A client resumes all its watchers after this revision. So as in etcd, there is no answer if one of them starts later.
+    fn answer_progress(&mut self) {
+        if !self.owes_progress {
+            return;
+        }
+        let all = self.hub.lock();
+        self.owes_progress = all.is_any_behind(self.number);
+        let latest_start = self.watchers.values().map(|it| it.request.start_revision).max();
+        if !self.owes_progress && latest_start.is_some_and(|start| start <= all.history.revision) {
+            self.ready.push_back(self.response(NO_WATCHER, all.history.revision));
+        }
+    }
+
+    fn response(&self, watch_id: i64, revision: i64) -> WatchResponse {
+        WatchResponse { header: self.replica.header(revision), watch_id, ..WatchResponse::default() }
+    }
+}
+
+impl Drop for WatchStream {
+    fn drop(&mut self) {
+        let mut all = self.hub.lock();
+        self.watchers.iter().for_each(|(id, it)| all.remove((self.number, *id), &it.request.key));
+        all.close(self.number);
+    }
+}

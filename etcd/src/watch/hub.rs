@@ -1,0 +1,185 @@
+//! Tells the watchers of one node when there may be events for them.
+//!
+//! No event is queued here. The hub only notes from which revision on a watcher is *behind*, and wakes its stream, which reads the history at its
+//! client's pace. So a slow watcher costs one number, and an idle one costs nothing when other keys change.
+//!
+//! Invariant: a watcher that isn't behind, and whose stream isn't reading for it, has got all its events up to `history.revision`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use synod::Consistency;
+use tokio::sync::Notify;
+
+use crate::replica::Replica;
+use crate::store::Store;
+use crate::store::history::History;
+use crate::store::range::KeyRange;
+
+/// After more changes at once, all watchers look for themselves, so that the hub's lock is never held for long.
+const MAX_MATCHED_CHANGES: usize = 1 << 14;
+
+/// A stream's number, and the id of a watcher on it.
+pub(super) type WatcherId = (u64, i64);
+
+/// The history after the command with this log index.
+pub(super) struct View(u64, pub(super) History);
+
+#[derive(Default)]
+pub(crate) struct Hub {
+    watchers: Mutex<Watchers>,
+    added: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct Watchers {
+    /// Empty while nobody watches, so that it keeps no old records alive.
+    pub(super) history: History,
+    index: u64,
+    of_keys: HashMap<Bytes, BTreeSet<WatcherId>>,
+    of_ranges: BTreeMap<WatcherId, (Bytes, Bytes)>,
+    /// Invariant: the number of ids in the two maps above.
+    pub(super) count: usize,
+    inboxes: HashMap<u64, Inbox>,
+    streams_opened: u64,
+}
+
+struct Inbox {
+    /// For each watcher that is behind, a revision before which it has missed nothing.
+    behind: BTreeMap<i64, i64>,
+    wake: Arc<Notify>,
+}
+
+impl View {
+    pub(super) fn of(store: &Store) -> Self {
+        Self(store.state.index, store.state.keys.history.clone())
+    }
+}
+
+impl Hub {
+    /// Follows the replica, as long as it runs.
+    pub(crate) async fn run(&self, replica: &Replica) {
+        let mut status = replica.status.clone();
+        loop {
+            let applied = status.borrow_and_update().applied_index;
+            if self.lock().count == 0 {
+                self.added.notified().await;
+                continue;
+            }
+            // If the replica has stalled, the next entry that it applies ends the wait below.
+            if let Ok(view) = replica.read(Consistency::Stale, View::of).await {
+                self.lock().advance(view);
+            }
+            tokio::select! {
+                () = self.added.notified() => {}
+                is_running = async { status.wait_for(|it| it.applied_index != applied).await.is_ok() } => if !is_running {
+                    return;
+                },
+            }
+        }
+    }
+
+    /// Call it after adding a watcher, whose view may be older than the last one that the hub has dropped.
+    pub(super) fn refresh(&self) {
+        self.added.notify_one();
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Watchers> {
+        self.watchers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Watchers {
+    pub(super) fn open(&mut self, wake: Arc<Notify>) -> u64 {
+        self.streams_opened += 1;
+        self.inboxes.insert(self.streams_opened, Inbox { behind: BTreeMap::new(), wake });
+        self.streams_opened
+    }
+
+    pub(super) fn close(&mut self, stream: u64) {
+        self.inboxes.remove(&stream);
+    }
+
+    /// The new watcher isn't behind, so it gets the changes after `history.revision`.
+    pub(super) fn add(&mut self, id: WatcherId, key: &Bytes, end: &Bytes, view: View) {
+        if self.count == 0 {
+            View(self.index, self.history) = view;
+        } else {
+            self.advance(view);
+        }
+        self.count += 1;
+        metrics::gauge!("synod_etcd_watchers").increment(1);
+        if end.is_empty() {
+            self.of_keys.entry(key.clone()).or_default().insert(id);
+        } else {
+            self.of_ranges.insert(id, (key.clone(), end.clone()));
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: WatcherId, key: &Bytes) {
+        if self.of_ranges.remove(&id).is_none()
+            && self.of_keys.get_mut(key).is_some_and(|ids| ids.remove(&id) && ids.is_empty())
+        {
+            self.of_keys.remove(key);
+        }
+        self.inboxes.get_mut(&id.0).map(|inbox| inbox.behind.remove(&id.1));
+        self.count -= 1;
+        metrics::gauge!("synod_etcd_watchers").decrement(1);
+        if self.count == 0 {
+            self.history = History::default();
+        }
+    }
+
+    pub(super) fn is_behind(&self, (stream, watcher): WatcherId) -> bool {
+        self.inboxes.get(&stream).is_some_and(|it| it.behind.contains_key(&watcher))
+    }
+
+    pub(super) fn is_any_behind(&self, stream: u64) -> bool {
+        self.inboxes.get(&stream).is_some_and(|it| !it.behind.is_empty())
+    }
+
+    pub(super) fn set_behind(&mut self, id: WatcherId, revision: i64) {
+        mark(&mut self.inboxes, id, revision);
+    }
+
+    /// Takes the stream's next watcher that is behind, and its revision. It continues after `last`, so that all get their turn.
+    pub(super) fn take_behind(&mut self, (stream, last): WatcherId) -> Option<(i64, i64)> {
+        let Inbox { behind, wake } = self.inboxes.get_mut(&stream)?;
+        let next = *behind.range(last..).map(|(id, _)| id).find(|id| **id != last).or(behind.keys().next())?;
+        if behind.len() > 1 {
+            wake.notify_one();
+        }
+        behind.remove_entry(&next)
+    }
+
+    fn advance(&mut self, View(index, history): View) {
+        if self.count == 0 || index <= self.index {
+            return;
+        }
+        let first = self.history.revision + 1;
+        (self.index, self.history) = (index, history);
+        let mut keys: Vec<_> = self.history.since(first).take(MAX_MATCHED_CHANGES).map(|it| &it.kv.key).collect();
+        let mut mark = |id: &WatcherId| mark(&mut self.inboxes, *id, first);
+        // A snapshot from the leader may lack changes that are compacted, and any watcher may have missed one.
+        if keys.len() == MAX_MATCHED_CHANGES || first < self.history.swept {
+            return self.of_keys.values().flatten().chain(self.of_ranges.keys()).for_each(mark);
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        keys.iter().filter_map(|key| self.of_keys.get(*key)).flatten().for_each(&mut mark);
+        for (id, (start, end)) in &self.of_ranges {
+            let candidate = keys.get(keys.partition_point(|key| *key < start));
+            if candidate.is_some_and(|key| KeyRange::new(start, end).contains(key)) {
+                mark(id);
+            }
+        }
+    }
+}
+
+fn mark(inboxes: &mut HashMap<u64, Inbox>, (stream, watcher): WatcherId, revision: i64) {
+    if let Some(inbox) = inboxes.get_mut(&stream) {
+        inbox.behind.entry(watcher).and_modify(|it| *it = revision.min(*it)).or_insert(revision);
+        inbox.wake.notify_one();
+    }
+}
