@@ -112,11 +112,18 @@ impl<'a> Connection<'a> {
     async fn open(endpoint: &'a Endpoint) -> Result<Self, ImportError> {
         let connected = timeout(TIMEOUT, Client::connect(&endpoint.url, endpoint.tls.as_ref())).await;
         let client = connected.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        let failed = |error: std::io::Error| ImportError::Request { url: endpoint.url.clone(), cause: error.to_string() };
+        let failed = |error: std::io::Error| ImportError::Request {
+            url: endpoint.url.clone(),
+            cause: error.to_string(),
+        };
         Ok(Self { url: &endpoint.url, client: client.map_err(failed)? })
     }
 
-    async fn call<R: Message + Default + 'static>(&self, method: &str, request: impl Message + 'static) -> Result<R, ImportError> {
+    async fn call<R: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<R, ImportError> {
         self.in_time(self.client.unary(method, request)).await
     }
 
@@ -125,7 +132,8 @@ impl<'a> Connection<'a> {
     }
 
     async fn revision(&self) -> Result<i64, ImportError> {
-        let response = self.range(RangeRequest { key: ALL_KEYS, count_only: true, ..RangeRequest::default() }).await?;
+        let response =
+            self.range(RangeRequest { key: ALL_KEYS, count_only: true, ..RangeRequest::default() }).await?;
         response.header.map(|it| it.revision).ok_or_else(|| self.failed("its response has no header"))
     }
 
@@ -152,19 +160,32 @@ impl<'a> Connection<'a> {
         for id in listed.leases.into_iter().map(|it| it.id).collect::<BTreeSet<_>>() {
             let request = LeaseTimeToLiveRequest { id, keys: false };
             let lease: LeaseResponse = self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
-            leases.extend((lease.granted_ttl > 0).then_some(Lease { id, ttl: lease.granted_ttl, granted: 0 }));
+            leases.extend((lease.granted_ttl > 0).then_some(Lease {
+                id,
+                ttl: lease.granted_ttl,
+                granted: 0,
+            }));
         }
         Ok(leases)
     }
 
     async fn watch(&self, start_revision: i64) -> Result<Streaming<WatchResponse>, ImportError> {
-        let create = WatchCreateRequest { key: ALL_KEYS, range_end: ALL_KEYS, start_revision, ..WatchCreateRequest::default() };
+        let create = WatchCreateRequest {
+            key: ALL_KEYS,
+            range_end: ALL_KEYS,
+            start_revision,
+            ..WatchCreateRequest::default()
+        };
         let requests = stream::iter([WatchRequest::from(create)]).chain(stream::pending());
         self.in_time(self.client.streaming("/etcdserverpb.Watch/Watch", requests)).await
     }
 
     /// The compacted revision may have no events left: older releases of etcd drop its deletions, and a restore skips revisions.
-    async fn next(&self, changes: &mut Streaming<WatchResponse>, may_be_empty: bool) -> Result<Option<WatchResponse>, ImportError> {
+    async fn next(
+        &self,
+        changes: &mut Streaming<WatchResponse>,
+        may_be_empty: bool,
+    ) -> Result<Option<WatchResponse>, ImportError> {
         match timeout(if may_be_empty { Duration::from_secs(2) } else { TIMEOUT }, changes.message()).await {
             Ok(response) => self.checked(response).map(Some),
             Err(_) if may_be_empty => Ok(None),
@@ -174,14 +195,17 @@ impl<'a> Connection<'a> {
 
     fn checked(&self, response: Result<Option<WatchResponse>, Status>) -> Result<WatchResponse, ImportError> {
         match response.map_err(|error| self.failed(error.message()))? {
-            Some(it) if it.compact_revision != 0 => Err(ImportError::InUse("it was compacted meanwhile".to_owned())),
+            Some(it) if it.compact_revision != 0 => {
+                Err(ImportError::InUse("it was compacted meanwhile".to_owned()))
+            }
             Some(it) if it.canceled => Err(self.failed(&it.cancel_reason)),
             response => response.ok_or_else(|| self.failed("it has ended the watch")),
         }
     }
 
     async fn in_time<T>(&self, request: impl Future<Output = Result<T, Status>>) -> Result<T, ImportError> {
-        let result = timeout(TIMEOUT, request).await.map_err(|_| self.failed("it hasn't answered for a minute"))?;
+        let result =
+            timeout(TIMEOUT, request).await.map_err(|_| self.failed("it hasn't answered for a minute"))?;
         result.map_err(|error| self.failed(error.message()))
     }
 
@@ -209,7 +233,13 @@ impl<'a> Copy<'a> {
     async fn base(&mut self, source: &Connection<'_>, revision: i64) -> Result<(), ImportError> {
         let mut key = ALL_KEYS;
         loop {
-            let request = RangeRequest { key, range_end: ALL_KEYS, limit: PAGE_KEYS, revision, ..RangeRequest::default() };
+            let request = RangeRequest {
+                key,
+                range_end: ALL_KEYS,
+                limit: PAGE_KEYS,
+                revision,
+                ..RangeRequest::default()
+            };
             let page = source.range(request).await?;
             let next = page.kvs.last().filter(|_| page.more).map(|last| [&last.key, &[0][..]].concat());
             for kv in page.kvs.into_iter().filter(|kv| kv.mod_revision < revision) {
@@ -240,7 +270,12 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
-    async fn finish(mut self, leases: Vec<Lease>, revision: i64, compacted: i64) -> Result<Imported, ImportError> {
+    async fn finish(
+        mut self,
+        leases: Vec<Lease>,
+        revision: i64,
+        compacted: i64,
+    ) -> Result<Imported, ImportError> {
         for lease in leases {
             self.make_room(lease.encoded_len()).await?;
             self.imported.leases += 1;

@@ -98,5 +98,7 @@ async fn compact(replica: &Replica) -> Infallible {
 }
 
 fn report(what: &str, result: Result<(), Status>) -> Option<()> {
-    result.inspect_err(|error| tracing::info!("{what} has failed, and is tried again: {}", error.message())).ok()
+    result
+        .inspect_err(|error| tracing::info!("{what} has failed, and is tried again: {}", error.message()))
+        .ok()
 }

@@ -24,5 +24,5 @@ pub use store::{Command, Reply, Store};
 pub mod internal {
     pub use crate::import::client::Client;
     pub use crate::wire::json::Json;
-    pub use crate::wire::{cluster::*, kv::*, lease::*, recipes::*, watch::*};
+    pub use crate::wire::{cluster::*, kv::*, lease::*, log, recipes::*, watch::*};
 }

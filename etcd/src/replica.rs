@@ -34,7 +34,11 @@ type Reader = Box<dyn FnOnce(&Store) -> Box<dyn Any + Send> + Send>;
 /// Everything that depends on the application's type.
 trait AnyNode: Send + Sync {
     fn call(&self, command: Command) -> BoxFuture<'_, Result<Option<Reply>, CallError>>;
-    fn read(&self, consistency: Consistency, reader: Reader) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>>;
+    fn read(
+        &self,
+        consistency: Consistency,
+        reader: Reader,
+    ) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>>;
     fn ask_leader(&self, query: TimeToLive) -> BoxFuture<'_, Result<Option<Bytes>, CallError>>;
     fn members(&self) -> Configuration;
     fn stopped(&self) -> BoxFuture<'_, Option<String>>;
@@ -58,7 +62,11 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
         Box::pin(async move { self.1.clone().call(&A::command(command)).await.map(A::reply) })
     }
 
-    fn read(&self, consistency: Consistency, reader: Reader) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>> {
+    fn read(
+        &self,
+        consistency: Consistency,
+        reader: Reader,
+    ) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>> {
         Box::pin(self.0.read(consistency, |app| reader(app.store())))
     }
 
@@ -77,13 +85,15 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
 
 impl Replica {
     pub(crate) fn new<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Self {
-        let (high, low) = (node.place().cluster.get() >> 64, node.place().cluster.get() & u128::from(u64::MAX));
+        let cluster = node.place().cluster.0;
         Self {
             node: Box::new((node.clone(), node.client().with_timeout(options.request_timeout))),
             options,
             admin: node.admin(),
             status: node.handle().watch(),
-            cluster_id: u64::try_from(high ^ low).unwrap_or_default().max(1),
+            cluster_id: u64::try_from((cluster >> 64) ^ (cluster & u128::from(u64::MAX)))
+                .unwrap_or_default()
+                .max(1),
             member_id: node.place().id.get(),
             acknowledged: AtomicU64::new(0),
             pending: Semaphore::new(PENDING_BYTES),
@@ -128,7 +138,9 @@ impl Replica {
             Ok(Ok(result)) => Ok(*result.downcast().map_err(|_| UNEXPECTED_REPLY)?),
             Ok(Err(ReadError::Stopped)) => Err(STOPPED.into()),
             Ok(Err(ReadError::Busy)) => Err(TOO_MANY_REQUESTS.into()),
-            Ok(Err(error @ ReadError::Stalled(_))) => Err(Status::unavailable(format!("synod-etcd: {error}"))),
+            Ok(Err(error @ ReadError::Stalled(_))) => {
+                Err(Status::unavailable(format!("synod-etcd: {error}")))
+            }
             Ok(Err(_)) | Err(_) => Err(self.unavailable()),
         }
     }

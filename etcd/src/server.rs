@@ -50,12 +50,17 @@ impl Server {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Result<Self, StartError> {
+    pub async fn start<A: Embed>(
+        node: &Node<synod::Replica<A>>,
+        options: Options,
+    ) -> Result<Self, StartError> {
         options.check().map_err(StartError::Options)?;
         let (api, mut tasks) = (Arc::new(Api::new(Replica::new(node, options))), JoinSet::new());
         announce(&api.replica).await?;
         let (leading, replica) = (node.clone(), Arc::clone(&api.replica));
-        tasks.spawn(async move { drop(leading.while_leader(|| leader::lead(Arc::clone(&replica))).await) });
+        tasks.spawn(async move {
+            leading.while_leader(|| leader::lead(Arc::clone(&replica))).await;
+        });
         Ok(Self::run(api, synod::http::router(node), tasks))
     }
 
@@ -78,7 +83,9 @@ async fn announce(replica: &Replica) -> Result<(), StartError> {
     while let Err(error) = try_to_announce(replica).await {
         match error.code() {
             _ if error.message() == STOPPED.1 => return Err(StartError::Stopped),
-            Code::Unavailable | Code::ResourceExhausted => tracing::warn!("waiting for a quorum: {}", error.message()),
+            Code::Unavailable | Code::ResourceExhausted => {
+                tracing::warn!("waiting for a quorum: {}", error.message())
+            }
             _ => return Err(StartError::Refused(error.message().to_owned())),
         }
         sleep(Duration::from_millis(100)).await;

@@ -65,13 +65,20 @@ impl Store {
 
     /// Keeps the deadlines in step with the leases.
     fn follow(&mut self, change: &Kind) {
-        let (leases, slot) = (&self.state.leases, self.deadlines.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let (leases, slot) =
+            (&self.state.leases, self.deadlines.get_mut().unwrap_or_else(PoisonError::into_inner));
         let Some(deadlines) = slot else { return };
         match change {
-            Kind::Grant(grant) => leases.get(&grant.id).into_iter().for_each(|it| deadlines.restart(it, Instant::now())),
+            Kind::Grant(grant) => {
+                leases.get(&grant.id).into_iter().for_each(|it| deadlines.restart(it, Instant::now()))
+            }
             Kind::Revoke(lease) => deadlines.remove(lease.id),
             Kind::Expire(expire) => {
-                expire.leases.iter().filter(|it| !leases.contains_key(&it.id)).for_each(|it| deadlines.remove(it.id));
+                expire
+                    .leases
+                    .iter()
+                    .filter(|it| !leases.contains_key(&it.id))
+                    .for_each(|it| deadlines.remove(it.id));
             }
             Kind::NewEpoch(_) | Kind::Import(_) => *slot = None,
             _ => {}
@@ -99,7 +106,8 @@ impl Store {
     /// because this node doesn't measure the leases, or because the lease is about to end.
     pub(crate) fn time_to_live(&self, id: i64, renew: bool, with_keys: bool) -> Option<LeaseResponse> {
         self.state.require_complete().ok()?;
-        let missing = LeaseResponse { header: self.state.keys.header(), id, ttl: -1, ..LeaseResponse::default() };
+        let missing =
+            LeaseResponse { header: self.state.keys.header(), id, ttl: -1, ..LeaseResponse::default() };
         let Some(lease) = self.state.leases.get(&id) else { return Some(missing) };
         let (mut deadlines, now) = (self.deadlines(), Instant::now());
         let (deadlines, keys) = (deadlines.as_mut()?, self.state.keys.attached_to(id));
@@ -176,7 +184,9 @@ impl<'de> Deserialize<'de> for Command {
         let bytes = Bytes::deserialize(deserializer)?;
         let command = Self(Entry::decode(bytes.clone()).map_err(de::Error::custom)?);
         if command.change().is_none() || command.0.encoded_len() != bytes.len() {
-            return Err(de::Error::custom("the command has fields that this version of synod-etcd doesn't know"));
+            return Err(de::Error::custom(
+                "the command has fields that this version of synod-etcd doesn't know",
+            ));
         }
         Ok(command)
     }

@@ -93,7 +93,12 @@ impl WatchStream {
         if let Some(reason) = self.refusal(&watcher, all.count) {
             let refusal = self.response(NO_WATCHER, view.1.revision);
             let cancel_reason = reason.to_owned();
-            return self.ready.push_back(WatchResponse { created: true, canceled: true, cancel_reason, ..refusal });
+            return self.ready.push_back(WatchResponse {
+                created: true,
+                canceled: true,
+                cancel_reason,
+                ..refusal
+            });
         }
         let mut id = watcher.request.watch_id;
         if id == 0 {
@@ -152,7 +157,8 @@ impl WatchStream {
         }
         if !events.is_empty() {
             watcher.is_quiet = false;
-            let max_bytes = if watcher.request.fragment { self.replica.options.max_request_bytes } else { usize::MAX };
+            let max_bytes =
+                if watcher.request.fragment { self.replica.options.max_request_bytes } else { usize::MAX };
             self.send(id, history.revision, events, max_bytes);
         }
     }

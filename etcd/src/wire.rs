@@ -131,6 +131,6 @@ pub(crate) mod cluster;
 pub(crate) mod json;
 pub(crate) mod kv;
 pub(crate) mod lease;
-pub(crate) mod log;
+pub mod log;
 pub(crate) mod recipes;
 pub(crate) mod watch;

@@ -11,8 +11,12 @@ use crate::wire::cluster::{Member, MemberId, MemberListRequest, MemberListRespon
 use crate::wire::kv::Done;
 
 impl Api {
-    pub(crate) async fn member_list(self: Arc<Self>, request: MemberListRequest) -> Result<MemberListResponse, Status> {
-        let consistency = if request.linearizable { Consistency::Linearizable } else { self.replica.local().await };
+    pub(crate) async fn member_list(
+        self: Arc<Self>,
+        request: MemberListRequest,
+    ) -> Result<MemberListResponse, Status> {
+        let consistency =
+            if request.linearizable { Consistency::Linearizable } else { self.replica.local().await };
         let announced = self.replica.read(consistency, |it| it.state.members.clone()).await?;
         let configuration = self.replica.members();
         let members = configuration.iter().map(|(id, node)| {
@@ -27,15 +31,24 @@ impl Api {
     }
 
     /// It passes the same safety check as `synodctl members remove`.
-    pub(crate) async fn member_remove(self: Arc<Self>, MemberId { id }: MemberId) -> Result<MemberListResponse, Status> {
+    pub(crate) async fn member_remove(
+        self: Arc<Self>,
+        MemberId { id }: MemberId,
+    ) -> Result<MemberListResponse, Status> {
         self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)?;
         let before = Arc::clone(&self).member_list(MemberListRequest::default()).await?;
         self.replica.admin.remove(id).await.map_err(admin_failed)?;
         // This node may be the one that is gone.
-        Ok(MemberListResponse { members: before.members.into_iter().filter(|it| it.id != id).collect(), ..before })
+        Ok(MemberListResponse {
+            members: before.members.into_iter().filter(|it| it.id != id).collect(),
+            ..before
+        })
     }
 
-    pub(crate) async fn member_promote(self: Arc<Self>, MemberId { id }: MemberId) -> Result<MemberListResponse, Status> {
+    pub(crate) async fn member_promote(
+        self: Arc<Self>,
+        MemberId { id }: MemberId,
+    ) -> Result<MemberListResponse, Status> {
         if self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)? {
             return Err(NOT_A_LEARNER.into());
         }

@@ -64,11 +64,13 @@ impl Api {
         // A transaction that only compares is linearizable too.
         let is_serializable = request.any(|it| matches!(it, Request::Range(it) if it.serializable))
             && !request.any(|it| matches!(it, Request::Range(it) if !it.serializable));
-        let consistency = if is_serializable { self.replica.local().await } else { Consistency::Linearizable };
+        let consistency =
+            if is_serializable { self.replica.local().await } else { Consistency::Linearizable };
         let is_quick = matches!(&request, Request::Range(it) if it.range_end.is_empty() && it.revision <= 0);
-        let query = move |state: &State| state.query(&request).map(|it| (it.kind, state.keys.history.revision));
+        let query =
+            move |state: &State| state.query(&request).map(|it| (it.kind, state.keys.history.revision));
         if is_quick {
-            return Ok(self.replica.read(consistency, |it| query(&it.state)).await??);
+            return Ok(self.replica.read(consistency, move |it| query(&it.state)).await??);
         }
         self.scan(consistency, query).await
     }

@@ -9,7 +9,9 @@ use tonic::Status;
 use super::service::{Api, Messages};
 use crate::app::TimeToLive;
 use crate::wire::kv::{Done, Empty};
-use crate::wire::lease::{LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse, LeaseTimeToLiveRequest};
+use crate::wire::lease::{
+    LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse, LeaseTimeToLiveRequest,
+};
 
 /// Shorter TTLs are raised to this, as in etcd with its default election timeout.
 const MIN_TTL: i64 = 2;
@@ -17,17 +19,26 @@ const MIN_TTL: i64 = 2;
 const PIPELINE: usize = 256;
 
 impl Api {
-    pub(crate) async fn lease_grant(self: Arc<Self>, request: LeaseGrantRequest) -> Result<LeaseResponse, Status> {
+    pub(crate) async fn lease_grant(
+        self: Arc<Self>,
+        request: LeaseGrantRequest,
+    ) -> Result<LeaseResponse, Status> {
         let id = match request.id {
             0 => {
-                let bits = getrandom::u64().map_err(|it| Status::internal(format!("synod-etcd: no random bits: {it}")))?;
+                let bits = getrandom::u64()
+                    .map_err(|it| Status::internal(format!("synod-etcd: no random bits: {it}")))?;
                 i64::try_from(bits >> 1).unwrap_or_default().max(1)
             }
             id => id,
         };
         let ttl = request.ttl.max(MIN_TTL);
         let outcome = self.replica.call(LeaseGrantRequest { ttl, id }).await?;
-        Ok(LeaseResponse { header: self.replica.header(outcome.revision), id, ttl, ..LeaseResponse::default() })
+        Ok(LeaseResponse {
+            header: self.replica.header(outcome.revision),
+            id,
+            ttl,
+            ..LeaseResponse::default()
+        })
     }
 
     pub(crate) async fn lease_revoke(self: Arc<Self>, request: LeaseId) -> Result<Done, Status> {
@@ -36,8 +47,13 @@ impl Api {
 
     /// The TTL of a lease that doesn't exist is zero here.
     pub(crate) fn lease_keep_alive(self: Arc<Self>, requests: Messages<LeaseId>) -> Messages<LeaseResponse> {
-        let renew = move |LeaseId { id }| Arc::clone(&self).ask(TimeToLive { id, renew: true, with_keys: false });
-        requests.map_ok(renew).try_buffered(PIPELINE).map_ok(|it| LeaseResponse { ttl: it.ttl.max(0), ..it }).boxed()
+        let renew =
+            move |LeaseId { id }| Arc::clone(&self).ask(TimeToLive { id, renew: true, with_keys: false });
+        requests
+            .map_ok(renew)
+            .try_buffered(PIPELINE)
+            .map_ok(|it| LeaseResponse { ttl: it.ttl.max(0), ..it })
+            .boxed()
     }
 
     pub(crate) async fn lease_time_to_live(

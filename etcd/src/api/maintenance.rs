@@ -13,7 +13,8 @@ use crate::leader::sweep;
 use crate::store::range::KeyRange;
 use crate::store::state::State;
 use crate::wire::cluster::{
-    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, HashRequest, HashResponse, StatusResponse,
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, HashRequest, HashResponse,
+    StatusResponse,
 };
 use crate::wire::kv::{Done, Empty};
 
@@ -23,9 +24,11 @@ const MAX_ALARMS: usize = 256;
 impl Api {
     pub(crate) async fn status(self: Arc<Self>, _: Empty) -> Result<StatusResponse, Status> {
         let state = self.state(self.replica.local().await).await?;
-        let (node, size) = (self.replica.status.borrow().clone(), i64::try_from(state.bytes()).unwrap_or(i64::MAX));
+        let (node, size) =
+            (self.replica.status.borrow().clone(), i64::try_from(state.bytes()).unwrap_or(i64::MAX));
         let no_leader = node.leader.is_none().then(|| "etcdserver: no leader".to_owned());
-        let alarms = self.alarms(&state).into_iter().map(|it| format!("memberID:{} alarm:NOSPACE ", it.member));
+        let alarms =
+            self.alarms(&state).into_iter().map(|it| format!("memberID:{} alarm:NOSPACE ", it.member));
         let importing = state.require_complete().err().map(|it| it.1.to_owned());
         Ok(StatusResponse {
             header: self.replica.header(state.keys.history.revision),
@@ -48,12 +51,16 @@ impl Api {
         let alarms = match known {
             (AlarmAction::Get, AlarmType::None | AlarmType::NoSpace) => self.alarms(&state),
             (AlarmAction::Activate, AlarmType::Corrupt) => {
-                return Err(Status::unimplemented("synod-etcd has no alarm CORRUPT: a damaged node repairs itself"));
+                return Err(Status::unimplemented(
+                    "synod-etcd has no alarm CORRUPT: a damaged node repairs itself",
+                ));
             }
             (AlarmAction::Activate, AlarmType::NoSpace) if state.alarms.len() >= MAX_ALARMS => {
                 return Err(Status::resource_exhausted("synod-etcd: there are too many alarms"));
             }
-            (AlarmAction::Deactivate, AlarmType::NoSpace) if !state.alarms.contains_key(&request.member) => Vec::new(),
+            (AlarmAction::Deactivate, AlarmType::NoSpace) if !state.alarms.contains_key(&request.member) => {
+                Vec::new()
+            }
             (_, AlarmType::NoSpace) => self.replica.call(request).await.map(|_| vec![changed])?,
             (_, AlarmType::None | AlarmType::Corrupt) => Vec::new(),
         };
@@ -80,7 +87,8 @@ impl Api {
     pub(crate) async fn hash(self: Arc<Self>, request: HashRequest) -> Result<HashResponse, Status> {
         let hashed = self.scan(self.replica.local().await, move |State { keys, .. }| {
             let (last, compacted) = (keys.history.resolve(request.revision)?, keys.history.compacted);
-            let changes = keys.history.since(compacted + 1).map(|it| &it.kv).take_while(|kv| kv.mod_revision <= last);
+            let changes =
+                keys.history.since(compacted + 1).map(|it| &it.kv).take_while(|kv| kv.mod_revision <= last);
             let versions = keys.range(KeyRange::new(&[0], &[0]), compacted).chain(changes);
             let hash = versions.fold(0, |hash, kv| crc32c::crc32c_append(hash, &kv.encode_to_vec()));
             Ok((hash, compacted, keys.history.revision))

@@ -10,11 +10,13 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tonic::Status;
 
 use super::service::{Api, Messages};
-use crate::error::{ELECTION_NO_LEADER, ELECTION_NOT_LEADER, MISSING_LEADER_KEY, SESSION_EXPIRED, UNEXPECTED_REPLY};
+use crate::error::{
+    ELECTION_NO_LEADER, ELECTION_NOT_LEADER, MISSING_LEADER_KEY, SESSION_EXPIRED, UNEXPECTED_REPLY,
+};
 use crate::store::range::directory;
 use crate::wire::kv::{
-    Compare, CompareResult, CompareTarget, DeleteRangeRequest, Done, Header, KeyValue, PutRequest, RangeRequest,
-    RangeResponse, RequestOp, Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, Done, Header, KeyValue, PutRequest,
+    RangeRequest, RangeResponse, RequestOp, Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 use crate::wire::lease::LeaseGrantRequest;
 use crate::wire::recipes::{
@@ -39,7 +41,10 @@ impl Api {
         Ok(Done { header: self.delete_range(delete(request.key)).await?.header })
     }
 
-    pub(crate) async fn campaign(self: Arc<Self>, request: CampaignRequest) -> Result<CampaignResponse, Status> {
+    pub(crate) async fn campaign(
+        self: Arc<Self>,
+        request: CampaignRequest,
+    ) -> Result<CampaignResponse, Status> {
         let (header, leader) = self.acquire(request.name, request.lease, request.value).await?;
         Ok(CampaignResponse { header, leader: Some(leader) })
     }
@@ -47,7 +52,11 @@ impl Api {
     pub(crate) async fn proclaim(self: Arc<Self>, request: ProclaimRequest) -> Result<Done, Status> {
         let leader = request.leader.ok_or(MISSING_LEADER_KEY)?;
         let response = self.if_created(&leader, put(&leader, request.value).into()).await?;
-        if response.succeeded { Ok(Done { header: response.header }) } else { Err(ELECTION_NOT_LEADER.into()) }
+        if response.succeeded {
+            Ok(Done { header: response.header })
+        } else {
+            Err(ELECTION_NOT_LEADER.into())
+        }
     }
 
     pub(crate) async fn resign(self: Arc<Self>, request: ResignRequest) -> Result<Done, Status> {
@@ -56,7 +65,8 @@ impl Api {
     }
 
     pub(crate) async fn leader(self: Arc<Self>, request: LeaderRequest) -> Result<LeaderResponse, Status> {
-        let RangeResponse { header, mut kvs, .. } = self.range(first_in(&request.name, SortOrder::Ascend)).await?;
+        let RangeResponse { header, mut kvs, .. } =
+            self.range(first_in(&request.name, SortOrder::Ascend)).await?;
         Ok(LeaderResponse { header, kv: Some(kvs.pop().ok_or(ELECTION_NO_LEADER)?) })
     }
 
@@ -65,20 +75,29 @@ impl Api {
         let observe = async move |LeaderRequest { name }| {
             let (query, mut last) = (first_in(&name, SortOrder::Ascend), None);
             let now = Arc::clone(&self).range(query.clone()).await?;
-            let later = Arc::clone(&self).changes(query.key.clone(), query.range_end.clone(), now.header.as_ref());
-            let later = later.and_then(move |revision| Arc::clone(&self).range(RangeRequest { revision, ..query.clone() }));
+            let later =
+                Arc::clone(&self).changes(query.key.clone(), query.range_end.clone(), now.header.as_ref());
+            let later = later.and_then(move |revision| {
+                Arc::clone(&self).range(RangeRequest { revision, ..query.clone() })
+            });
             let leaders = stream::iter([Ok(now)]).chain(later).try_filter_map(move |mut it| {
                 let kv = it.kvs.pop().filter(|kv| last.replace(kv.clone()).as_ref() != Some(kv));
                 std::future::ready(Ok(kv.map(|kv| LeaderResponse { header: it.header, kv: Some(kv) })))
             });
             Ok::<_, Status>(leaders)
         };
-        let request = async move { observe(requests.into_future().await.0.ok_or(ELECTION_NO_LEADER)??).await };
+        let request =
+            async move { observe(requests.into_future().await.0.ok_or(ELECTION_NO_LEADER)??).await };
         stream::once(request).try_flatten().boxed()
     }
 
     /// Queues up, or continues in the place that this lease already has, and waits to be the first.
-    async fn acquire(self: Arc<Self>, name: Bytes, lease: i64, value: Bytes) -> Result<(Option<Header>, LeaderKey), Status> {
+    async fn acquire(
+        self: Arc<Self>,
+        name: Bytes,
+        lease: i64,
+        value: Bytes,
+    ) -> Result<(Option<Header>, LeaderKey), Status> {
         let lease = match lease {
             0 => Arc::clone(&self).lease_grant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 }).await?.id,
             lease => lease,
@@ -87,7 +106,12 @@ impl Api {
         let key = [&name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into();
         let mut own = LeaderKey { name, key, rev: 0, lease };
         let get = RangeRequest { key: own.key.clone(), ..RangeRequest::default() };
-        let is_same = Compare { target: CompareTarget::Value as i32, key: own.key.clone(), value: value.clone(), ..Compare::default() };
+        let is_same = Compare {
+            target: CompareTarget::Value as i32,
+            key: own.key.clone(),
+            value: value.clone(),
+            ..Compare::default()
+        };
         let enqueue = TxnRequest {
             compare: vec![is_same],
             success: vec![get.clone().into()],
@@ -96,7 +120,8 @@ impl Api {
         own.rev = last_range(Arc::clone(&self).txn(enqueue).await?)?.ok_or(UNEXPECTED_REPLY)?.create_revision;
         let mut waiting = Waiting(Arc::clone(&self), Some(own.clone()));
         loop {
-            let before = RangeRequest { max_create_revision: own.rev - 1, ..first_in(&own.name, SortOrder::Descend) };
+            let before =
+                RangeRequest { max_create_revision: own.rev - 1, ..first_in(&own.name, SortOrder::Descend) };
             let response = Arc::clone(&self).if_created(&own, before.into()).await?;
             if !response.succeeded {
                 return Err(SESSION_EXPIRED.into());
@@ -114,7 +139,11 @@ impl Api {
         }
     }
 
-    async fn if_created(self: Arc<Self>, own: &LeaderKey, operation: RequestOp) -> Result<TxnResponse, Status> {
+    async fn if_created(
+        self: Arc<Self>,
+        own: &LeaderKey,
+        operation: RequestOp,
+    ) -> Result<TxnResponse, Status> {
         let compare = vec![created(own.key.clone(), Bytes::new(), CompareResult::Equal, own.rev)];
         self.txn(TxnRequest { compare, success: vec![operation], failure: Vec::new() }).await
     }
@@ -138,10 +167,17 @@ impl Drop for Waiting {
         let (Some(own), Ok(runtime)) = (self.1.take(), tokio::runtime::Handle::try_current()) else { return };
         let (api, (key, end)) = (Arc::clone(&self.0), directory(&own.name));
         let is_first = created(key, end, CompareResult::Greater, own.rev - 1);
-        let leave = TxnRequest { compare: vec![is_first], success: Vec::new(), failure: vec![delete(own.key.clone()).into()] };
+        let leave = TxnRequest {
+            compare: vec![is_first],
+            success: Vec::new(),
+            failure: vec![delete(own.key.clone()).into()],
+        };
         runtime.spawn(async move {
             if let Err(error) = api.if_created(&own, leave.into()).await {
-                tracing::info!("a contender that has given up stays queued until its lease ends: {}", error.message());
+                tracing::info!(
+                    "a contender that has given up stays queued until its lease ends: {}",
+                    error.message()
+                );
             }
         });
     }
@@ -150,7 +186,14 @@ impl Drop for Waiting {
 /// The contender that comes first in this order of creation.
 fn first_in(name: &[u8], order: SortOrder) -> RangeRequest {
     let ((key, range_end), sort_target) = (directory(name), SortTarget::Create as i32);
-    RangeRequest { key, range_end, limit: 1, sort_target, sort_order: order as i32, ..RangeRequest::default() }
+    RangeRequest {
+        key,
+        range_end,
+        limit: 1,
+        sort_target,
+        sort_order: order as i32,
+        ..RangeRequest::default()
+    }
 }
 
 fn created(key: Bytes, range_end: Bytes, result: CompareResult, create_revision: i64) -> Compare {

@@ -39,7 +39,12 @@ pub(crate) enum Health {
 impl Api {
     pub(crate) fn new(replica: Replica) -> Self {
         let scans = Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)));
-        Self { replica: Arc::new(replica), hub: Arc::default(), health: watch::Sender::new(Health::Serving), scans }
+        Self {
+            replica: Arc::new(replica),
+            hub: Arc::default(),
+            health: watch::Sender::new(Health::Serving),
+            scans,
+        }
     }
 
     pub(crate) fn watch(self: Arc<Self>, requests: Messages<WatchRequest>) -> Messages<WatchResponse> {
@@ -51,7 +56,8 @@ impl Api {
         let (replica, limit) = (&self.replica, self.replica.options.no_leader_timeout);
         let probe = async {
             loop {
-                let read = timeout(limit, replica.read(Consistency::Recent(limit / 6), |it| it.state.bytes())).await;
+                let read =
+                    timeout(limit, replica.read(Consistency::Recent(limit / 6), |it| it.state.bytes())).await;
                 let health = read.ok().and_then(Result::ok).map_or(Health::CutOff, |bytes| {
                     metrics::gauge!("synod_etcd_state_bytes").set(bytes as f64);
                     metrics::gauge!("synod_etcd_quota_bytes").set(replica.options.quota_bytes as f64);

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::error::{
-    DUPLICATE_KEY, EMPTY_KEY, KEY_NOT_FOUND, LEASE_PROVIDED, Refusal, TOO_DEEP, TOO_MANY_OPERATIONS, VALUE_PROVIDED,
+    DUPLICATE_KEY, EMPTY_KEY, KEY_NOT_FOUND, LEASE_PROVIDED, Refusal, TOO_DEEP, TOO_MANY_OPERATIONS,
+    VALUE_PROVIDED,
 };
 use crate::store::read::{comparison, sorting};
 use crate::wire::kv::{DeleteRangeRequest, Request, RequestOp, TxnRequest};
@@ -22,7 +23,12 @@ pub(super) fn validate(request: &Request, max_operations: usize) -> Result<(), R
     Ok(())
 }
 
-fn check(request: &Request, max_operations: usize, depth: usize, tree_left: &mut usize) -> Result<(), Refusal> {
+fn check(
+    request: &Request,
+    max_operations: usize,
+    depth: usize,
+    tree_left: &mut usize,
+) -> Result<(), Refusal> {
     match request {
         Request::Range(it) if it.key.is_empty() => Err(EMPTY_KEY),
         Request::Range(it) => sorting(it).map(drop),
@@ -38,9 +44,13 @@ fn check(request: &Request, max_operations: usize, depth: usize, tree_left: &mut
             let left = tree_left.checked_sub(lengths.into_iter().sum());
             let (nested, left) = nested.zip(left).ok_or(TOO_MANY_OPERATIONS)?;
             *tree_left = left;
-            compare.iter().try_for_each(|it| if it.key.is_empty() { Err(EMPTY_KEY) } else { comparison(it).map(drop) })?;
+            compare.iter().try_for_each(|it| {
+                if it.key.is_empty() { Err(EMPTY_KEY) } else { comparison(it).map(drop) }
+            })?;
             let mut operations = success.iter().chain(failure);
-            operations.try_for_each(|it| check(it.kind.as_ref().ok_or(KEY_NOT_FOUND)?, nested, depth + 1, tree_left))
+            operations.try_for_each(|it| {
+                check(it.kind.as_ref().ok_or(KEY_NOT_FOUND)?, nested, depth + 1, tree_left)
+            })
         }
     }
 }

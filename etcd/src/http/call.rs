@@ -48,7 +48,8 @@ impl Call {
         let requests = self.admit(role);
         let response = async move {
             let request = timeout(SEND_TIMEOUT, requests?.try_next()).await;
-            let request = request.map_err(|_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time"))??;
+            let request = request
+                .map_err(|_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time"))??;
             method(api, request.unwrap_or_default()).await
         };
         Box::pin(async move {
@@ -60,13 +61,18 @@ impl Call {
         })
     }
 
-    pub(super) fn streaming<Q, R>(self, role: Role, method: fn(Arc<Api>, Messages<Q>) -> Messages<R>) -> Responding
+    pub(super) fn streaming<Q, R>(
+        self,
+        role: Role,
+        method: fn(Arc<Api>, Messages<Q>) -> Messages<R>,
+    ) -> Responding
     where
         Q: Message + Json + Default + 'static,
         R: Message + Json + 'static,
     {
         let (api, encoding, requires_leader) = (Arc::clone(&self.api), self.encoding, self.requires_leader);
-        let responses = self.admit(role).map(|it| while_healthy(&api, requires_leader, method(Arc::clone(&api), it)));
+        let responses =
+            self.admit(role).map(|it| while_healthy(&api, requires_leader, method(Arc::clone(&api), it)));
         Box::pin(std::future::ready(match (responses, encoding) {
             (Ok(responses), Encoding::Grpc) => grpc::respond(responses),
             (Ok(responses), Encoding::Json) => gateway::respond(responses),

@@ -24,7 +24,10 @@ struct Objects {
     is_escaped: bool,
 }
 
-pub(super) fn requests<Q: Json>(body: Body, max_message_bytes: usize) -> impl Stream<Item = Result<Q, Status>> {
+pub(super) fn requests<Q: Json>(
+    body: Body,
+    max_message_bytes: usize,
+) -> impl Stream<Item = Result<Q, Status>> {
     let objects = Objects {
         body: body.into_data_stream(),
         // Base64 takes a third more.
@@ -46,9 +49,12 @@ pub(super) fn respond_once(response: &impl Json) -> Response {
     JsonBody(response.to_json(&[])).into_response()
 }
 
-pub(super) fn respond<R: Json>(responses: impl Stream<Item = Result<R, Status>> + Send + 'static) -> Response {
+pub(super) fn respond<R: Json>(
+    responses: impl Stream<Item = Result<R, Status>> + Send + 'static,
+) -> Response {
     let lines = responses.map(|response| {
-        let line = response.map_or_else(|error| stream_error(&error), |it| json!({ "result": it.to_json(&[]) }));
+        let line =
+            response.map_or_else(|error| stream_error(&error), |it| json!({ "result": it.to_json(&[]) }));
         Ok::<_, Infallible>(format!("{line}\n"))
     });
     ([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
@@ -92,7 +98,9 @@ impl Objects {
                 return Err(REQUEST_TOO_LARGE.into());
             }
             match self.body.next().await {
-                Some(chunk) => self.buffer.extend(&chunk.map_err(|error| Status::cancelled(error.to_string()))?),
+                Some(chunk) => {
+                    self.buffer.extend(&chunk.map_err(|error| Status::cancelled(error.to_string()))?)
+                }
                 None if self.buffer.trim_ascii().is_empty() => return Ok(None),
                 None => break,
             }

@@ -52,15 +52,24 @@ impl<T: Message + Default> Decoder for Protobuf<T> {
     }
 }
 
-pub(super) fn requests<Q: Message + Default + 'static>(body: Body, max_bytes: usize) -> impl Stream<Item = Result<Q, Status>> {
+pub(super) fn requests<Q: Message + Default + 'static>(
+    body: Body,
+    max_bytes: usize,
+) -> impl Stream<Item = Result<Q, Status>> {
     // etcd's clients take the code `OutOfRange` for an error about revisions.
-    Streaming::new_request(Protobuf::new(), body, None, Some(max_bytes)).map_err(move |error| match error.code() {
-        Code::OutOfRange => Status::resource_exhausted(format!("grpc: received message larger than max ({max_bytes})")),
-        _ => error,
+    Streaming::new_request(Protobuf::new(), body, None, Some(max_bytes)).map_err(move |error| {
+        match error.code() {
+            Code::OutOfRange => {
+                Status::resource_exhausted(format!("grpc: received message larger than max ({max_bytes})"))
+            }
+            _ => error,
+        }
     })
 }
 
-pub(super) fn respond<R: Message + 'static>(responses: impl Stream<Item = Result<R, Status>> + Send + 'static) -> Response {
+pub(super) fn respond<R: Message + 'static>(
+    responses: impl Stream<Item = Result<R, Status>> + Send + 'static,
+) -> Response {
     let body = EncodeBody::new_server(Protobuf::new(), responses, None, Default::default(), None);
     let mut response = Response::new(Body::new(body));
     response.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);

@@ -29,7 +29,8 @@ const MAX_STREAMS: u32 = 1 << 16;
 
 /// Returns once the node has stopped.
 pub(crate) async fn serve(routes: &Routes, listener: TcpListener, tls: Option<Tls>) {
-    let (shutdown, mut connections, mut health) = (GracefulShutdown::new(), JoinSet::new(), routes.api.health.subscribe());
+    let (shutdown, mut connections, mut health) =
+        (GracefulShutdown::new(), JoinSet::new(), routes.api.health.subscribe());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -62,7 +63,12 @@ pub(crate) async fn serve(routes: &Routes, listener: TcpListener, tls: Option<Tl
     }
 }
 
-async fn connection(routes: Routes, socket: TcpStream, tls: Option<Tls>, shutdown: Watcher) -> io::Result<()> {
+async fn connection(
+    routes: Routes,
+    socket: TcpStream,
+    tls: Option<Tls>,
+    shutdown: Watcher,
+) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let (stream, role) = timeout(SILENCE, handshake(socket, tls)).await??;
     let has_spoken = Arc::new(AtomicBool::new(false));
@@ -77,7 +83,11 @@ async fn connection(routes: Routes, socket: TcpStream, tls: Option<Tls>, shutdow
     http.http2().timer(TokioTimer::new()).keep_alive_interval(SILENCE).max_concurrent_streams(MAX_STREAMS);
     let silent = async {
         sleep(SILENCE).await;
-        if has_spoken.load(Ordering::Relaxed) { std::future::pending().await } else { io::ErrorKind::TimedOut.into() }
+        if has_spoken.load(Ordering::Relaxed) {
+            std::future::pending().await
+        } else {
+            io::ErrorKind::TimedOut.into()
+        }
     };
     tokio::select! {
         result = shutdown.watch(http.serve_connection(TokioIo::new(stream), service)) => result.map_err(io::Error::other),

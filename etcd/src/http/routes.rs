@@ -19,8 +19,7 @@ use crate::wire::cluster::HashResponse;
 
 const NO_AUTH: &str = "synod-etcd has no users or passwords; use client certificates";
 const NO_SNAPSHOT: &str = "synod-etcd has no etcd snapshots; use `synodctl backup` on the peer port";
-const NO_MEMBER_ADD: &str =
-    "synod-etcd needs no `member add` or `member update`; start the node with its URLs and `--initial-cluster-state existing`";
+const NO_MEMBER_ADD: &str = "synod-etcd needs no `member add` or `member update`; start the node with its URLs and `--initial-cluster-state existing`";
 
 /// Everything on the client port.
 #[derive(Clone)]
@@ -32,7 +31,10 @@ pub(crate) struct Routes {
 
 impl Routes {
     pub(super) fn respond(&self, request: Request<Body>, role: Role) -> Responding {
-        let is_grpc = request.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc = request
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
         if request.method() != Method::POST {
             return Box::pin(self.clone().monitoring(request));
         }
@@ -41,12 +43,17 @@ impl Routes {
             api: Arc::clone(&self.api),
             encoding: if is_grpc { Encoding::Grpc } else { Encoding::Json },
             role,
-            requires_leader: has(&head.headers, if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" }, "true"),
+            requires_leader: has(
+                &head.headers,
+                if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" },
+                "true",
+            ),
             body,
         };
         // A browser lends its network position and its certificate to every page, and names the page's origin in every POST.
         if head.headers.contains_key(header::ORIGIN) {
-            return call.refuse(Status::permission_denied("synod-etcd: requests from web pages are not allowed"));
+            return call
+                .refuse(Status::permission_denied("synod-etcd: requests from web pages are not allowed"));
         }
         if head.headers.contains_key("grpc-encoding") && !has(&head.headers, "grpc-encoding", "identity") {
             return call.refuse(Status::unimplemented("synod-etcd takes no compressed requests"));
@@ -60,12 +67,19 @@ impl Routes {
         match request.uri().path() {
             "/version" => Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0" })).into_response(),
             "/health" => {
-                let is_local = request.uri().query().is_some_and(|it| it.split('&').any(|it| it == "serializable=true"));
-                match self.api.check_health(if is_local { Consistency::Stale } else { Consistency::Linearizable }).await {
+                let is_local =
+                    request.uri().query().is_some_and(|it| it.split('&').any(|it| it == "serializable=true"));
+                match self
+                    .api
+                    .check_health(if is_local { Consistency::Stale } else { Consistency::Linearizable })
+                    .await
+                {
                     Ok(()) => Json(json!({ "health": "true", "reason": "" })).into_response(),
-                    Err(reason) => {
-                        (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "health": "false", "reason": reason }))).into_response()
-                    }
+                    Err(reason) => (
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        Json(json!({ "health": "false", "reason": reason })),
+                    )
+                        .into_response(),
                 }
             }
             path if path.starts_with("/v3") => (StatusCode::METHOD_NOT_ALLOWED, "use POST\n").into_response(),
@@ -84,12 +98,18 @@ fn route(path: &str, call: Call) -> Responding {
         "/etcdserverpb.KV/Compact" | "kv/compaction" => call.unary(Client, Api::compact),
         "/etcdserverpb.Watch/Watch" | "watch" => call.streaming(ReadOnly, Api::watch),
         "/etcdserverpb.Lease/LeaseGrant" | "lease/grant" => call.unary(Client, Api::lease_grant),
-        "/etcdserverpb.Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => call.unary(Client, Api::lease_revoke),
-        "/etcdserverpb.Lease/LeaseKeepAlive" | "lease/keepalive" => call.streaming(Client, Api::lease_keep_alive),
+        "/etcdserverpb.Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => {
+            call.unary(Client, Api::lease_revoke)
+        }
+        "/etcdserverpb.Lease/LeaseKeepAlive" | "lease/keepalive" => {
+            call.streaming(Client, Api::lease_keep_alive)
+        }
         "/etcdserverpb.Lease/LeaseTimeToLive" | "lease/timetolive" | "kv/lease/timetolive" => {
             call.unary(ReadOnly, Api::lease_time_to_live)
         }
-        "/etcdserverpb.Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => call.unary(ReadOnly, Api::lease_leases),
+        "/etcdserverpb.Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
+            call.unary(ReadOnly, Api::lease_leases)
+        }
         "/v3lockpb.Lock/Lock" | "lock/lock" => call.unary(Client, Api::lock),
         "/v3lockpb.Lock/Unlock" | "lock/unlock" => call.unary(Client, Api::unlock),
         "/v3electionpb.Election/Campaign" | "election/campaign" => call.unary(Client, Api::campaign),
@@ -104,25 +124,41 @@ fn route(path: &str, call: Call) -> Responding {
 fn administration(path: &str, call: Call) -> Responding {
     match path {
         "/etcdserverpb.Cluster/MemberList" | "cluster/member/list" => call.unary(ReadOnly, Api::member_list),
-        "/etcdserverpb.Cluster/MemberRemove" | "cluster/member/remove" => call.unary(Admin, Api::member_remove),
-        "/etcdserverpb.Cluster/MemberPromote" | "cluster/member/promote" => call.unary(Admin, Api::member_promote),
+        "/etcdserverpb.Cluster/MemberRemove" | "cluster/member/remove" => {
+            call.unary(Admin, Api::member_remove)
+        }
+        "/etcdserverpb.Cluster/MemberPromote" | "cluster/member/promote" => {
+            call.unary(Admin, Api::member_promote)
+        }
         "/etcdserverpb.Maintenance/Status" | "maintenance/status" => call.unary(ReadOnly, Api::status),
-        "/etcdserverpb.Maintenance/Alarm" | "maintenance/alarm" if call.role >= Admin => call.unary(Admin, Api::alarm),
+        "/etcdserverpb.Maintenance/Alarm" | "maintenance/alarm" if call.role >= Admin => {
+            call.unary(Admin, Api::alarm)
+        }
         "/etcdserverpb.Maintenance/Alarm" | "maintenance/alarm" => call.unary(ReadOnly, Api::list_alarms),
-        "/etcdserverpb.Maintenance/Defragment" | "maintenance/defragment" => call.unary(Admin, Api::defragment),
+        "/etcdserverpb.Maintenance/Defragment" | "maintenance/defragment" => {
+            call.unary(Admin, Api::defragment)
+        }
         "/etcdserverpb.Maintenance/HashKV" | "maintenance/hashkv" => call.unary(ReadOnly, Api::hash),
         "/etcdserverpb.Maintenance/Hash" | "maintenance/hash" => call.unary(ReadOnly, |api, request| async {
             api.hash(request).await.map(|it| HashResponse { compact_revision: 0, ..it })
         }),
-        "/etcdserverpb.Maintenance/MoveLeader" | "maintenance/transfer-leadership" => call.unary(Admin, Api::move_leader),
+        "/etcdserverpb.Maintenance/MoveLeader" | "maintenance/transfer-leadership" => {
+            call.unary(Admin, Api::move_leader)
+        }
         "/synod.etcd.Migration/Import" => call.unary(Admin, Api::import),
-        "/etcdserverpb.Maintenance/Snapshot" | "maintenance/snapshot" => call.refuse(Status::unimplemented(NO_SNAPSHOT)),
+        "/etcdserverpb.Maintenance/Snapshot" | "maintenance/snapshot" => {
+            call.refuse(Status::unimplemented(NO_SNAPSHOT))
+        }
         "/etcdserverpb.Cluster/MemberAdd"
         | "/etcdserverpb.Cluster/MemberUpdate"
         | "cluster/member/add"
         | "cluster/member/update" => call.refuse(Status::unimplemented(NO_MEMBER_ADD)),
-        _ if path.starts_with("/etcdserverpb.Auth/") || path.starts_with("auth/") => call.refuse(Status::unimplemented(NO_AUTH)),
-        _ if call.encoding == Encoding::Grpc => call.refuse(Status::unimplemented("synod-etcd doesn't have this method")),
+        _ if path.starts_with("/etcdserverpb.Auth/") || path.starts_with("auth/") => {
+            call.refuse(Status::unimplemented(NO_AUTH))
+        }
+        _ if call.encoding == Encoding::Grpc => {
+            call.refuse(Status::unimplemented("synod-etcd doesn't have this method"))
+        }
         _ => call.refuse(Status::not_found("Not Found")),
     }
 }

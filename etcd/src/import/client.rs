@@ -53,9 +53,14 @@ impl Client {
     ///
     /// # Errors
     /// The server's, or `Unavailable` if the connection fails.
-    pub async fn unary<Q: Message + 'static, R: Message + Default + 'static>(&self, method: &str, request: Q) -> Result<R, Status> {
+    pub async fn unary<Q: Message + 'static, R: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: Q,
+    ) -> Result<R, Status> {
         let mut responses = self.streaming(method, stream::iter([request])).await?;
-        let response = responses.message().await?.ok_or_else(|| Status::internal("the server has sent no response"))?;
+        let response =
+            responses.message().await?.ok_or_else(|| Status::internal("the server has sent no response"))?;
         responses.trailers().await?;
         Ok(response)
     }
@@ -71,9 +76,11 @@ impl Client {
     ) -> Result<Streaming<R>, Status> {
         let mut uri = self.origin.clone().into_parts();
         uri.path_and_query = method.parse().ok();
-        let request = Request::post(uri).header(header::CONTENT_TYPE, CONTENT_TYPE).header(header::TE, "trailers");
+        let request =
+            Request::post(uri).header(header::CONTENT_TYPE, CONTENT_TYPE).header(header::TE, "trailers");
         let body = Body::new(EncodeBody::new_client(Protobuf::new(), requests.map(Ok), None, None));
-        let request = request.header("hasleader", "true").body(body).map_err(|it| Status::internal(it.to_string()))?;
+        let request =
+            request.header("hasleader", "true").body(body).map_err(|it| Status::internal(it.to_string()))?;
         let response = self.sender.clone().send_request(request).await;
         let (head, body) = response.map_err(|error| Status::unavailable(format!("{error:?}")))?.into_parts();
         match Status::from_header_map(&head.headers) {

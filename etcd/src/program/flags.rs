@@ -19,7 +19,13 @@ pub(crate) struct Flags {
     #[arg(long, env = "ETCD_DATA_DIR", value_name = "DIRECTORY")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Where to listen for clients.
-    #[arg(long, env = "ETCD_LISTEN_CLIENT_URLS", value_name = "URLS", value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
+    #[arg(
+        long,
+        env = "ETCD_LISTEN_CLIENT_URLS",
+        value_name = "URLS",
+        value_delimiter = ',',
+        default_value = "http://127.0.0.1:2379"
+    )]
     pub(crate) listen_client_urls: Vec<Url>,
     /// Where clients reach this member [default: --listen-client-urls]
     #[arg(long, env = "ETCD_ADVERTISE_CLIENT_URLS", value_name = "URLS", value_delimiter = ',')]
@@ -97,17 +103,21 @@ enum CompactionMode {
 impl Flags {
     pub(crate) fn options(&self) -> anyhow::Result<Options> {
         let mut options = Options::default();
-        let advertised = [&self.advertise_client_urls, &self.listen_client_urls].into_iter().find(|it| !it.is_empty());
+        let advertised =
+            [&self.advertise_client_urls, &self.listen_client_urls].into_iter().find(|it| !it.is_empty());
         options.name.clone_from(&self.name);
         options.client_urls = advertised.into_iter().flatten().map(Url::to_string).collect();
-        options.peer_urls = self.peer_url().or(self.listen_peer_urls.as_ref()).iter().map(Url::to_string).collect();
+        options.peer_urls =
+            self.peer_url().or(self.listen_peer_urls.as_ref()).into_iter().map(Url::to_string).collect();
         (options.max_request_bytes, options.max_txn_ops) = (self.max_request_bytes, self.max_txn_ops);
         options.max_watchers = self.max_watchers;
         options.retention = self.retention().context("--auto-compaction-retention")?;
         if self.quota_backend_bytes > 0 {
             options.quota_bytes = self.quota_backend_bytes;
         }
-        if let Some(interval) = self.watch_progress_notify_interval.or(self.experimental_watch_progress_notify_interval) {
+        if let Some(interval) =
+            self.watch_progress_notify_interval.or(self.experimental_watch_progress_notify_interval)
+        {
             options.progress_interval = interval;
         }
         Ok(options)
@@ -123,7 +133,9 @@ impl Flags {
         let text = &self.auto_compaction_retention;
         Ok(Some(match (self.auto_compaction_mode, text.parse::<u32>()) {
             (_, Ok(0)) => return Ok(None),
-            (CompactionMode::Revision, count) => Retention::Revisions(count.context("expected a number of revisions")?.into()),
+            (CompactionMode::Revision, count) => {
+                Retention::Revisions(count.context("expected a number of revisions")?.into())
+            }
             (CompactionMode::Periodic, Ok(hours)) => Retention::Period(Duration::from_secs(3600) * hours),
             (CompactionMode::Periodic, Err(_)) => match humantime::parse_duration(text)? {
                 Duration::ZERO => return Ok(None),
@@ -138,9 +150,13 @@ pub(crate) fn refuse_unknown_variables() -> anyhow::Result<()> {
     let command = Flags::augment_args(clap::Command::new("synod-etcd"));
     for (variable, value) in std::env::vars_os() {
         let name = variable.to_string_lossy();
-        let is_foreign = !name.starts_with("ETCD_") || ["_SERVICE_", "_PORT", "ETCD_VER"].iter().any(|it| name.contains(it));
+        let is_foreign = !name.starts_with("ETCD_")
+            || ["_SERVICE_", "_PORT", "ETCD_VER"].iter().any(|it| name.contains(it));
         let is_known = command.get_arguments().any(|flag| flag.get_env() == Some(&variable));
-        ensure!(is_foreign || is_known || value.is_empty(), "{name} is not supported; unset it, and see --help");
+        ensure!(
+            is_foreign || is_known || value.is_empty(),
+            "{name} is not supported; unset it, and see --help"
+        );
     }
     Ok(())
 }

@@ -108,6 +108,9 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
 async fn import(Import { from, to, quiet, tls }: Import) -> anyhow::Result<()> {
     let (source, target) = (Endpoint::new(&from, tls.source(&from)?), Endpoint::new(&to, tls.target(&to)?));
     let done = synod_etcd::import(&source, &target, quiet).await?;
-    println!("imported {} versions of keys and {} leases, up to revision {}", done.versions, done.leases, done.revision);
+    println!(
+        "imported {} versions of keys and {} leases, up to revision {}",
+        done.versions, done.leases, done.revision
+    );
     Ok(())
 }

@@ -49,7 +49,10 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
 
 pub(crate) async fn recover(flags: &Flags) -> anyhow::Result<()> {
     let recovered = builder(flags, &config(flags)?, &mut flags.options()?)?.recover().await?;
-    println!("this node is the only member of a new cluster; writes after entry {} may be missing", recovered.certain);
+    println!(
+        "this node is the only member of a new cluster; writes after entry {} may be missing",
+        recovered.certain
+    );
     Ok(())
 }
 
@@ -60,7 +63,8 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     PEER_ADDRESS.clone_into(&mut config.listen);
     let mut config = config.with_env()?;
     let address = |url: &Url| url.address.clone();
-    let data = flags.data_dir.clone().or(config.data).unwrap_or_else(|| format!("{}.etcd", flags.name).into());
+    let data =
+        flags.data_dir.clone().or(config.data).unwrap_or_else(|| format!("{}.etcd", flags.name).into());
     ensure!(
         !data.join("member").is_dir(),
         "{} is a data directory of etcd; choose another one, and copy the data with `synod-etcd import`",
@@ -71,11 +75,15 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     config.advertise = flags.peer_url().map(address).or(config.advertise);
     config.allow_plaintext |= flags.allow_plaintext;
     if let Some(url) = &flags.listen_metrics_urls {
-        ensure!(!url.is_tls, "--listen-metrics-urls must be http://; the client port serves the metrics with TLS");
+        ensure!(
+            !url.is_tls,
+            "--listen-metrics-urls must be http://; the client port serves the metrics with TLS"
+        );
         config.http = Some(address(url));
     }
     if !flags.initial_cluster.is_empty() {
-        let mut own = flags.initial_cluster.iter().filter(|(name, _)| *name == flags.name).map(|(_, url)| url);
+        let mut own =
+            flags.initial_cluster.iter().filter(|(name, _)| *name == flags.name).map(|(_, url)| url);
         ensure!(
             own.next().is_some_and(|url| Some(url) == flags.peer_url()) && own.next().is_none(),
             "--initial-cluster must list {:?} once, with the URL of --initial-advertise-peer-urls",
@@ -98,18 +106,22 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
     let builder = builder.options(|node| {
         let (consensus, milliseconds) = (&mut node.consensus, |it: u32| Duration::from_millis(it.into()));
         consensus.election_timeout = flags.election_timeout.map_or(consensus.election_timeout, milliseconds);
-        consensus.heartbeat_interval = flags.heartbeat_interval.map_or(consensus.heartbeat_interval, milliseconds);
+        consensus.heartbeat_interval =
+            flags.heartbeat_interval.map_or(consensus.heartbeat_interval, milliseconds);
         options.no_leader_timeout = consensus.election_timeout * 3;
         options.request_timeout = consensus.election_timeout * 2 + Duration::from_secs(5);
         node.driver.max_frame_bytes = node.driver.max_frame_bytes.max(options.frame_bytes());
-        node.driver.snapshot_after_commands = flags.snapshot_count.unwrap_or(node.driver.snapshot_after_commands);
+        node.driver.snapshot_after_commands =
+            flags.snapshot_count.unwrap_or(node.driver.snapshot_after_commands);
         node.max_snapshot_bytes = node.max_snapshot_bytes.max(options.quota_bytes.saturating_mul(2));
         has_tls = node.tls.is_some();
     });
     let listed = flags.initial_cluster.iter().map(|(_, url)| url);
     for url in listed.chain(&flags.listen_peer_urls).chain(&flags.initial_advertise_peer_urls) {
         match (url.is_tls, has_tls) {
-            (true, false) => bail!("{url} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"),
+            (true, false) => {
+                bail!("{url} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
+            }
             (false, true) => bail!("{url} must be https://, because the peers have certificates"),
             _ => {}
         }
@@ -121,7 +133,10 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
 fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec<(TcpSocket, Option<Tls>)>> {
     let tls = flags.tls.for_clients()?;
     if let Some(tls) = &tls {
-        ensure!(flags.listen_client_urls.iter().any(|it| it.is_tls), "--cert-file needs an https:// URL in --listen-client-urls");
+        ensure!(
+            flags.listen_client_urls.iter().any(|it| it.is_tls),
+            "--cert-file needs an https:// URL in --listen-client-urls"
+        );
         signals.reload_on_hangup(tls.clone());
     }
     let bind = |url: &Url| {
@@ -137,5 +152,9 @@ fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec
         socket.bind(address)?;
         Ok((socket, tls.clone().filter(|_| url.is_tls)))
     };
-    flags.listen_client_urls.iter().map(|url| bind(url).with_context(|| format!("cannot listen at {url}"))).collect()
+    flags
+        .listen_client_urls
+        .iter()
+        .map(|url| bind(url).with_context(|| format!("cannot listen at {url}")))
+        .collect()
 }

@@ -65,7 +65,11 @@ impl ServerFlags {
 
 impl ImportFlags {
     pub(crate) fn source(&self, url: &str) -> anyhow::Result<Option<Tls>> {
-        if url.starts_with("https:") { load(self.cert.as_ref(), self.key.as_ref(), self.cacert.as_ref()) } else { Ok(None) }
+        if url.starts_with("https:") {
+            load(self.cert.as_ref(), self.key.as_ref(), self.cacert.as_ref())
+        } else {
+            Ok(None)
+        }
     }
 
     pub(crate) fn target(&self, url: &str) -> anyhow::Result<Option<Tls>> {

@@ -27,7 +27,9 @@ impl Deadlines {
     pub(crate) fn restart(&mut self, lease: &Lease, now: Instant) {
         self.remove(lease.id);
         // A deadline that the clock can't express is as good as none, and the remaining time is then the TTL.
-        if let Some(deadline) = now.checked_add(Duration::from_secs(lease.ttl.clamp(0, MAX_TTL).unsigned_abs())) {
+        if let Some(deadline) =
+            now.checked_add(Duration::from_secs(lease.ttl.clamp(0, MAX_TTL).unsigned_abs()))
+        {
             self.by_lease.insert(lease.id, deadline);
             self.in_order.insert((deadline, lease.id));
         }

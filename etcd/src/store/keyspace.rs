@@ -43,7 +43,11 @@ impl Keyspace {
     }
 
     /// The keys that existed at a revision, in order.
-    pub(crate) fn range<'a>(&'a self, keys: KeyRange<'a>, revision: i64) -> impl Iterator<Item = &'a KeyValue> {
+    pub(crate) fn range<'a>(
+        &'a self,
+        keys: KeyRange<'a>,
+        revision: i64,
+    ) -> impl Iterator<Item = &'a KeyValue> {
         // A lookup is cheaper than a range of one key.
         let (one, many) = match keys.end {
             [] => (self.latest.get(keys.key), None),
@@ -135,7 +139,9 @@ impl Keyspace {
     fn forget(&mut self, position: Position) {
         let Some(record) = self.history.records.remove(&position) else { return };
         self.bytes -= cost(&record.kv);
-        if record.kv.is_deletion() && self.latest.get(&record.kv.key).is_some_and(|it| it.position() == position) {
+        if record.kv.is_deletion()
+            && self.latest.get(&record.kv.key).is_some_and(|it| it.position() == position)
+        {
             self.latest.remove(&record.kv.key);
         }
     }

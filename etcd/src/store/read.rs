@@ -8,7 +8,8 @@ use super::keyspace::Keyspace;
 use super::range::KeyRange;
 use crate::error::{INVALID_SORT, Refusal, UNKNOWN_ENUM};
 use crate::wire::kv::{
-    Compare, CompareResult, CompareTarget, Header, KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget,
+    Compare, CompareResult, CompareTarget, Header, KeyValue, RangeRequest, RangeResponse, SortOrder,
+    SortTarget,
 };
 
 impl Keyspace {
@@ -40,7 +41,12 @@ impl Keyspace {
             false => kv.clone(),
         };
         let more = found.len() > limit;
-        Ok(RangeResponse { header: self.header(), kvs: found.into_iter().take(limit).map(copy).collect(), more, count })
+        Ok(RangeResponse {
+            header: self.header(),
+            kvs: found.into_iter().take(limit).map(copy).collect(),
+            more,
+            count,
+        })
     }
 
     /// A comparison must hold for every key in its range. Without any key, the numbers are zero, and every comparison of the value fails.
@@ -70,11 +76,15 @@ impl Keyspace {
 }
 
 pub(crate) fn sorting(request: &RangeRequest) -> Result<(SortTarget, SortOrder), Refusal> {
-    SortTarget::from_number(request.sort_target).zip(SortOrder::from_number(request.sort_order)).ok_or(INVALID_SORT)
+    SortTarget::from_number(request.sort_target)
+        .zip(SortOrder::from_number(request.sort_order))
+        .ok_or(INVALID_SORT)
 }
 
 pub(crate) fn comparison(compare: &Compare) -> Result<(CompareTarget, CompareResult), Refusal> {
-    CompareTarget::from_number(compare.target).zip(CompareResult::from_number(compare.result)).ok_or(UNKNOWN_ENUM)
+    CompareTarget::from_number(compare.target)
+        .zip(CompareResult::from_number(compare.result))
+        .ok_or(UNKNOWN_ENUM)
 }
 
 fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {

@@ -90,7 +90,10 @@ impl State {
         let (mut input, mut buffer) = (io::BufReader::new(input), Vec::new());
         let head: Head = read(&mut input, &mut buffer)?;
         if head.format != FORMAT {
-            return Err(invalid(format!("it has format {}, and this program reads format {FORMAT}", head.format)));
+            return Err(invalid(format!(
+                "it has format {}, and this program reads format {FORMAT}",
+                head.format
+            )));
         }
         let mut state = Self {
             index: head.index,
@@ -116,7 +119,8 @@ impl State {
             let (key, previous) = keys.shared_key(&kv.key).unwrap_or_else(|| (kv.key.clone(), (0, 0)));
             keys.insert(Record { kv: KeyValue { key, ..kv }, sequence, previous });
         }
-        (keys.history.revision, keys.history.compacted, keys.history.swept) = (head.revision, head.compacted, head.swept);
+        (keys.history.revision, keys.history.compacted, keys.history.swept) =
+            (head.revision, head.compacted, head.swept);
         keys.sequence = head.sequence;
         keys.sweeping = head.sweeping_revision.map(|revision| (revision, head.sweeping_sequence));
         if input.read(&mut [0])? > 0 {

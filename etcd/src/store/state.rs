@@ -105,7 +105,8 @@ impl State {
     /// Deletes the lease's keys, in one revision.
     fn revoke(&mut self, id: i64) -> Result<(), Refusal> {
         self.leases.remove(&id).ok_or(LEASE_NOT_FOUND)?;
-        let (keys, revision): (Vec<_>, _) = (self.keys.attached_to(id).cloned().collect(), self.keys.history.revision + 1);
+        let (keys, revision): (Vec<_>, _) =
+            (self.keys.attached_to(id).cloned().collect(), self.keys.history.revision + 1);
         keys.into_iter().for_each(|key| self.keys.delete(key, revision));
         Ok(())
     }
@@ -135,7 +136,8 @@ impl State {
         self.cluster = *cluster;
         let Some(member) = member else { return };
         // A node that has lost its data returns with a new id.
-        let former = self.members.values().find(|it| it.name == member.name && it.client_urls == member.client_urls);
+        let former =
+            self.members.values().find(|it| it.name == member.name && it.client_urls == member.client_urls);
         if let Some(former) = former.map(|it| it.id) {
             self.members.remove(&former);
         }
@@ -145,7 +147,9 @@ impl State {
     /// The state may be half changed after an error.
     fn import(&mut self, step: &Import) -> Result<(), Refusal> {
         match step.session {
-            0 if self.import == 0 && (self.keys.history.revision > 1 || !self.leases.is_empty()) => return Err(NOT_EMPTY),
+            0 if self.import == 0 && (self.keys.history.revision > 1 || !self.leases.is_empty()) => {
+                return Err(NOT_EMPTY);
+            }
             0 => (self.keys, self.leases, self.import) = (Keyspace::default(), CowMap::new(), self.index),
             session if session != self.import => return Err(IMPORT_REPLACED),
             _ => {}
@@ -162,7 +166,8 @@ impl State {
             return Ok(());
         }
         let history = &mut self.keys.history;
-        (history.revision, history.compacted, history.swept) = (step.revision, step.compacted, step.compacted);
+        (history.revision, history.compacted, history.swept) =
+            (step.revision, step.compacted, step.compacted);
         self.import = 0;
         let is_valid = (step.compacted.max(1)..=MAX_IMPORTED_REVISION).contains(&step.revision)
             && history.records.range((step.revision + 1, 0)..).next().is_none()

@@ -10,8 +10,8 @@ use super::keyspace::Keyspace;
 use super::range::KeyRange;
 use crate::error::{KEY_NOT_FOUND, LEASE_NOT_FOUND, RESPONSE_TOO_LARGE, Refusal};
 use crate::wire::kv::{
-    DeleteRangeRequest, DeleteRangeResponse, Header, KeyValue, PutRequest, PutResponse, RangeRequest, Request, ResponseOp,
-    TxnRequest, TxnResponse,
+    DeleteRangeRequest, DeleteRangeResponse, Header, KeyValue, PutRequest, PutResponse, RangeRequest,
+    Request, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::wire::log::Lease;
 
@@ -55,7 +55,12 @@ pub(super) fn execute(
 }
 
 /// Finds the refusals in etcd's order: those of puts before those of ranges, and outside a transaction a missing lease before a missing key.
-fn check(keys: &Keyspace, leases: &CowMap<i64, Lease>, operations: &[&Step<'_>], is_txn: bool) -> Result<(), Refusal> {
+fn check(
+    keys: &Keyspace,
+    leases: &CowMap<i64, Lease>,
+    operations: &[&Step<'_>],
+    is_txn: bool,
+) -> Result<(), Refusal> {
     for operation in operations {
         let Step::Put(put) = operation else { continue };
         if is_txn && (put.ignore_value || put.ignore_lease) && keys.get(&put.key).is_none() {

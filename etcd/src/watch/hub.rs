@@ -146,7 +146,8 @@ impl Watchers {
     /// Takes the stream's next watcher that is behind, and its revision. It continues after `last`, so that all get their turn.
     pub(super) fn take_behind(&mut self, (stream, last): WatcherId) -> Option<(i64, i64)> {
         let Inbox { behind, wake } = self.inboxes.get_mut(&stream)?;
-        let next = *behind.range(last..).map(|(id, _)| id).find(|id| **id != last).or(behind.keys().next())?;
+        let next =
+            *behind.range(last..).map(|(id, _)| id).find(|id| **id != last).or(behind.keys().next())?;
         if behind.len() > 1 {
             wake.notify_one();
         }
@@ -159,7 +160,8 @@ impl Watchers {
         }
         let first = self.history.revision + 1;
         (self.index, self.history) = (index, history);
-        let mut keys: Vec<_> = self.history.since(first).take(MAX_MATCHED_CHANGES).map(|it| &it.kv.key).collect();
+        let mut keys: Vec<_> =
+            self.history.since(first).take(MAX_MATCHED_CHANGES).map(|it| &it.kv.key).collect();
         let mut mark = |id: &WatcherId| mark(&mut self.inboxes, *id, first);
         // A snapshot from the leader may lack changes that are compacted, and any watcher may have missed one.
         if keys.len() == MAX_MATCHED_CHANGES || first < self.history.swept {

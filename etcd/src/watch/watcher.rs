@@ -63,7 +63,8 @@ impl Watcher {
             return None;
         }
         let revision = record.kv.mod_revision;
-        let has_previous = self.request.prev_kv && revision > self.floor && record.kv.create_revision != revision;
+        let has_previous =
+            self.request.prev_kv && revision > self.floor && record.kv.create_revision != revision;
         let prev_kv = has_previous.then(|| history.at(record, revision - 1)).flatten().cloned();
         Some(Event { kind: kind as i32, kv: Some(record.kv.clone()), prev_kv })
     }

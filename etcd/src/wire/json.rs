@@ -122,7 +122,10 @@ integers! {
 /// Only enums have this type.
 impl Json for i32 {
     fn to_json(&self, names: &[&str]) -> Value {
-        (0..).zip(names).find(|(number, _)| number == self).map_or_else(|| (*self).into(), |(_, it)| (*it).into())
+        (0..)
+            .zip(names)
+            .find(|(number, _)| number == self)
+            .map_or_else(|| (*self).into(), |(_, it)| (*it).into())
     }
 
     fn from_json(value: Value, names: &[&str]) -> Result<Self, String> {
