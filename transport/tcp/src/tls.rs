@@ -87,7 +87,7 @@ impl Tls {
     /// Reads PEM files whose certificates may lack roles, or that serve only for accepting or only for dialling.
     ///
     /// # Errors
-    /// As for [`from_pem_files`](Self::from_pem_files), and [`TlsError::Issue`] if the name of a host or a protocol is invalid.
+    /// As for [`from_pem_files`](Self::from_pem_files), and [`TlsError::Issue`] if a host name, protocol name or default role is invalid.
     pub fn from_files(files: PemFiles) -> Result<Self, TlsError> {
         let (source, profile) = files.validate()?;
         Self::load(source, profile)
@@ -180,7 +180,12 @@ impl Tls {
     /// [`io::ErrorKind::PermissionDenied`] if either side refuses the other, or the client doesn't speak TLS 1.3. Errors of the
     /// stream keep their kind.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Credentials)> {
-        self.accept_with(stream, |config| &config.server, |credentials| credentials.ok_or(NO_CLIENT_CA)).await
+        self.accept_with(
+            stream,
+            |config| &config.server,
+            |credentials, config| credentials.or_else(|| config.anonymous_client()).ok_or(NO_CLIENT_CA),
+        )
+        .await
     }
 
     /// Like [`accept`](Self::accept), but also accepts a client that has no certificate, such as a health check. That client has no
@@ -192,14 +197,14 @@ impl Tls {
         &self,
         stream: Box<dyn Stream>,
     ) -> io::Result<(Box<dyn Stream>, Option<Credentials>)> {
-        self.accept_with(stream, |config| &config.open_server, Ok).await
+        self.accept_with(stream, |config| &config.open_server, |credentials, _| Ok(credentials)).await
     }
 
     async fn accept_with<T>(
         &self,
         stream: Box<dyn Stream>,
         server: fn(&config::Config) -> &Arc<rustls::ServerConfig>,
-        admit: fn(Option<Credentials>) -> Result<T, &'static str>,
+        admit: fn(Option<Credentials>, &config::Config) -> Result<T, &'static str>,
     ) -> io::Result<(Box<dyn Stream>, T)> {
         self.mark_as_server();
         let config = self.reloader.refresh().await;
@@ -214,8 +219,9 @@ impl Tls {
         if let (Some(leaf), Ok(Some(credentials))) = (leaf, &credentials) {
             config.note_client(leaf, credentials.name());
         }
+        let admitted = credentials.and_then(|credentials| admit(credentials, &config));
         let mut stream = TlsStream(stream, config);
-        match credentials.and_then(admit) {
+        match admitted {
             Ok(credentials) => Ok((Box::new(stream), credentials)),
             Err(reason) => {
                 linger(&mut stream).await;

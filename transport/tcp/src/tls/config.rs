@@ -163,9 +163,11 @@ impl Config {
         let (origin, is_mutual) = (contents.certificate_file(), profile.side == Side::Both);
         let own_role = profile.default_role.or((!is_mutual).then_some(Role::ReadOnly));
         let credentials = identity.as_ref().map(|it| Credentials::from_der(&it.leaf, own_role));
-        let credentials = credentials.unwrap_or_else(|| Ok(Credentials::anonymous())).map_err(|reason| {
-            if reason == NO_ROLE { Cause::Role } else { Cause::Invalid }.with(invalid(origin, reason.into()))
-        })?;
+        let credentials =
+            credentials.unwrap_or_else(|| Ok(Credentials::anonymous(Role::ReadOnly))).map_err(|reason| {
+                if reason == NO_ROLE { Cause::Role } else { Cause::Invalid }
+                    .with(invalid(origin, reason.into()))
+            })?;
         #[allow(deprecated, reason = "only because ring has no post-quantum key exchange")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let identities = previous.iter().flat_map(|it| &it.identity).chain(&identity);
@@ -237,6 +239,11 @@ impl Config {
                 cause.with(ca.as_ref().filter(|_| cause == Cause::CaExpired).unwrap_or(cert).invalid(reason)),
             )
         })
+    }
+
+    /// Who a client without a certificate is. Only a server that trusts no CA has such clients.
+    pub(super) fn anonymous_client(&self) -> Option<Credentials> {
+        self.profile.default_role.filter(|_| self.contents.ca_file().is_none()).map(Credentials::anonymous)
     }
 
     /// Verifies our own certificate, if we have one.

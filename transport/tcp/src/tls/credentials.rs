@@ -51,8 +51,8 @@ impl Credentials {
     }
 
     /// Stands for a client without a certificate.
-    pub(super) fn anonymous() -> Self {
-        Self { name: "".into(), role: Role::ReadOnly }
+    pub(super) fn anonymous(role: Role) -> Self {
+        Self { name: "".into(), role }
     }
 
     pub(super) fn from_der(der: &[u8], default_role: Option<Role>) -> Result<Self, &'static str> {

@@ -34,8 +34,8 @@ impl PemFiles {
 
     /// For a server that never dials. Its certificate may have any issuer, and needs no role and only the usage `serverAuth`.
     ///
-    /// Without `client_ca`, no client is asked for a certificate. Then use [`accept_optional`](crate::Tls::accept_optional),
-    /// because `accept` refuses everybody.
+    /// Without `client_ca`, no client is asked for a certificate. Then [`accept`](crate::Tls::accept) gives **everybody** the
+    /// [default role](Self::default_role) and an empty name, or refuses everybody if there is none. Loading fails if that role is `Peer`.
     pub fn server(cert: impl AsRef<Path>, key: impl AsRef<Path>, client_ca: Option<&Path>) -> Self {
         Self::new(Side::Server, Some([cert.as_ref(), key.as_ref()]), client_ca)
     }
@@ -81,6 +81,9 @@ impl PemFiles {
         }
         if self.profile.alpn.iter().any(|name| !(1..=255).contains(&name.len())) {
             return Err(TlsError::issue("the name of an application protocol must have 1 to 255 bytes"));
+        }
+        if self.ca.is_none() && self.profile.default_role == Some(Role::Peer) {
+            return Err(TlsError::issue("without a CA for clients, the default role can't be peer"));
         }
         let own = match self.own {
             Some([cert, key]) => Some([absolute(&cert)?, absolute(&key)?]),

@@ -1,12 +1,10 @@
 //! Certificates without roles, and credentials for only one side of a handshake.
 
 use synod_tcp::{Authority, PemFiles, Role, Tls};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::files::assert_invalid;
-use super::fixtures::{DAY, Pki, accepted, assert_denied, exchange, refused, sockets, today};
+use super::fixtures::{DAY, Pki, accepted, assert_denied, exchange, refused, today};
 use super::interop::{CA, EC, certify, foreign, serve};
-use crate::common::within;
 
 const NODE: &str = "extendedKeyUsage=serverAuth,clientAuth\nsubjectAltName=DNS:db-0,IP:127.0.0.1";
 const SERVER: &str = "extendedKeyUsage=serverAuth\nsubjectAltName=DNS:db-0,IP:127.0.0.1";
@@ -120,20 +118,19 @@ async fn a_server_verifies_clients_against_another_ca_than_its_own() {
 }
 
 #[tokio::test]
-async fn a_server_without_a_ca_authenticates_nobody() {
+async fn a_server_without_a_ca_admits_everybody_only_with_a_default_role() {
     let pki = pki();
-    let server = load(server(&pki, None));
+    let [cert, key] = paths(&pki, "server");
+    let (open, closed) = (load(server(&pki, None)), load(PemFiles::server(cert, key, None)));
     for name in [None, Some("stranger")] {
-        let (client, (near, far)) = (load(client(&pki, "db-0", name)), sockets().await);
-        let both =
-            async { tokio::try_join!(client.connect(Box::new(near)), server.accept_optional(Box::new(far))) };
-        let (mut near, (mut far, credentials)) = within("the handshake", both).await.unwrap();
-        near.write_u8(7).await.unwrap();
-        near.flush().await.unwrap();
-        assert_eq!((far.read_u8().await.unwrap(), credentials), (7, None));
-        assert_denied(exchange(&client, &server).await.1, "no CA is trusted");
+        let client = load(client(&pki, "db-0", name));
+        let credentials = accepted(&client, &open).await;
+        assert_eq!((credentials.name(), credentials.role()), ("", Role::Client));
+        assert_denied(exchange(&client, &closed).await.1, "no CA is trusted");
     }
-    assert!(server.expires_at().is_some() && server.ca_expires_at().is_none());
+    assert!(open.expires_at().is_some() && open.ca_expires_at().is_none());
+    let error = Tls::from_files(server(&pki, None).default_role(Role::Peer)).unwrap_err();
+    assert!(error.to_string().contains("can't be peer"));
 }
 
 #[test]
