@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -19,6 +19,8 @@ use crate::wire::json::Json;
 
 /// How long a client may take to send the only message of a request.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a refusal waits for the end of a JSON request. A stream may never end.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) type Responding = BoxFuture<'static, Response>;
 
@@ -44,10 +46,14 @@ impl Call {
         R: Message + Json + 'static,
         F: Future<Output = Result<R, Status>> + Send + 'static,
     {
+        if let Some(error) = self.refusal(role) {
+            return self.refuse(error);
+        }
         let (api, encoding) = (Arc::clone(&self.api), self.encoding);
-        let requests = self.admit(role);
+        let mut requests = self.requests();
         let response = async move {
-            let request = timeout(SEND_TIMEOUT, requests?.try_next()).await;
+            let request = timeout(SEND_TIMEOUT, requests.try_next()).await;
+            drop(requests);
             let request = request
                 .map_err(|_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time"))??;
             method(api, request.unwrap_or_default()).await
@@ -70,32 +76,44 @@ impl Call {
         Q: Message + Json + Default + 'static,
         R: Message + Json + 'static,
     {
+        if let Some(error) = self.refusal(role) {
+            return self.refuse(error);
+        }
         let (api, encoding, requires_leader) = (Arc::clone(&self.api), self.encoding, self.requires_leader);
-        let responses =
-            self.admit(role).map(|it| while_healthy(&api, requires_leader, method(Arc::clone(&api), it)));
-        Box::pin(std::future::ready(match (responses, encoding) {
-            (Ok(responses), Encoding::Grpc) => grpc::respond(responses),
-            (Ok(responses), Encoding::Json) => gateway::respond(responses),
-            (Err(error), _) => encoding.refuse(error),
+        let responses = while_healthy(&api, requires_leader, method(Arc::clone(&api), self.requests()));
+        Box::pin(std::future::ready(match encoding {
+            Encoding::Grpc => grpc::respond(responses),
+            Encoding::Json => gateway::respond(responses),
         }))
     }
 
+    /// Over HTTP/2, a response before the end of the request resets the stream, and curl 7.88 then shows the reset instead of the response.
     pub(super) fn refuse(self, error: Status) -> Responding {
-        Box::pin(std::future::ready(self.encoding.refuse(error)))
+        Box::pin(async move {
+            if self.encoding == Encoding::Json {
+                // The refusal is the answer, whether or not the rest arrives.
+                drop(
+                    timeout(DRAIN_TIMEOUT, to_bytes(self.body, self.api.replica.options.message_bytes()))
+                        .await,
+                );
+            }
+            self.encoding.refuse(error)
+        })
     }
 
-    fn admit<Q: Message + Json + Default + 'static>(self, role: Role) -> Result<Messages<Q>, Status> {
+    fn refusal(&self, role: Role) -> Option<Status> {
         if self.role < role {
-            return Err(PERMISSION_DENIED.into());
+            return Some(PERMISSION_DENIED.into());
         }
-        if let Some(error) = failure(*self.api.health.borrow(), self.requires_leader) {
-            return Err(error);
-        }
+        failure(*self.api.health.borrow(), self.requires_leader)
+    }
+
+    fn requests<Q: Message + Json + Default + 'static>(self) -> Messages<Q> {
         let max_bytes = self.api.replica.options.message_bytes();
-        Ok(match self.encoding {
+        match self.encoding {
             Encoding::Grpc => grpc::requests(self.body, max_bytes).boxed(),
             Encoding::Json => gateway::requests(self.body, max_bytes).boxed(),
-        })
+        }
     }
 }
 
