@@ -1,5 +1,6 @@
 //! A gRPC client for one server.
 
+use std::error::Error as _;
 use std::io;
 
 use axum::http::{Request, Uri, header};
@@ -9,6 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use synod::Tls;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{EncodeBody, Streaming};
@@ -20,6 +22,8 @@ use crate::http::grpc::{CONTENT_TYPE, Protobuf};
 pub struct Client {
     sender: SendRequest<Body>,
     origin: Uri,
+    /// Why the connection has failed. The channel closes with the connection.
+    failure: watch::Receiver<Option<String>>,
 }
 
 impl Client {
@@ -44,9 +48,9 @@ impl Client {
         };
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        // Each request gets the connection's error too.
-        tokio::spawn(connection);
-        Ok(Self { sender, origin })
+        let (failed, failure) = watch::channel(None);
+        tokio::spawn(async move { failed.send_replace(connection.await.err().as_ref().map(describe)) });
+        Ok(Self { sender, origin, failure })
     }
 
     /// Calls a method such as `/etcdserverpb.KV/Range`.
@@ -81,11 +85,27 @@ impl Client {
         let body = Body::new(EncodeBody::new_client(Protobuf::new(), requests.map(Ok), None, None));
         let request =
             request.header("hasleader", "true").body(body).map_err(|it| Status::internal(it.to_string()))?;
-        let response = self.sender.clone().send_request(request).await;
-        let (head, body) = response.map_err(|error| Status::unavailable(format!("{error:?}")))?.into_parts();
+        let (head, body) = match self.sender.clone().send_request(request).await {
+            Ok(response) => response.into_parts(),
+            Err(error) => return Err(Status::unavailable(self.explain(&error).await)),
+        };
         match Status::from_header_map(&head.headers) {
             Some(status) if status.code() != tonic::Code::Ok => Err(status),
             _ => Ok(Streaming::new_response(Protobuf::new(), body, head.status, None, Some(usize::MAX))),
         }
     }
+
+    /// A request that was never sent doesn't know why. That happens if the server refuses our certificate, which in TLS 1.3 follows the handshake.
+    async fn explain(&self, error: &hyper::Error) -> String {
+        if error.is_canceled() && self.sender.is_closed() {
+            if let Ok(cause) = self.failure.clone().wait_for(Option::is_some).await {
+                return cause.clone().unwrap_or_default();
+            }
+        }
+        describe(error)
+    }
+}
+
+fn describe(error: &hyper::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
