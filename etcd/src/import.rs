@@ -65,7 +65,8 @@ pub enum ImportError {
 }
 
 impl Endpoint {
-    /// `url` is like `http://10.0.0.1:2379`. One with `https` needs `tls`.
+    /// `url` is like `http://10.0.0.1:2379`. One with `https` needs `tls`, from
+    /// [`PemFiles::client`](synod::PemFiles::client) with the URL's host and `alpn(&["h2"])`.
     pub fn new(url: impl Into<String>, tls: Option<Tls>) -> Self {
         Self { url: url.into(), tls }
     }

@@ -74,6 +74,7 @@ impl Server {
     /// Serves gRPC, the JSON gateway, `/health`, `/version` and the routes of [`synod::http`], until the node stops. Call it once for each port.
     ///
     /// Without `tls`, whoever can connect may read, write and remove members. With it, each client's certificate decides.
+    /// gRPC clients need ALPN, so load it from [`PemFiles::server`](synod::PemFiles::server) with `alpn(&["h2", "http/1.1"])`.
     pub async fn serve(&self, listener: TcpListener, tls: Option<Tls>) {
         listener::serve(&self.routes, listener, tls).await;
     }

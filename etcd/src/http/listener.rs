@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
 use futures_util::FutureExt as _;
@@ -14,7 +14,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use synod::{Role, Stream, Tls};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::routes::Routes;
@@ -26,11 +26,14 @@ const SILENCE: Duration = Duration::from_secs(60);
 const GRACE: Duration = Duration::from_secs(1);
 /// Further requests on the same connection wait in the client.
 const MAX_STREAMS: u32 = 1 << 16;
+/// How often the TLS files are checked without a handshake.
+const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns once the node has stopped.
 pub(crate) async fn serve(routes: &Routes, listener: TcpListener, tls: Option<Tls>) {
     let (shutdown, mut connections, mut health) =
         (GracefulShutdown::new(), JoinSet::new(), routes.api.health.subscribe());
+    let _monitor: JoinSet<()> = tls.clone().map(monitor).into_iter().collect();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -92,6 +95,31 @@ async fn connection(
     tokio::select! {
         result = shutdown.watch(http.serve_connection(TokioIo::new(stream), service)) => result.map_err(io::Error::other),
         error = silent => Err(error),
+    }
+}
+
+/// Reports on the client port's TLS files with the node's own metrics, so that the same alerts cover them.
+async fn monitor(tls: Tls) {
+    let mut reason = "unreadable";
+    loop {
+        let files = tls.clone();
+        let Ok(times) = spawn_blocking(move || [files.expires_at(), files.ca_expires_at()]).await else {
+            return;
+        };
+        let names = ["synod_certificate_expiry_timestamp_seconds", "synod_ca_expiry_timestamp_seconds"];
+        for (name, time) in names.into_iter().zip(times) {
+            if let Some(time) = time {
+                metrics::gauge!(name, "port" => "client")
+                    .set(time.duration_since(UNIX_EPOCH).unwrap_or_default());
+            }
+        }
+        let failure = tls.reload_failure();
+        for label in [reason].into_iter().chain(failure) {
+            metrics::gauge!("synod_tls_reload_failing", "port" => "client", "reason" => label)
+                .set(f64::from(failure == Some(label)));
+        }
+        reason = failure.unwrap_or(reason);
+        sleep(TLS_CHECK_INTERVAL).await;
     }
 }
 

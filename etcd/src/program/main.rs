@@ -106,7 +106,8 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
 }
 
 async fn import(Import { from, to, quiet, tls }: Import) -> anyhow::Result<()> {
-    let (source, target) = (Endpoint::new(&from, tls.source(&from)?), Endpoint::new(&to, tls.target(&to)?));
+    let (source, target) = tls.load(&from, &to)?;
+    let (source, target) = (Endpoint::new(from, source), Endpoint::new(to, target));
     let done = synod_etcd::import(&source, &target, quiet).await?;
     println!(
         "imported {} versions of keys and {} leases, up to revision {}",

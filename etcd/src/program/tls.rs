@@ -1,10 +1,14 @@
 //! The flags for TLS.
+//!
+//! etcd's certificates name no role, so one without a role may do what it could in etcd: everything that its port offers.
 
 use std::path::PathBuf;
 
-use anyhow::bail;
+use anyhow::{Context as _, ensure};
+use axum::http::Uri;
 use clap::Args;
-use synod::Tls;
+use clap::builder::BoolishValueParser;
+use synod::{PemFiles, Role, Tls};
 
 #[derive(Args)]
 pub(crate) struct ServerFlags {
@@ -18,7 +22,7 @@ pub(crate) struct ServerFlags {
     #[arg(long, env = "ETCD_TRUSTED_CA_FILE", value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
     /// Implied by --trusted-ca-file.
-    #[arg(long, env = "ETCD_CLIENT_CERT_AUTH", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, env = "ETCD_CLIENT_CERT_AUTH", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     client_cert_auth: Option<bool>,
     /// The certificate for other members.
     #[arg(long, env = "ETCD_PEER_CERT_FILE", value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
@@ -30,13 +34,13 @@ pub(crate) struct ServerFlags {
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE", value_name = "FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
     /// Implied by --peer-trusted-ca-file.
-    #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     peer_client_cert_auth: Option<bool>,
 }
 
 #[derive(Args)]
 pub(crate) struct ImportFlags {
-    /// The CAs of the servers whose URL is https://.
+    /// The CAs of the servers whose URL is https://. Each server's certificate must name the host in its URL.
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
     /// Our certificate.
@@ -49,38 +53,53 @@ pub(crate) struct ImportFlags {
 
 impl ServerFlags {
     pub(crate) fn for_clients(&self) -> anyhow::Result<Option<Tls>> {
-        if self.client_cert_auth == Some(true) && self.trusted_ca_file.is_none() {
-            bail!("--client-cert-auth needs --trusted-ca-file");
+        let ca = self.trusted_ca_file.as_deref();
+        ensure!(
+            ca.is_some() || self.client_cert_auth != Some(true),
+            "--client-cert-auth needs --trusted-ca-file"
+        );
+        let (Some(cert), Some(key)) = (&self.cert_file, &self.key_file) else { return Ok(None) };
+        if ca.is_none() {
+            tracing::warn!("without --trusted-ca-file, whoever reaches the client port has full control");
         }
-        load(self.cert_file.as_ref(), self.key_file.as_ref(), self.trusted_ca_file.as_ref())
+        // Older releases of etcd and of its Go client never use TLS 1.3.
+        let files = PemFiles::server(cert, key, ca).alpn(&["h2", "http/1.1"]).allow_tls12();
+        Ok(Some(Tls::from_files(files.default_role(Role::Admin))?))
     }
 
     pub(crate) fn for_peers(&self) -> anyhow::Result<Option<Tls>> {
-        if self.peer_client_cert_auth == Some(true) && self.peer_trusted_ca_file.is_none() {
-            bail!("--peer-client-cert-auth needs --peer-trusted-ca-file");
-        }
-        load(self.peer_cert_file.as_ref(), self.peer_key_file.as_ref(), self.peer_trusted_ca_file.as_ref())
+        let (Some(cert), Some(key), Some(ca)) =
+            (&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file)
+        else {
+            ensure!(
+                self.peer_client_cert_auth != Some(true),
+                "--peer-client-cert-auth needs --peer-trusted-ca-file"
+            );
+            return Ok(None);
+        };
+        Ok(Some(Tls::from_files(PemFiles::mutual(cert, key, ca).default_role(Role::Peer))?))
     }
 }
 
 impl ImportFlags {
-    pub(crate) fn source(&self, url: &str) -> anyhow::Result<Option<Tls>> {
-        if url.starts_with("https:") {
-            load(self.cert.as_ref(), self.key.as_ref(), self.cacert.as_ref())
-        } else {
-            Ok(None)
-        }
+    /// The credentials for the source and for the target.
+    pub(crate) fn load(&self, from: &str, to: &str) -> anyhow::Result<(Option<Tls>, Option<Tls>)> {
+        let (source, target) = (self.for_url(from)?, self.for_url(to)?);
+        ensure!(
+            self.cacert.is_none() || source.is_some() || target.is_some(),
+            "--cacert needs an https:// URL"
+        );
+        Ok((source, target))
     }
 
-    pub(crate) fn target(&self, url: &str) -> anyhow::Result<Option<Tls>> {
-        self.source(url)
-    }
-}
-
-fn load(cert: Option<&PathBuf>, key: Option<&PathBuf>, ca: Option<&PathBuf>) -> anyhow::Result<Option<Tls>> {
-    match (cert, key, ca) {
-        (Some(cert), Some(key), Some(ca)) => Ok(Some(Tls::from_pem_files(cert, key, ca)?)),
-        (None, None, None) => Ok(None),
-        _ => bail!("TLS needs a certificate, a key and a CA"),
+    fn for_url(&self, url: &str) -> anyhow::Result<Option<Tls>> {
+        // The import itself reports an invalid URL.
+        let Some(uri) = url.parse::<Uri>().ok().filter(|it| it.scheme_str() == Some("https")) else {
+            return Ok(None);
+        };
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let ca = self.cacert.as_ref().with_context(|| format!("{url} needs --cacert"))?;
+        let files = PemFiles::client(host, ca, self.cert.as_deref().zip(self.key.as_deref()));
+        Ok(Some(Tls::from_files(files.alpn(&["h2"]).allow_tls12())?))
     }
 }
