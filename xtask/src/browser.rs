@@ -47,7 +47,7 @@ fn command(root: &Path, artefacts: &Path, only: Option<&str>) -> Command {
         .current_dir(root)
         .args(["test", "--quiet", "--locked", "--test", "browser"])
         .args(["--features", "synod-picture/chromium"])
-        .arg(if xtask::shares_features() { "--workspace" } else { "--package=synod-picture" })
+        .args(if xtask::shares_features() { &xtask::WORKSPACE[..] } else { &["--package=synod-picture"] })
         .args(only)
         .env("SYNOD_ARTEFACTS", artefacts)
         .stdin(Stdio::null());

@@ -53,7 +53,10 @@ pub fn cargo() -> Command {
     cargo
 }
 
-/// Whether tasks build with the features of the whole workspace, and so reuse the libraries of `cargo test --workspace`.
+/// Cargo's options for the whole workspace, except for the packages with gRPC. Those would enable HTTP/2 for all others, and so rebuild them.
+pub const WORKSPACE: [&str; 3] = ["--workspace", "--exclude=synod-etcd", "--exclude=synod-etcd-check"];
+
+/// Whether tasks build with the features of the whole [`WORKSPACE`], and so reuse the libraries of its tests.
 pub fn shares_features() -> bool {
     std::env::var_os("SYNOD_WORKSPACE_FEATURES").is_some()
 }

@@ -107,7 +107,9 @@ const DEMO: Tool = Tool::of("synod-rig", "a minute").program("synod-demo").optio
 const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
-const ETCD: Tool = Tool::of("synod-etcd-check", "three minutes");
+/// The example enables the dev-dependencies, so the libraries are those of the two packages' tests.
+const ETCD: Tool =
+    Tool::of("synod-etcd-check", "three minutes").companions(&["synod-etcd"]).options(&["--example=embedded"]);
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");
 const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");
@@ -122,9 +124,6 @@ fn main() -> ExitCode {
         Task::Demo(it) => DEMO.run(&it.args),
         Task::Deploy(it) => DEPLOY.run(&it.args),
         Task::Torture(it) => TORTURE.run(&it.args),
-        Task::Etcd(it) if workspace_root().is_ok_and(|root| root.join("etcd/Cargo.toml").exists()) => {
-            ETCD.companions(&["synod-etcd"]).run(&it.args)
-        }
         Task::Etcd(it) => ETCD.run(&it.args),
         Task::Sim(it) => match it.args.first().and_then(|name| name.to_str()) {
             Some(name @ ("membership" | "quorums")) => {

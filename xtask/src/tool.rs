@@ -65,9 +65,9 @@ impl Tool {
         let mut cargo = xtask::cargo();
         cargo.current_dir(workspace_root()?).arg("build");
         cargo.args(["--bin", self.program]).args(self.companions.iter().flat_map(|it| ["--bin", it]));
-        if xtask::shares_features() {
-            // Any example enables the dev-dependencies, so all libraries are those that `cargo test --workspace` builds.
-            cargo.args(["--workspace", "--example", "replace_voter"]);
+        if xtask::shares_features() && !xtask::WORKSPACE.contains(&&*format!("--exclude={}", self.package)) {
+            // Any example enables the dev-dependencies, so all libraries are those that the workspace's tests build.
+            cargo.args(xtask::WORKSPACE).args(["--example", "replace_voter"]);
         } else {
             cargo.args(["--package", self.package]).args(self.options);
             cargo.args(self.companions.iter().flat_map(|it| ["--package", it]));

@@ -264,6 +264,20 @@ async fn a_query_has_its_own_reply_type_and_a_mistake_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_query_for_the_leader_follows_the_leadership() {
+    let cluster = Cluster::start(3, List::default).await.unwrap();
+    let mut clients = vec![cluster.remote().client::<List>()];
+    clients.extend((0..3).map(|at| cluster.node(at).client()));
+    for leader in [0, 2].map(|at| cluster.node(at)) {
+        leader.admin().transfer(Some(leader.place().id.get())).await.unwrap();
+        let expected = leader.read(synod::Consistency::Linearizable, |list| super::Which.run(list)).await.unwrap();
+        for client in &clients {
+            assert_eq!(client.ask_leader(&super::Which).await, Ok(expected));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_watch_resumes_on_another_node_without_gaps_or_duplicates() {
     let mut cluster = Cluster::start(3, List::default).await.unwrap();
     let client = cluster.remote().client::<List>();

@@ -38,7 +38,7 @@ impl App for List {
     }
 
     fn queries(queries: &mut Queries<Self>) {
-        queries.add::<Length>().add::<Above>().add::<Slow>();
+        queries.add::<Length>().add::<Above>().add::<Slow>().add::<Which>();
     }
 }
 
@@ -51,6 +51,19 @@ impl Query<List> for Length {
 
     fn run(self, list: &List) -> usize {
         list.0.len()
+    }
+}
+
+/// Tells the replicas of one process apart.
+#[derive(Serialize, Deserialize)]
+struct Which;
+
+impl Query<List> for Which {
+    const NAME: &str = "which";
+    type Reply = usize;
+
+    fn run(self, list: &List) -> usize {
+        std::ptr::from_ref(list).addr()
     }
 }
 

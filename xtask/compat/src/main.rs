@@ -46,15 +46,8 @@ fn run(args: &Args) -> Result<Verdict> {
             Part::Fixtures => {
                 // With the features of `cargo test --workspace`, so nothing is built twice.
                 let mut test = cargo::command(&root);
-                test.args([
-                    "test",
-                    "--workspace",
-                    "--no-fail-fast",
-                    "--tests",
-                    "--",
-                    "compat::",
-                    "compat_api::",
-                ]);
+                test.arg("test").args(xtask::WORKSPACE);
+                test.args(["--no-fail-fast", "--tests", "--", "compat::", "compat_api::"]);
                 test.status().context("cannot start cargo")?.success()
             }
             Part::Upgrade => upgrade::check(&root)?,

@@ -10,7 +10,7 @@ use synod::{CallError, MemoryStorage, Start};
 use tokio::time::{Instant, timeout};
 
 use super::{all_grow_to, builder, cluster, cluster_with, create, name};
-use crate::compose::{Length, List, Slow, quick, soon, stays_pending};
+use crate::compose::{Length, List, Slow, Which, quick, soon, stays_pending};
 
 #[tokio::test(start_paused = true)]
 async fn each_group_has_its_own_state_and_any_node_reaches_it() {
@@ -22,6 +22,7 @@ async fn each_group_has_its_own_state_and_any_node_reaches_it() {
         assert_eq!(client.call(&7).await, Ok(2 + at));
         assert_eq!(client.ask(&Length).await, Ok(2 + at));
         assert!(client.ask_stale(&Length).await.unwrap() >= 1);
+        assert_eq!(client.ask_leader(&Which).await.unwrap(), clients[1].ask_leader(&Which).await.unwrap());
     }
     assert_eq!(clients[0].ask(&Length).await, Ok(1));
     assert_eq!(cluster.node(0).ask(&Length).await, Ok(0));
