@@ -53,7 +53,7 @@ impl Cluster {
         let nodes = (0..spec.nodes).map(|index| Node::new(directory, index, spec.namespaces));
         let nodes = nodes.collect::<Result<Vec<_>>>()?;
         let addresses = Vec::from_iter(nodes.iter().map(|node| node.client.ip()));
-        let certificates = spec.tls.then(|| Certificates::issue(&directory.join("tls"), &addresses));
+        let certificates = spec.tls.then(|| Certificates::issue(directory, &addresses));
         let mut cluster = Self { spec, nodes, certificates: certificates.transpose()? };
         (0..cluster.nodes.len()).try_for_each(|node| cluster.restart(node))?;
         cluster.wait_until_ready().map(|()| cluster)

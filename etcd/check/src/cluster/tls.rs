@@ -1,4 +1,4 @@
-//! Certificates from OpenSSL, as the operator of an etcd cluster has them.
+//! Certificates from OpenSSL, as the operator of an etcd cluster has them: without any of Synod's roles.
 
 use std::fs;
 use std::net::IpAddr;
@@ -21,16 +21,20 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Only the certificate for the peer port has one of Synod's roles.
-    pub(super) fn issue(directory: &Path, nodes: &[IpAddr]) -> Result<Self> {
+    /// Clusters whose directories are siblings share their CA, so one client can reach both.
+    pub(super) fn issue(cluster: &Path, nodes: &[IpAddr]) -> Result<Self> {
+        let (directory, authority) = (&cluster.join("tls"), cluster.with_file_name("ca"));
+        if !authority.exists() {
+            fs::create_dir_all(&authority)?;
+            output(&mut request(&authority, "ca"))?;
+        }
         fs::create_dir_all(directory)?;
-        output(&mut request(directory, "ca"))?;
+        for name in ["ca.crt", "ca.key"] {
+            fs::copy(authority.join(name), directory.join(name))?;
+        }
         let addresses = Vec::from_iter(nodes.iter().map(|ip| format!("IP:{ip}"))).join(",");
-        for (name, alternatives) in [
-            ("server", addresses.clone()),
-            ("peer", addresses + ",DNS:peer.synod"),
-            ("client", "DNS:client".to_owned()),
-        ] {
+        for (name, alternatives) in [("server", &*addresses), ("peer", &addresses), ("client", "DNS:client")]
+        {
             let mut openssl = request(directory, name);
             openssl.args(["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:FALSE"]);
             openssl.args(["-addext", "extendedKeyUsage=serverAuth,clientAuth"]);

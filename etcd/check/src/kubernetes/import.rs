@@ -18,6 +18,8 @@ pub(super) fn run(program: &Path, from: &Cluster, to: &Cluster) -> Result<()> {
 
     let mut import = Command::new(program);
     clean_environment(&mut import).args(["import", "--from", &from.url(0)?, "--to", &to.url(0)?]);
+    // Kubernetes has ended, so there is no need to wait for its writes.
+    import.arg("--quiet=100ms").args(from.certificates().context("the cluster has no TLS")?.client_flags());
     output(&mut import)?;
 
     let (original, copy) = (lasting_keys(from)?, lasting_keys(to)?);
