@@ -108,8 +108,9 @@ const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy"
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
 /// The example enables the dev-dependencies, so the libraries are those of the two packages' tests.
-const ETCD: Tool =
-    Tool::of("synod-etcd-check", "three minutes").companions(&["synod-etcd"]).options(&["--example=embedded"]);
+const ETCD: Tool = Tool::of("synod-etcd-check", "three minutes")
+    .companions(&["synod-etcd"])
+    .options(&["--example=embedded"]);
 const GALLERY: Tool = Tool::of("synod-verify", "a minute");
 const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");

@@ -270,7 +270,8 @@ async fn a_query_for_the_leader_follows_the_leadership() {
     clients.extend((0..3).map(|at| cluster.node(at).client()));
     for leader in [0, 2].map(|at| cluster.node(at)) {
         leader.admin().transfer(Some(leader.place().id.get())).await.unwrap();
-        let expected = leader.read(synod::Consistency::Linearizable, |list| super::Which.run(list)).await.unwrap();
+        let expected =
+            leader.read(synod::Consistency::Linearizable, |list| super::Which.run(list)).await.unwrap();
         for client in &clients {
             assert_eq!(client.ask_leader(&super::Which).await, Ok(expected));
         }

@@ -1,6 +1,7 @@
 //! From files to rustls's configurations.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -64,7 +65,6 @@ impl Default for Profile {
 }
 
 /// Where credentials come from. `own` is a certificate and its key.
-#[derive(Debug)]
 pub(super) enum Source {
     Pem { own: Option<[PathBuf; 2]>, ca: Option<PathBuf> },
     Secret { path: PathBuf, hosts: Vec<String> },
@@ -91,6 +91,26 @@ impl Source {
                 Contents::Secret { file: File::read(path)?, hosts: hosts.clone() }
             }
         })
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pem { own, ca } => {
+                let mut fields = f.debug_struct("Pem");
+                if let Some([cert, key]) = own {
+                    fields.field("cert", cert).field("key", key);
+                }
+                if let Some(ca) = ca {
+                    fields.field("ca", ca);
+                }
+                fields.finish()
+            }
+            Self::Secret { path, hosts } => {
+                f.debug_struct("Secret").field("path", path).field("hosts", hosts).finish()
+            }
+        }
     }
 }
 
@@ -239,6 +259,10 @@ impl Config {
                 cause.with(ca.as_ref().filter(|_| cause == Cause::CaExpired).unwrap_or(cert).invalid(reason)),
             )
         })
+    }
+
+    pub(super) fn has_certificate(&self) -> bool {
+        self.identity.is_some()
     }
 
     /// Who a client without a certificate is. Only a server that trusts no CA has such clients.

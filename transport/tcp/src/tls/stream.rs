@@ -171,6 +171,10 @@ fn refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
                 (_, Some(Diagnosis::MissingIntermediate)) => {
                     "the other side's intermediate certificate is missing; append it to that side's certificate file"
                 }
+                (_, Some(Diagnosis::Version1)) => {
+                    "the other side's certificate has X.509 version 1, which is not supported; issue it again with an extension, \
+                     such as extendedKeyUsage"
+                }
                 _ => certificate_reason(error, &config.profile.side),
             }
         }
@@ -193,9 +197,13 @@ fn refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
 ///
 /// An alert is only a number, so we verify our own certificate to learn more.
 fn late_refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
-    use AlertDescription::{CertificateExpired, CertificateUnknown, DecryptError, UnknownCA};
+    use AlertDescription::{
+        BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, DecryptError, UnknownCA,
+    };
     let Error::AlertReceived(alert) = error.get_ref()?.downcast_ref()? else { return None };
-    let reason = alert_reason(*alert)?;
+    // TLS 1.2 has no alert for a missing certificate.
+    let is_missing = *alert == BadCertificate && !config.has_certificate();
+    let reason = alert_reason(if is_missing { CertificateRequired } else { *alert })?;
     let Err(own) = config.verify_own(UnixTime::now()) else { return Some(denied(reason)) };
     Some(match (alert, Diagnosis::of(&own)) {
         (CertificateExpired, _) => config.trust.expired(&own).map_or_else(|| denied(reason), ca_expired),

@@ -21,6 +21,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
+use x509_parser::prelude::X509Version;
 
 use super::credentials::Credentials;
 use super::{algorithms, pem};
@@ -71,6 +72,8 @@ pub(super) enum Diagnosis {
     MissingIntermediate,
     #[error("{0}")]
     Algorithm(&'static str),
+    #[error("a certificate has X.509 version 1")]
+    Version1,
 }
 
 impl Trust {
@@ -142,7 +145,9 @@ impl Trust {
                 });
                 Some(Diagnosis::Algorithm(name.unwrap_or(algorithms::UNKNOWN)))
             }
-            _ => None,
+            _ => pem::parse(chain.leaf)
+                .filter(|it| it.version() == X509Version::V1)
+                .map(|_| Diagnosis::Version1),
         }
     }
 

@@ -1,10 +1,11 @@
 //! Certificates without roles, and credentials for only one side of a handshake.
 
 use synod_tcp::{Authority, PemFiles, Role, Tls};
+use tokio::io::AsyncWriteExt;
 
 use super::files::assert_invalid;
-use super::fixtures::{DAY, Pki, accepted, assert_denied, exchange, refused, today};
-use super::interop::{CA, EC, certify, foreign, serve};
+use super::fixtures::{DAY, Pki, accepted, assert_denied, exchange, refused, sockets, today};
+use super::interop::{CA, EC, certify, foreign, openssl, serve};
 
 const NODE: &str = "extendedKeyUsage=serverAuth,clientAuth\nsubjectAltName=DNS:db-0,IP:127.0.0.1";
 const SERVER: &str = "extendedKeyUsage=serverAuth\nsubjectAltName=DNS:db-0,IP:127.0.0.1";
@@ -176,6 +177,38 @@ async fn both_sides_negotiate_the_application_protocol() {
     }
     refused(&load(client(&pki, "db-0", Some("client")).alpn(&["imap"])), &tls, ["ALPN"; 2]).await;
     assert!(Tls::from_files(server(&pki, None).alpn(&[""])).unwrap_err().to_string().contains("1 to 255"));
+}
+
+#[tokio::test]
+async fn a_certificate_of_version_1_is_refused_as_such() {
+    let pki = pki();
+    openssl(&pki, "req -new -key client.key -subj /CN=old -out request");
+    // Since 3.2, OpenSSL writes version 1 only with an option that earlier releases lack.
+    let version = openssl(&pki, "version");
+    let option = if ["OpenSSL 3.0.", "OpenSSL 3.1."].iter().any(|it| version.starts_with(it)) {
+        ""
+    } else {
+        "-x509v1"
+    };
+    pki.write("empty", "");
+    openssl(
+        &pki,
+        &format!("req -x509 {option} -config empty -in request -CA ca.pem -CAkey ca.key -out client.pem"),
+    );
+    let (served, _) = serve(&pki, &load(server(&pki, Some("ca.pem"))), S_CLIENT).await;
+    assert_denied(served, "X.509 version 1");
+}
+
+#[tokio::test]
+async fn a_client_without_a_certificate_takes_bad_certificate_for_a_demand() {
+    const BAD_CERTIFICATE: [u8; 7] = [21, 3, 3, 0, 2, 2, 42];
+    let pki = pki();
+    for (name, words) in [(None, "requires a certificate"), (Some("client"), "refused our certificate")] {
+        let (near, mut far) = sockets().await;
+        far.write_all(&BAD_CERTIFICATE).await.unwrap();
+        far.shutdown().await.unwrap();
+        assert_denied(load(client(&pki, "db-0", name)).connect(Box::new(near)).await, words);
+    }
 }
 
 #[tokio::test]
