@@ -95,7 +95,9 @@ impl Pki {
             let arguments =
                 format!("--name {} {urls} --initial-cluster {cluster} {PEER} {flags}", peer.port());
             let mut command = self.command(env!("CARGO_BIN_EXE_synod-etcd"), &arguments);
-            Member { process: command.env_clear().stderr(Stdio::piped()).spawn().unwrap(), client }
+            // Templates of environment files leave variables empty, and etcd takes those as unset.
+            command.env_clear().env("ETCD_TRUSTED_CA_FILE", "").env("ETCD_CLIENT_CERT_AUTH", "");
+            Member { process: command.stderr(Stdio::piped()).spawn().unwrap(), client }
         });
         for member in &mut members {
             let mut log = BufReader::new(member.process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);

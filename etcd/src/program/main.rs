@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::{Parser, Subcommand};
+use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use synod::process::{Signals, init_logging};
 use synod_etcd::Endpoint;
 
@@ -66,13 +66,23 @@ fn main() -> ExitCode {
     if let Err(error) = prepare_process() {
         tracing::debug!(%error, "the process keeps its limit for open files, or its transparent huge pages");
     }
-    match run(Cli::parse()) {
+    match run(parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             logging.print(&format!("synod-etcd: {error:#}"));
             ExitCode::FAILURE
         }
     }
+}
+
+/// As in etcd, an empty variable counts as unset.
+fn parse() -> Cli {
+    let skip_empty = |flag: Arg| match flag.get_env().and_then(std::env::var_os) {
+        Some(value) if value.is_empty() => flag.env(None),
+        _ => flag,
+    };
+    let command = Cli::command().mut_args(skip_empty).mut_subcommand("recover", |it| it.mut_args(skip_empty));
+    Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
 }
 
 /// Raises the soft limit for open files, as Go programs do. Huge pages would make each 2 MiB of the heap resident with its first byte.
