@@ -74,7 +74,11 @@ impl Options {
         self.max_request_bytes.saturating_add(MESSAGE_SLACK_BYTES)
     }
 
-    pub(crate) fn check(&self) -> Result<(), &'static str> {
+    /// Checks the ranges, as [`Server::start`](crate::Server::start) does. So a program can fail before it starts its node.
+    ///
+    /// # Errors
+    /// Which option is out of range.
+    pub fn check(&self) -> Result<(), &'static str> {
         let times = [self.progress_interval, self.request_timeout, self.no_leader_timeout];
         if !times.iter().all(|it| (Duration::from_millis(10)..=Duration::from_secs(86_400)).contains(it)) {
             return Err("the progress interval and the timeouts must be between 10 ms and a day");

@@ -1,11 +1,13 @@
 //! Adds the API to a running node.
 
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use synod::{Consistency, Node, Tls};
+use hyper_util::server::graceful::GracefulShutdown;
+use synod::{Consistency, Node, Role, Stream, Tls};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -77,6 +79,15 @@ impl Server {
     /// gRPC clients need ALPN, so load it from [`PemFiles::server`](synod::PemFiles::server) with `alpn(&["h2", "http/1.1"])`.
     pub async fn serve(&self, listener: TcpListener, tls: Option<Tls>) {
         listener::serve(&self.routes, listener, tls).await;
+    }
+
+    /// Serves one connection that you have accepted and authenticated yourself, such as a Unix socket or a pipe in memory, until it ends.
+    ///
+    /// # Errors
+    /// If the connection fails, or the client doesn't speak HTTP.
+    pub async fn serve_connection(&self, stream: impl Stream, role: Role) -> io::Result<()> {
+        let shutdown = GracefulShutdown::new();
+        listener::requests(self.routes.clone(), Box::new(stream), role, shutdown.watcher()).await
     }
 }
 

@@ -1,3 +1,11 @@
-//! Tests.
+//! The server as its clients see it. Most tests run three nodes in memory and in virtual time.
 
+mod decoders;
+mod embedded;
+mod import;
+mod keys;
+mod leases;
+mod program;
+mod support;
 mod tls;
+mod watches;

@@ -74,6 +74,16 @@ async fn connection(
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let (stream, role) = timeout(SILENCE, handshake(socket, tls)).await??;
+    requests(routes, stream, role, shutdown).await
+}
+
+/// Serves one connection until it ends.
+pub(crate) async fn requests(
+    routes: Routes,
+    stream: Box<dyn Stream>,
+    role: Role,
+    shutdown: Watcher,
+) -> io::Result<()> {
     let has_spoken = Arc::new(AtomicBool::new(false));
     let spoken = Arc::clone(&has_spoken);
     let service = service_fn(move |request| {

@@ -46,6 +46,14 @@ impl Client {
             Some(tls) => tls.connect(Box::new(socket)).await?,
             None => Box::new(socket),
         };
+        Self::over(stream, origin).await
+    }
+
+    /// Uses a connection that is already open.
+    ///
+    /// # Errors
+    /// If it fails.
+    pub async fn over(stream: Box<dyn synod::Stream>, origin: Uri) -> io::Result<Self> {
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         let (failed, failure) = watch::channel(None);

@@ -48,9 +48,9 @@ pub(crate) struct Flags {
     /// Not needed: every cluster gets a random id, which keeps it apart from all others.
     #[arg(long, env = "ETCD_INITIAL_CLUSTER_TOKEN", value_name = "TOKEN")]
     initial_cluster_token: Option<String>,
-    /// Permit http:// on other addresses than loopback. Whoever reaches such a port has full control.
-    #[arg(long, env = "ETCD_ALLOW_PLAINTEXT", num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", action = clap::ArgAction::Set)]
-    pub(crate) allow_plaintext: bool,
+    /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control.
+    #[arg(long, visible_alias = "allow-plaintext", env = "ETCD_ALLOW_ANONYMOUS", num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", action = clap::ArgAction::Set)]
+    pub(crate) allow_anonymous: bool,
     #[command(flatten)]
     pub(crate) tls: ServerFlags,
     /// [default: 1000]

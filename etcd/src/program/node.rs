@@ -73,7 +73,7 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     config.data = Some(data);
     config.listen = flags.listen_peer_urls.as_ref().map_or(config.listen, address);
     config.advertise = flags.peer_url().map(address).or(config.advertise);
-    config.allow_plaintext |= flags.allow_plaintext;
+    config.allow_plaintext |= flags.allow_anonymous;
     if let Some(url) = &flags.listen_metrics_urls {
         ensure!(
             !url.is_tls,
@@ -116,6 +116,7 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
         node.max_snapshot_bytes = node.max_snapshot_bytes.max(options.quota_bytes.saturating_mul(2));
         has_tls = node.tls.is_some();
     });
+    options.check().map_err(anyhow::Error::msg)?;
     let listed = flags.initial_cluster.iter().map(|(_, url)| url);
     for url in listed.chain(&flags.listen_peer_urls).chain(&flags.initial_advertise_peer_urls) {
         match (url.is_tls, has_tls) {
@@ -144,8 +145,10 @@ fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec
         let address = *addresses.iter().min_by_key(|it| it.is_ipv6()).context("the host has no address")?;
         ensure!(!url.is_tls || tls.is_some(), "https:// needs --cert-file and --key-file");
         ensure!(
-            url.is_tls || address.ip().is_loopback() || config.allow_plaintext,
-            "whoever reaches this port would have full control; use https://, or pass --allow-plaintext"
+            (url.is_tls && flags.tls.authenticates_clients())
+                || address.ip().is_loopback()
+                || config.allow_plaintext,
+            "whoever reaches this port would have full control; use https:// with --trusted-ca-file, or pass --allow-anonymous"
         );
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(cfg!(unix))?;

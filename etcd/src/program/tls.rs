@@ -52,6 +52,10 @@ pub(crate) struct ImportFlags {
 }
 
 impl ServerFlags {
+    pub(crate) fn authenticates_clients(&self) -> bool {
+        self.trusted_ca_file.is_some()
+    }
+
     pub(crate) fn for_clients(&self) -> anyhow::Result<Option<Tls>> {
         let ca = self.trusted_ca_file.as_deref();
         ensure!(
@@ -59,9 +63,6 @@ impl ServerFlags {
             "--client-cert-auth needs --trusted-ca-file"
         );
         let (Some(cert), Some(key)) = (&self.cert_file, &self.key_file) else { return Ok(None) };
-        if ca.is_none() {
-            tracing::warn!("without --trusted-ca-file, whoever reaches the client port has full control");
-        }
         // Older releases of etcd and of its Go client never use TLS 1.3.
         let files = PemFiles::server(cert, key, ca).alpn(&["h2", "http/1.1"]).allow_tls12();
         Ok(Some(Tls::from_files(files.default_role(Role::Admin))?))

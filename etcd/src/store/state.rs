@@ -84,6 +84,9 @@ impl State {
             Kind::Import(step) => {
                 let mut next = self.clone();
                 next.import(step)?;
+                if next.bytes() > quota {
+                    return Err(NO_SPACE);
+                }
                 *self = next;
             }
         }

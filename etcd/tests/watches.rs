@@ -1,0 +1,120 @@
+//! Watches, across failures and compactions.
+
+use std::time::Duration;
+
+use synod::Protocol;
+use synod_etcd::internal::{Done, Empty, WatchCancelRequest, WatchCreateRequest};
+use tokio::time::sleep;
+
+use crate::support::{Members, PROTOCOLS, all_keys_from, assert_refused, bytes};
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_misses_nothing_across_elections_restarts_and_a_new_disk() {
+    for protocol in PROTOCOLS {
+        let mut members = Members::start(3, protocol, |_| ()).await;
+        let leader = members.nodes.leader().await;
+        let [watching, writing] = [1, 2].map(|it| (leader + it) % 3);
+        let mut watch = members.at(watching).watch(all_keys_from(0)).await;
+        members.at(writing).put("a", "1").await;
+        members.crash(leader);
+        // It meets the election.
+        members.at(writing).put("a", "2").await;
+        let last = members.at(writing).delete("a", "").await;
+        assert_eq!(watch.revisions_through(last).await, [2, 3, 4]);
+        for at in [watching, writing] {
+            members.at(at).call::<Done>("Maintenance/Defragment", ()).await.unwrap();
+        }
+        members.nodes.wipe(leader);
+        members.restart(leader).await;
+        members.restart(writing).await;
+        for at in [leader, writing] {
+            assert_eq!(members.at(at).watch(all_keys_from(1)).await.revisions_through(last).await, [2, 3, 4]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_can_start_at_the_compacted_revision_but_not_before() {
+    let members = Members::one().await;
+    let etcd = members.at(0);
+    etcd.put("a", "1").await;
+    let deleted = etcd.delete("a", "").await;
+    etcd.compact(deleted, true).await;
+    assert_eq!(etcd.watch(all_keys_from(deleted)).await.revisions_through(deleted).await, [deleted]);
+    let refusal = etcd.watch(all_keys_from(deleted - 1)).await.next().await.unwrap();
+    assert_eq!((refusal.canceled, refusal.compact_revision), (true, deleted));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compaction_cancels_a_slow_watcher_after_a_prefix_and_spares_an_idle_one() {
+    let members = Members::one().await;
+    let etcd = members.at(0);
+    let mut slow = etcd.watch(all_keys_from(0)).await;
+    let mut idle =
+        etcd.watch(WatchCreateRequest { key: bytes("idle"), ..WatchCreateRequest::default() }).await;
+    // More than HTTP/2 buffers for a stream that nobody reads.
+    for _ in 0..40 {
+        etcd.put("a", &"x".repeat(100_000)).await;
+    }
+    etcd.compact(41, true).await;
+    let last = etcd.put("idle", "").await;
+    assert_eq!(idle.revisions_through(last).await, [last]);
+    let mut next = 2;
+    let end = loop {
+        let response = slow.next().await.unwrap();
+        if response.canceled {
+            break response;
+        }
+        for event in response.events {
+            assert_eq!(event.kv.unwrap().mod_revision, next);
+            next += 1;
+        }
+    };
+    assert!(next > 2 && next < 41 && end.compact_revision == 41, "{next} {end:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn progress_waits_for_all_earlier_events() {
+    let members = Members::one().await;
+    let etcd = members.at(0);
+    for _ in 0..20 {
+        etcd.put("a", &"x".repeat(200_000)).await;
+    }
+    let last = etcd.put("b", "").await;
+    let mut watch = etcd
+        .watch(WatchCreateRequest { key: bytes("a"), start_revision: 1, ..WatchCreateRequest::default() })
+        .await;
+    watch.send(Empty {});
+    assert_eq!(watch.revisions_through(last - 1).await, Vec::from_iter(2..last));
+    let progress = watch.next().await.unwrap();
+    assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, last));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_number_of_watchers_is_limited_and_a_closed_stream_frees_its_own() {
+    let members = Members::start(1, Protocol::Raft, |it| it.max_watchers = 2).await;
+    let (first, mut second) =
+        (members.at(0).watch(all_keys_from(0)).await, members.at(0).watch(all_keys_from(0)).await);
+    second.send(all_keys_from(0));
+    assert!(second.next().await.unwrap().cancel_reason.contains("too many watchers"));
+    drop(first);
+    second.send(WatchCancelRequest { watch_id: 0 });
+    assert!(second.next().await.unwrap().canceled);
+    sleep(Duration::from_millis(1)).await;
+    for _ in 0..2 {
+        second.send(all_keys_from(0));
+        assert!(!second.next().await.unwrap().canceled);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_cut_off_or_stops_ends_its_watches() {
+    let members = Members::start(3, Protocol::Raft, |_| ()).await;
+    let (mut cut_off, mut stopping) =
+        (members.at(0).watch(all_keys_from(0)).await, members.at(1).watch(all_keys_from(0)).await);
+    members.nodes.network(0).isolate();
+    assert_refused(cut_off.next().await, "etcdserver: no leader");
+    members.nodes.network(0).heal();
+    members.nodes.node(1).stop().await;
+    assert_refused(stopping.next().await, "etcdserver: server stopped");
+}
