@@ -50,7 +50,7 @@ pub struct Cluster {
 impl Cluster {
     /// Starts the nodes, and waits until all are ready. Their data and logs are in `directory`, which must be new.
     pub fn start(directory: &Path, spec: Spec) -> Result<Self> {
-        let nodes = (0..spec.nodes).map(|index| Node::new(directory, index, spec.namespaces));
+        let nodes = (0..spec.nodes).map(|index| Node::new(directory, index, &spec));
         let nodes = nodes.collect::<Result<Vec<_>>>()?;
         let addresses = Vec::from_iter(nodes.iter().map(|node| node.client.ip()));
         let certificates = spec.tls.then(|| Certificates::issue(directory, &addresses));

@@ -33,12 +33,12 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(cluster: &Path, index: usize, has_namespace: bool) -> Result<Self> {
-        let [client, peer] = match has_namespace {
+    pub(super) fn new(cluster: &Path, index: usize, spec: &Spec) -> Result<Self> {
+        let [client, peer] = match spec.namespaces {
             true => hosts::add(cluster).map(|ip| [2379, 2380].map(|port| SocketAddr::new(ip, port)))?,
             false => synod_ports::reserve_many()?,
         };
-        let name = format!("node-{index}");
+        let name = format!("{}-{index}", spec.name_prefix);
         let directory = cluster.join(&name);
         fs::create_dir_all(&directory)?;
         LOGS.lock().unwrap_or_else(PoisonError::into_inner).push(directory.join("log"));

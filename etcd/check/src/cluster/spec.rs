@@ -32,6 +32,8 @@ pub struct Spec {
     pub server: Server,
     /// The number of nodes.
     pub nodes: usize,
+    /// Nodes are called this, followed by a hyphen and their number.
+    pub name_prefix: &'static str,
     /// Gives each node a network namespace, which partitions need. Otherwise all are on free ports of loopback.
     pub namespaces: bool,
     /// Uses TLS between peers and for clients, and requires client certificates.
@@ -45,6 +47,14 @@ pub struct Spec {
 impl Spec {
     /// Nodes on loopback, without TLS.
     pub fn new(server: Server, nodes: usize) -> Self {
-        Self { server, nodes, namespaces: false, tls: false, flags: Vec::new(), variables: Vec::new() }
+        Self {
+            server,
+            nodes,
+            name_prefix: "node",
+            namespaces: false,
+            tls: false,
+            flags: Vec::new(),
+            variables: Vec::new(),
+        }
     }
 }
