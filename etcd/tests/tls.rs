@@ -119,7 +119,8 @@ impl Drop for Member {
 
 #[track_caller]
 fn assert_fails(result: Result<String, String>, words: &str) {
-    assert!(result.as_ref().is_err_and(|text| text.contains(words)), "{result:?} lacks {words:?}");
+    let text = result.unwrap_err();
+    assert!(text.contains(words), "{text:?} lacks {words:?}");
 }
 
 #[test]
