@@ -1,4 +1,5 @@
 //! The program with certificates that are shaped like kubeadm's. These tests need `openssl` and `curl`.
+#![allow(clippy::unwrap_used, reason = "a mistake in a test is a panic")]
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
