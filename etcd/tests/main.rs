@@ -5,6 +5,7 @@ mod embedded;
 mod import;
 mod keys;
 mod leases;
+mod members;
 mod program;
 mod support;
 mod tls;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synod::{AdminError, Consistency};
+use synod::{Admin, AdminError, Consistency};
 use tonic::Status;
 
 use super::service::Api;
@@ -30,14 +30,19 @@ impl Api {
         Ok(MemberListResponse { header: self.replica.header(0), members: members.collect() })
     }
 
-    /// It passes the same safety check as `synodctl members remove`.
+    /// It passes the safety checks of `synodctl can-stop` and `synodctl members remove`.
     pub(crate) async fn member_remove(
         self: Arc<Self>,
         MemberId { id }: MemberId,
     ) -> Result<MemberListResponse, Status> {
         self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)?;
         let before = Arc::clone(&self).member_list(MemberListRequest::default()).await?;
-        self.replica.admin.remove(id).await.map_err(admin_failed)?;
+        // The removal's own check takes a member for alive until two election timeouts after its crash. This one asks the members now.
+        // One of two voters can never stop, but can be removed.
+        if before.members.iter().filter(|it| !it.is_learner).count() > 2 {
+            self.admin().can_stop(&[id]).await.map_err(admin_failed)?;
+        }
+        self.admin().remove(id).await.map_err(admin_failed)?;
         // This node may be the one that is gone.
         Ok(MemberListResponse {
             members: before.members.into_iter().filter(|it| it.id != id).collect(),
@@ -52,7 +57,7 @@ impl Api {
         if self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)? {
             return Err(NOT_A_LEARNER.into());
         }
-        self.replica.admin.add(id).await.map_err(admin_failed)?;
+        self.admin().add(id).await.map_err(admin_failed)?;
         self.member_list(MemberListRequest { linearizable: true }).await
     }
 
@@ -61,8 +66,13 @@ impl Api {
         if self.votes(request.target_id).await? != Some(true) {
             return Err(BAD_TRANSFEREE.into());
         }
-        self.replica.admin.transfer(Some(request.target_id)).await.map_err(admin_failed)?;
+        self.admin().transfer(Some(request.target_id)).await.map_err(admin_failed)?;
         Ok(self.done(0))
+    }
+
+    /// `Admin` repeats for a minute what isn't possible yet. etcdctl waits five seconds, and would never show the reason.
+    fn admin(&self) -> Admin {
+        self.replica.admin.clone().with_timeout(self.replica.options.request_timeout / 2)
     }
 
     /// `None` if there is no such member.

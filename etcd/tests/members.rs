@@ -1,0 +1,43 @@
+//! Changes of the members that must not happen, or can't.
+
+use std::time::Duration;
+
+use synod::Protocol;
+use synod_etcd::internal::{MemberId, MemberListResponse};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use crate::support::{Members, PROTOCOLS, assert_refused};
+
+/// Returns how many members are left.
+async fn remove(members: &Members, through: usize, at: usize) -> Result<usize, Status> {
+    let request = MemberId { id: at as u64 + 1 };
+    Ok(members.at(through).call::<MemberListResponse>("Cluster/MemberRemove", request).await?.members.len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_right_after_a_crash_keeps_the_quorum() {
+    for protocol in PROTOCOLS {
+        let mut members = Members::start(3, protocol, |_| ()).await;
+        let leader = members.nodes.leader().await;
+        let (alive, dead) = ((leader + 1) % 3, (leader + 2) % 3);
+        members.crash(dead);
+        let removed = remove(&members, leader, alive).await;
+        members.at(leader).put("a", "").await;
+        assert_refused(removed, "for its quorum");
+        assert_eq!(remove(&members, leader, dead).await.unwrap(), 2);
+        assert_eq!(remove(&members, leader, alive).await.unwrap(), 1);
+        members.at(leader).put("b", "").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_impossible_change_names_its_cause_before_etcdctl_gives_up() {
+    let mut members = Members::start(5, Protocol::Raft, |_| ()).await;
+    let leader = members.nodes.leader().await;
+    members.crash((leader + 1) % 5);
+    sleep(Duration::from_secs(5)).await;
+    let begun = Instant::now();
+    assert_refused(remove(&members, leader, (leader + 2) % 5).await, "does not answer");
+    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+}
