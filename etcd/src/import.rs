@@ -5,7 +5,7 @@
 
 pub(crate) mod client;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -83,15 +83,15 @@ pub async fn import(source: &Endpoint, target: &Endpoint, quiet: Duration) -> Re
     let (start, quiet_until) = (source.revision().await?, Instant::now() + quiet.min(TIMEOUT * 60));
     let compacted = source.compacted().await?;
     let mut copy = Copy::begin(target).await?;
-    if compacted > 1 {
-        copy.base(&source, compacted).await?;
-    }
+    let may_lack_events = compacted > 1 && !copy.base(&source, compacted).await?;
+    let mut leases = BTreeMap::new();
     let (mut changes, mut copied) = (source.watch(compacted.max(1)).await?, compacted.max(2) - 1);
     loop {
         // Leases may end meanwhile, so the list counts only if the revision is the same before and after it.
-        let (revision, leases) = (source.revision().await?, source.leases().await?);
+        let revision = source.revision().await?;
+        leases = source.leases(&leases).await?;
         while copied < revision {
-            match source.next(&mut changes, copied + 1 == compacted && revision == compacted).await? {
+            match source.next(&mut changes, may_lack_events && revision == compacted).await? {
                 Some(response) => copied = copy.events(response, start).await?.unwrap_or(copied),
                 None => copied = revision,
             }
@@ -155,17 +155,18 @@ impl<'a> Connection<'a> {
         Ok(if low == 1 { -1 } else { low })
     }
 
-    async fn leases(&self) -> Result<Vec<Lease>, ImportError> {
+    /// The TTL of each lease. Asking again for the `known` ones could take so long that another lease always ends meanwhile.
+    async fn leases(&self, known: &BTreeMap<i64, i64>) -> Result<BTreeMap<i64, i64>, ImportError> {
         let listed: LeaseLeasesResponse = self.call("/etcdserverpb.Lease/LeaseLeases", Empty {}).await?;
-        let mut leases = Vec::new();
-        for id in listed.leases.into_iter().map(|it| it.id).collect::<BTreeSet<_>>() {
-            let request = LeaseTimeToLiveRequest { id, keys: false };
-            let lease: LeaseResponse = self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
-            leases.extend((lease.granted_ttl > 0).then_some(Lease {
-                id,
-                ttl: lease.granted_ttl,
-                granted: 0,
-            }));
+        let mut leases = BTreeMap::new();
+        for id in listed.leases.into_iter().map(|it| it.id) {
+            let (method, request) =
+                ("/etcdserverpb.Lease/LeaseTimeToLive", LeaseTimeToLiveRequest { id, keys: false });
+            let ttl = match known.get(&id) {
+                Some(ttl) => *ttl,
+                None => self.call::<LeaseResponse>(method, request).await?.granted_ttl,
+            };
+            leases.extend((ttl > 0).then_some((id, ttl)));
         }
         Ok(leases)
     }
@@ -230,9 +231,10 @@ impl<'a> Copy<'a> {
         Ok(copy)
     }
 
-    /// The versions that are older than the compacted revision, and still current at it.
-    async fn base(&mut self, source: &Connection<'_>, revision: i64) -> Result<(), ImportError> {
-        let mut key = ALL_KEYS;
+    /// Copies the versions that are older than the compacted revision, and still current at it. Returns whether that revision has put a
+    /// key, which the watch must then deliver.
+    async fn base(&mut self, source: &Connection<'_>, revision: i64) -> Result<bool, ImportError> {
+        let (mut key, mut has_put) = (ALL_KEYS, false);
         loop {
             let request = RangeRequest {
                 key,
@@ -243,10 +245,11 @@ impl<'a> Copy<'a> {
             };
             let page = source.range(request).await?;
             let next = page.kvs.last().filter(|_| page.more).map(|last| [&last.key, &[0][..]].concat());
+            has_put |= page.kvs.iter().any(|kv| kv.mod_revision == revision);
             for kv in page.kvs.into_iter().filter(|kv| kv.mod_revision < revision) {
                 self.version(kv).await?;
             }
-            let Some(next) = next else { return Ok(()) };
+            let Some(next) = next else { return Ok(has_put) };
             key = next.into();
         }
     }
@@ -273,11 +276,12 @@ impl<'a> Copy<'a> {
 
     async fn finish(
         mut self,
-        leases: Vec<Lease>,
+        leases: BTreeMap<i64, i64>,
         revision: i64,
         compacted: i64,
     ) -> Result<Imported, ImportError> {
-        for lease in leases {
+        for (id, ttl) in leases {
+            let lease = Lease { id, ttl, granted: 0 };
             self.make_room(lease.encoded_len()).await?;
             self.imported.leases += 1;
             self.step.leases.push(lease);
