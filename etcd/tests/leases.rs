@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, stream};
 use synod::Protocol;
-use synod_etcd::internal::{Done, EventType, LeaseId, LockRequest, LockResponse, UnlockRequest};
+use synod_etcd::internal::{
+    Done, EventType, LeaseGrantRequest, LeaseId, LeaseResponse, LockRequest, LockResponse, UnlockRequest,
+};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -91,4 +93,11 @@ async fn a_lock_passes_on_in_order_and_skips_those_that_gave_up_or_expired() {
         .unwrap();
     assert_eq!(timeout(SECOND, last).await.unwrap().unwrap().key, "lock/4");
     assert_refused(expired.await, "session is expired");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_ends_before_its_message_grants_no_lease() {
+    let members = Members::one().await;
+    let (method, nothing) = ("/etcdserverpb.Lease/LeaseGrant", stream::empty::<LeaseGrantRequest>());
+    assert_refused(members.at(0).client.streaming::<_, LeaseResponse>(method, nothing).await, "no message");
 }

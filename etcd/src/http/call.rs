@@ -56,7 +56,9 @@ impl Call {
             drop(requests);
             let request = request
                 .map_err(|_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time"))??;
-            method(api, request.unwrap_or_default()).await
+            // An empty body is an empty object in JSON. tonic also ends the requests without an error if the client has cancelled.
+            let request = request.or_else(|| (encoding == Encoding::Json).then(Q::default));
+            method(api, request.ok_or_else(|| Status::internal("grpc: the request has no message"))?).await
         };
         Box::pin(async move {
             match (response.await, encoding) {
