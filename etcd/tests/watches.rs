@@ -6,7 +6,7 @@ use synod::Protocol;
 use synod_etcd::internal::{Done, Empty, WatchCancelRequest, WatchCreateRequest};
 use tokio::time::sleep;
 
-use crate::support::{Members, PROTOCOLS, all_keys_from, assert_refused, bytes};
+use crate::support::{Members, PROTOCOLS, all_keys_from, assert_refused, bytes, put};
 
 #[tokio::test(start_paused = true)]
 async fn a_watch_misses_nothing_across_elections_restarts_and_a_new_disk() {
@@ -117,4 +117,26 @@ async fn a_member_that_is_cut_off_or_stops_ends_its_watches() {
     members.nodes.network(0).heal();
     members.nodes.node(1).stop().await;
     assert_refused(stopping.next().await, "etcdserver: server stopped");
+}
+
+/// etcd's Go client resumes a watch on another member after `server stopped`, and gives it up after `no leader`.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_takes_a_second_to_stop_does_not_claim_to_have_no_leader() {
+    let members = Members::start(3, Protocol::Raft, |_| ()).await;
+    let at = (members.nodes.leader().await + 1) % 3;
+    let mut watch = members.at(at).watch(all_keys_from(100)).await;
+    members.at(at).put("a", "").await;
+    // The node waits for the open request before it stops.
+    members.nodes.network(at).isolate();
+    let stop = async {
+        sleep(Duration::from_millis(1)).await;
+        members.nodes.node(at).stop().await;
+    };
+    let heal = async {
+        sleep(Duration::from_secs(1)).await;
+        members.nodes.network(at).heal();
+    };
+    let (written, (), ()) = tokio::join!(members.at(at).try_put(put("b", "")), stop, heal);
+    assert_eq!(written.unwrap(), 3);
+    assert_refused(watch.next().await, "etcdserver: server stopped");
 }

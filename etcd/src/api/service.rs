@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-use crate::error::Refusal;
+use crate::error::{Refusal, STOPPED};
 use crate::replica::Replica;
 use crate::store::state::State;
 use crate::watch::hub::Hub;
@@ -58,6 +58,10 @@ impl Api {
             loop {
                 let read =
                     timeout(limit, replica.read(Consistency::Recent(limit / 6), |it| it.state.bytes())).await;
+                // A node refuses reads while it finishes its open requests. "No leader" would make clients give up their watches.
+                if matches!(&read, Ok(Err(error)) if error.message() == STOPPED.1) {
+                    return;
+                }
                 let health = read.ok().and_then(Result::ok).map_or(Health::CutOff, |bytes| {
                     metrics::gauge!("synod_etcd_state_bytes").set(bytes as f64);
                     metrics::gauge!("synod_etcd_quota_bytes").set(replica.options.quota_bytes as f64);
@@ -68,7 +72,7 @@ impl Api {
             }
         };
         tokio::select! {
-            () = probe => {}
+            () = probe => replica.stopped().await,
             () = replica.stopped() => {}
         }
         self.health.send_replace(Health::Stopped);
