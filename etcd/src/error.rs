@@ -48,7 +48,7 @@ refusals! {
     RESPONSE_TOO_LARGE: ResourceExhausted "synod-etcd: the response would exceed 32 MiB for a write, or 2 GiB for a read; nothing was changed",
     STALE_EPOCH: Aborted "synod-etcd: another leader measures the leases now",
     IMPORTING: Unavailable "synod-etcd: an import is unfinished; wait for it, or run `synod-etcd import` again",
-    NOT_EMPTY: FailedPrecondition "synod-etcd: this cluster has been written to; import only into a new one",
+    NOT_EMPTY: FailedPrecondition "synod-etcd: this cluster has been written to, or an import has finished here; import only into a new one",
     IMPORT_REPLACED: Aborted "synod-etcd: another import has begun",
     INVALID_IMPORT: InvalidArgument "synod-etcd: the revisions or leases of the import contradict each other",
     UNEXPECTED_REPLY: Internal "synod-etcd: the application's reply doesn't belong to the command",

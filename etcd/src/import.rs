@@ -88,7 +88,7 @@ pub async fn import(source: &Endpoint, target: &Endpoint, quiet: Duration) -> Re
     let (mut changes, mut copied) = (source.watch(compacted.max(1)).await?, compacted.max(2) - 1);
     loop {
         // Leases may end meanwhile, so the list counts only if the revision is the same before and after it.
-        let revision = source.revision().await?;
+        let (is_last_list, revision) = (Instant::now() >= quiet_until, source.revision().await?);
         leases = source.leases(&leases).await?;
         while copied < revision {
             match source.next(&mut changes, may_lack_events && revision == compacted).await? {
@@ -98,7 +98,7 @@ pub async fn import(source: &Endpoint, target: &Endpoint, quiet: Duration) -> Re
         }
         if let Ok(response) = timeout_at(quiet_until, changes.message()).await {
             copied = copy.events(source.checked(response)?, start).await?.unwrap_or(copied);
-        } else if source.revision().await? == revision {
+        } else if is_last_list && source.revision().await? == revision {
             return copy.finish(leases, revision, compacted).await;
         }
     }
@@ -208,7 +208,12 @@ impl<'a> Connection<'a> {
     async fn in_time<T>(&self, request: impl Future<Output = Result<T, Status>>) -> Result<T, ImportError> {
         let result =
             timeout(TIMEOUT, request).await.map_err(|_| self.failed("it hasn't answered for a minute"))?;
-        result.map_err(|error| self.failed(error.message()))
+        result.map_err(|error| match error.code() {
+            tonic::Code::Unimplemented => {
+                self.failed(&format!("{}; are source and target swapped?", error.message()))
+            }
+            _ => self.failed(error.message()),
+        })
     }
 
     fn failed(&self, cause: &str) -> ImportError {

@@ -9,6 +9,7 @@ use synod::Consistency;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+use crate::error::STOPPED;
 use crate::options::Retention;
 use crate::replica::Replica;
 use crate::store::Store;
@@ -53,7 +54,7 @@ async fn expire_leases(replica: &Replica) -> Infallible {
             }
             Ok(())
         };
-        if report("ending leases", step.await).is_none() {
+        if !report("ending leases", step.await) {
             sleep(EXPIRY_INTERVAL).await;
         }
     }
@@ -97,8 +98,10 @@ async fn compact(replica: &Replica) -> Infallible {
     }
 }
 
-fn report(what: &str, result: Result<(), Status>) -> Option<()> {
-    result
-        .inspect_err(|error| tracing::info!("{what} has failed, and is tried again: {}", error.message()))
-        .ok()
+/// Returns whether the step has succeeded.
+fn report(what: &str, result: Result<(), Status>) -> bool {
+    if let Some(error) = result.as_ref().err().filter(|it| it.message() != STOPPED.1) {
+        tracing::info!("{what} has failed, and is tried again: {}", error.message());
+    }
+    result.is_ok()
 }

@@ -84,10 +84,12 @@ impl Options {
             return Err("the progress interval and the timeouts must be between 10 ms and a day");
         }
         if !(1024..=16 << 20).contains(&self.max_request_bytes) {
-            return Err("the limit for a request must be between 1 KiB and 16 MiB");
+            return Err("the maximum of request bytes must be between 1 KiB and 16 MiB");
         }
         if self.max_txn_ops == 0 || self.quota_bytes == 0 || self.max_connections == 0 {
-            return Err("the quota and the limits for operations and connections must not be zero");
+            return Err(
+                "the quota and the maximums of transaction operations and connections must not be zero",
+            );
         }
         Ok(())
     }

@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use synod::testing::{Cluster, MemoryNetwork};
 use synod::{App, Consistency, Node, Queries, Role, Start};
 use synod_etcd::{Command, Embed, Etcd, Options, Reply, Server, StartError, Store};
-use tokio::time::sleep;
 
-use crate::support::{Connection, all_keys_from};
+use crate::support::{Connection, all_keys_from, pass};
 
 /// It has serde's snapshots, unlike [`Etcd`].
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -60,7 +59,7 @@ async fn an_application_keeps_the_store_in_its_own_snapshots() {
     let etcd = connect(cluster.node(0)).await;
     let value = cluster.node(0).read(Consistency::Linearizable, |it| it.0.get(b"a").map(<[u8]>::to_vec));
     assert_eq!(value.await, Ok(Some(b"1".to_vec())));
-    sleep(Duration::from_secs(6)).await;
+    pass(Duration::from_secs(6)).await;
     assert_eq!(etcd.watch(all_keys_from(1)).await.revisions_through(4).await, [2, 3, 4]);
 }
 
@@ -81,11 +80,14 @@ async fn a_restored_cluster_never_repeats_a_revision_and_ends_old_watches() {
     let etcd = connect(&node).await;
     etcd.put("saved", "").await;
     node.admin().backup(&backup).await.unwrap();
-    let lost = etcd.put("lost", "").await;
-    node.stop().await;
-    builder("new").restore(&backup).await.unwrap();
-    let etcd = connect(&builder("new").start(Start::Existing).await.unwrap()).await;
-    assert_eq!(etcd.count().await, 1);
-    assert!(etcd.put("new", "").await > lost + 1_000_000);
-    assert!(etcd.watch(all_keys_from(lost + 1)).await.next().await.unwrap().compact_revision > lost);
+    let mut lost = etcd.put("lost", "").await;
+    for name in ["restored", "restored again"] {
+        builder(name).restore(&backup).await.unwrap();
+        let etcd = connect(&builder(name).start(Start::Existing).await.unwrap()).await;
+        assert_eq!(etcd.count().await, 1);
+        let (mut watch, revision) = (etcd.watch(all_keys_from(lost + 1)).await, etcd.put("new", "").await);
+        assert!(revision > lost, "{revision} after {lost}");
+        assert!(watch.next().await.unwrap().compact_revision > lost);
+        lost = revision;
+    }
 }

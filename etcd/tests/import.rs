@@ -17,9 +17,8 @@ use synod_etcd::internal::{
 };
 use synod_etcd::{Endpoint, ImportError, import};
 use tokio::net::TcpListener;
-use tokio::time::sleep;
 
-use crate::support::{Members, all_keys_from, assert_refused, put};
+use crate::support::{Members, all_keys_from, assert_refused, pass, put};
 
 async fn listening(quota_bytes: u64) -> (Members, Endpoint) {
     let members = Members::start(1, Protocol::Raft, |it| it.quota_bytes = quota_bytes).await;
@@ -114,7 +113,7 @@ async fn a_slow_watch_loses_no_key_of_the_compacted_revision() {
             return response;
         }
         // Longer than the import waits at a revision that may have no events.
-        let late = |body: Body| sleep(Duration::from_millis(2500)).map(|()| body.into_data_stream());
+        let late = |body: Body| pass(Duration::from_millis(2500)).map(|()| body.into_data_stream());
         response.map(|body| Body::from_stream(stream::once(late(body)).flatten()))
     });
     import(&from.await, &to, Duration::ZERO).await.unwrap();

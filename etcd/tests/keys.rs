@@ -10,9 +10,8 @@ use synod_etcd::internal::{
     AlarmRequest, AlarmResponse, DeleteRangeRequest, Done, HashRequest, HashResponse, MemberId,
     MemberListRequest, MemberListResponse, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
 };
-use tokio::time::sleep;
 
-use crate::support::{Connection, Members, Random, assert_refused, bytes, put};
+use crate::support::{Connection, Members, Random, assert_refused, bytes, pass, put};
 
 fn then(success: Vec<RequestOp>) -> TxnRequest {
     TxnRequest { success, ..TxnRequest::default() }
@@ -81,7 +80,7 @@ async fn a_compaction_frees_everything_in_bounded_steps_and_all_members_agree() 
             .hash
     };
     let before = hash(0).await;
-    sleep(Duration::from_secs(2)).await;
+    pass(Duration::from_secs(2)).await;
     assert_eq!([hash(0).await, hash(1).await, hash(2).await], [before; 3]);
     etcd.put("a", "").await;
     assert_ne!(hash(1).await, before);
@@ -111,7 +110,7 @@ async fn the_leader_compacts_by_time_or_by_revisions() {
         let members = Members::start(1, Protocol::Raft, |it| it.retention = Some(retention)).await;
         for _ in 0..30 {
             members.at(0).put("a", "").await;
-            sleep(Duration::from_secs(1)).await;
+            pass(Duration::from_secs(1)).await;
         }
         assert_eq!(members.at(0).everything(22).await.unwrap().count, 1);
         assert_refused(members.at(0).everything(15).await, "has been compacted");
@@ -166,12 +165,12 @@ async fn a_local_read_sees_the_writes_through_its_member_and_needs_no_quorum() {
 async fn a_removal_passes_the_safety_check_and_a_wiped_member_is_listed_once() {
     let mut members = Members::start(3, Protocol::Raft, |_| ()).await;
     members.crash(2);
-    sleep(Duration::from_secs(5)).await;
+    pass(Duration::from_secs(5)).await;
     let removed = members.at(0).call::<MemberListResponse>("Cluster/MemberRemove", MemberId { id: 2 }).await;
     assert!(removed.is_err(), "{removed:?}");
     members.nodes.wipe(2);
     members.restart(2).await;
-    sleep(Duration::from_secs(5)).await;
+    pass(Duration::from_secs(5)).await;
     let list = members
         .at(0)
         .call::<MemberListResponse>("Cluster/MemberList", MemberListRequest { linearizable: true });

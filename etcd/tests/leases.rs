@@ -7,10 +7,10 @@ use synod::Protocol;
 use synod_etcd::internal::{
     Done, EventType, LeaseGrantRequest, LeaseId, LeaseResponse, LockRequest, LockResponse, UnlockRequest,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::Status;
 
-use crate::support::{Connection, Members, PROTOCOLS, all_keys_from, assert_refused, bytes};
+use crate::support::{Connection, Members, PROTOCOLS, all_keys_from, assert_refused, bytes, pass};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,10 +24,10 @@ async fn keep_alives_are_not_logged_and_the_end_of_a_lease_is_an_event() {
         let members = Members::start(3, protocol, |_| ()).await;
         members.at(1).lease("a", 7, 3).await;
         let mut watch = members.at(2).watch(all_keys_from(3)).await;
-        sleep(SECOND).await;
+        pass(SECOND).await;
         let (index, mut renewed) = (members.at(0).status().await.raft_index, Instant::now());
         for turn in 0..9 {
-            sleep(SECOND).await;
+            pass(SECOND).await;
             renewed = Instant::now();
             assert_eq!(members.at(turn % 3).keep_alive(7).await.unwrap(), 3);
         }
@@ -52,7 +52,7 @@ async fn a_deposed_leader_ends_no_lease_and_its_successor_ends_the_abandoned_one
                 members.nodes.network(old).heal();
             }
             assert_eq!(other.keep_alive(1).await.unwrap(), 5);
-            sleep(SECOND).await;
+            pass(SECOND).await;
         }
         let keys: Vec<_> = other.everything(0).await.unwrap().kvs.into_iter().map(|it| it.key).collect();
         assert_eq!(keys, ["kept"]);
@@ -64,11 +64,11 @@ async fn a_lease_survives_a_snapshot_with_its_keys_and_then_ends() {
     let mut members = Members::one().await;
     members.at(0).lease("a", 1, 10).await;
     members.at(0).call::<Done>("Maintenance/Defragment", ()).await.unwrap();
-    sleep(SECOND * 8).await;
+    pass(SECOND * 8).await;
     members.restart(0).await;
-    sleep(SECOND * 8).await;
+    pass(SECOND * 8).await;
     assert_eq!(members.at(0).count().await, 1);
-    sleep(SECOND * 3).await;
+    pass(SECOND * 3).await;
     assert_eq!(members.at(0).count().await, 0);
 }
 

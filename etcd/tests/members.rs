@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use synod::Protocol;
 use synod_etcd::internal::{MemberId, MemberListResponse};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::Status;
 
-use crate::support::{Members, PROTOCOLS, assert_refused};
+use crate::support::{Members, PROTOCOLS, assert_refused, pass};
 
 /// Returns how many members are left.
 async fn remove(members: &Members, through: usize, at: usize) -> Result<usize, Status> {
@@ -36,7 +36,7 @@ async fn an_impossible_change_names_its_cause_before_etcdctl_gives_up() {
     let mut members = Members::start(5, Protocol::Raft, |_| ()).await;
     let leader = members.nodes.leader().await;
     members.crash((leader + 1) % 5);
-    sleep(Duration::from_secs(5)).await;
+    pass(Duration::from_secs(5)).await;
     let begun = Instant::now();
     assert_refused(remove(&members, leader, (leader + 2) % 5).await, "does not answer");
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());

@@ -9,6 +9,9 @@ fn what_is_unsupported_or_unsafe_is_refused_with_its_cause() {
     for (variable, arguments, cause) in [
         ("ETCD_AUTH_TOKEN", "", "ETCD_AUTH_TOKEN is not supported"),
         ("", "--cipher-suites x", "unexpected argument '--cipher-suites'"),
+        ("ETCD_LOG_LEVEL", "", "set RUST_LOG"),
+        ("", "--experimental-initial-corrupt-check=true", "always verifies its checksums"),
+        ("", "--election-timeout 100", "--election-timeout and --heartbeat-interval"),
         ("", "--data-dir old", "is a data directory of etcd"),
         ("", "--listen-client-urls http://0.0.0.0:0", "--allow-anonymous"),
         ("", "--listen-client-urls https://127.0.0.1:0", "needs --cert-file"),

@@ -186,6 +186,11 @@ impl Watch {
     }
 }
 
+/// Lets virtual time pass, or delays the response of a slow server. No test waits for an event with it.
+pub(crate) async fn pass(time: Duration) {
+    timeout(time, std::future::pending::<()>()).await.unwrap_err();
+}
+
 pub(crate) fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }

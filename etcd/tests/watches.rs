@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use synod::Protocol;
 use synod_etcd::internal::{Done, Empty, WatchCancelRequest, WatchCreateRequest};
-use tokio::time::sleep;
 
-use crate::support::{Members, PROTOCOLS, all_keys_from, assert_refused, bytes, put};
+use crate::support::{Members, PROTOCOLS, all_keys_from, assert_refused, bytes, pass, put};
 
 #[tokio::test(start_paused = true)]
 async fn a_watch_misses_nothing_across_elections_restarts_and_a_new_disk() {
@@ -100,7 +99,7 @@ async fn the_number_of_watchers_is_limited_and_a_closed_stream_frees_its_own() {
     drop(first);
     second.send(WatchCancelRequest { watch_id: 0 });
     assert!(second.next().await.unwrap().canceled);
-    sleep(Duration::from_millis(1)).await;
+    pass(Duration::from_millis(1)).await;
     for _ in 0..2 {
         second.send(all_keys_from(0));
         assert!(!second.next().await.unwrap().canceled);
@@ -129,11 +128,11 @@ async fn a_member_that_takes_a_second_to_stop_does_not_claim_to_have_no_leader()
     // The node waits for the open request before it stops.
     members.nodes.network(at).isolate();
     let stop = async {
-        sleep(Duration::from_millis(1)).await;
+        pass(Duration::from_millis(1)).await;
         members.nodes.node(at).stop().await;
     };
     let heal = async {
-        sleep(Duration::from_secs(1)).await;
+        pass(Duration::from_secs(1)).await;
         members.nodes.network(at).heal();
     };
     let (written, (), ()) = tokio::join!(members.at(at).try_put(put("b", "")), stop, heal);

@@ -1,5 +1,6 @@
 //! The service `Lease`.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -24,11 +25,8 @@ impl Api {
         request: LeaseGrantRequest,
     ) -> Result<LeaseResponse, Status> {
         let id = match request.id {
-            0 => {
-                let bits = getrandom::u64()
-                    .map_err(|it| Status::internal(format!("synod-etcd: no random bits: {it}")))?;
-                i64::try_from(bits >> 1).unwrap_or_default().max(1)
-            }
+            // Each `RandomState` has other keys, which come from the system's random bits.
+            0 => i64::try_from(RandomState::new().hash_one(()) >> 1).unwrap_or_default().max(1),
             id => id,
         };
         let ttl = request.ttl.max(MIN_TTL);

@@ -55,6 +55,7 @@ impl Api {
     pub(crate) async fn monitor(&self) {
         let (replica, limit) = (&self.replica, self.replica.options.no_leader_timeout);
         let probe = async {
+            let mut was_full = false;
             loop {
                 let read =
                     timeout(limit, replica.read(Consistency::Recent(limit / 6), |it| it.state.bytes())).await;
@@ -65,6 +66,13 @@ impl Api {
                 let health = read.ok().and_then(Result::ok).map_or(Health::CutOff, |bytes| {
                     metrics::gauge!("synod_etcd_state_bytes").set(bytes as f64);
                     metrics::gauge!("synod_etcd_quota_bytes").set(replica.options.quota_bytes as f64);
+                    match (std::mem::replace(&mut was_full, bytes >= replica.options.quota_bytes), was_full) {
+                        (false, true) => {
+                            tracing::warn!(bytes, "the quota is exhausted: delete keys, and compact")
+                        }
+                        (true, false) => tracing::info!(bytes, "the state is below its quota again"),
+                        _ => {}
+                    }
                     Health::Serving
                 });
                 self.health.send_if_modified(|it| std::mem::replace(it, health) != health);

@@ -1,5 +1,6 @@
 //! The flags of etcd that we have. Any other flag or `ETCD_` variable is an error, because ignoring it could be unsafe.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ pub(crate) struct Flags {
     #[arg(long, env = "ETCD_INITIAL_CLUSTER_TOKEN", value_name = "TOKEN")]
     initial_cluster_token: Option<String>,
     /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control.
-    #[arg(long, visible_alias = "allow-plaintext", env = "ETCD_ALLOW_ANONYMOUS", num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, visible_alias = "allow-plaintext", env = "ETCD_ALLOW_ANONYMOUS", num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", action = clap::ArgAction::Set, value_parser = clap::builder::BoolishValueParser::new())]
     pub(crate) allow_anonymous: bool,
     #[command(flatten)]
     pub(crate) tls: ServerFlags,
@@ -77,8 +78,8 @@ pub(crate) struct Flags {
     /// How often a quiet watch with progress_notify gets the current revision [default: 10m]
     #[arg(long, env = "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", value_name = "DURATION", value_parser = humantime::parse_duration)]
     watch_progress_notify_interval: Option<Duration>,
-    /// The name of the same flag in etcd 3.5.
-    #[arg(long, env = "ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", hide = true, value_parser = humantime::parse_duration)]
+    /// The name of the previous flag in etcd 3.5.
+    #[arg(long, env = "ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", value_name = "DURATION", value_parser = humantime::parse_duration)]
     experimental_watch_progress_notify_interval: Option<Duration>,
     /// What --auto-compaction-retention counts.
     #[arg(long, env = "ETCD_AUTO_COMPACTION_MODE", value_name = "MODE", default_value = "periodic")]
@@ -143,6 +144,27 @@ impl Flags {
             },
         }))
     }
+}
+
+/// Says what to do instead of those flags of etcd that deployments often have.
+pub(crate) fn explain_unsupported() -> anyhow::Result<()> {
+    const CHECKED: &str =
+        "a node always verifies its checksums, and compares its state with the others every hour";
+    for (flag, advice) in [
+        ("config-file", "use flags or variables"),
+        ("enable-v2", "there is only the v3 API"),
+        ("experimental-initial-corrupt-check", CHECKED),
+        ("feature-gates", CHECKED),
+        ("force-new-cluster", "run `synod-etcd recover`"),
+        ("log-level", "set RUST_LOG"),
+    ] {
+        let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
+        let is_flag = |it: OsString| it.to_string_lossy().split('=').next() == Some(&format!("--{flag}"));
+        let is_given =
+            std::env::args_os().any(is_flag) || std::env::var_os(&variable).is_some_and(|it| !it.is_empty());
+        ensure!(!is_given, "--{flag} and {variable} are not supported; {advice}");
+    }
+    Ok(())
 }
 
 /// Kubernetes sets variables such as `ETCD_SERVICE_HOST` and `ETCD_PORT` for a Service, and images set `ETCD_VERSION`.

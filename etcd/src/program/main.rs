@@ -5,6 +5,7 @@ mod node;
 mod tls;
 mod url;
 
+use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -54,25 +55,19 @@ struct Import {
     tls: tls::ImportFlags,
 }
 
-fn main() -> ExitCode {
-    let logging = match init_logging() {
-        Ok(logging) => logging,
-        Err(error) => {
-            eprintln!("synod-etcd: cannot start logging: {error}");
-            return ExitCode::FAILURE;
-        }
-    };
+fn main() -> anyhow::Result<ExitCode> {
+    let logging = init_logging().context("cannot start logging")?;
     #[cfg(unix)]
     if let Err(error) = prepare_process() {
         tracing::debug!(%error, "the process keeps its limit for open files, or its transparent huge pages");
     }
-    match run(parse()) {
+    Ok(match flags::explain_unsupported().and_then(|()| run(parse())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             logging.print(&format!("synod-etcd: {error:#}"));
             ExitCode::FAILURE
         }
-    }
+    })
 }
 
 /// As in etcd, an empty variable counts as unset.
@@ -116,12 +111,16 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
 }
 
 async fn import(Import { from, to, quiet, tls }: Import) -> anyhow::Result<()> {
+    anyhow::ensure!(from != to, "--from and --to are the same server");
     let (source, target) = tls.load(&from, &to)?;
     let (source, target) = (Endpoint::new(from, source), Endpoint::new(to, target));
     let done = synod_etcd::import(&source, &target, quiet).await?;
-    println!(
+    writeln!(
+        std::io::stdout(),
         "imported {} versions of keys and {} leases, up to revision {}",
-        done.versions, done.leases, done.revision
-    );
+        done.versions,
+        done.leases,
+        done.revision
+    )?;
     Ok(())
 }

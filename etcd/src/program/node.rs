@@ -1,12 +1,13 @@
 //! Turns etcd's flags into a Synod node, and runs it.
 
+use std::io::Write as _;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use futures_util::future::join_all;
 use synod::process::Signals;
-use synod::{Config, NodeBuilder, Start, Tls};
+use synod::{Config, NodeBuilder, Start, StartError, Tls};
 use synod_etcd::{Etcd, Options, Server};
 use tokio::net::TcpSocket;
 
@@ -28,6 +29,12 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
                 builder.start(if others.is_empty() { Start::Existing } else { Start::join(others) }).await
             }
         }
+        .map_err(|error| match error {
+            StartError::Missing(_) => anyhow!(
+                "this node has no data, so --initial-cluster-state existing needs the other members in --initial-cluster"
+            ),
+            error => error.into(),
+        })
     };
     let Some(node) = signals.until_stop(start).await.transpose()? else { return Ok(()) };
     let serve = async {
@@ -49,10 +56,11 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
 
 pub(crate) async fn recover(flags: &Flags) -> anyhow::Result<()> {
     let recovered = builder(flags, &config(flags)?, &mut flags.options()?)?.recover().await?;
-    println!(
+    writeln!(
+        std::io::stdout(),
         "this node is the only member of a new cluster; writes after entry {} may be missing",
         recovered.certain
-    );
+    )?;
     Ok(())
 }
 
@@ -102,12 +110,13 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
     if let Some(tls) = flags.tls.for_peers()? {
         builder = builder.tls(tls);
     }
-    let mut has_tls = false;
+    let (mut has_tls, mut timeouts) = (false, Ok(()));
     let builder = builder.options(|node| {
         let (consensus, milliseconds) = (&mut node.consensus, |it: u32| Duration::from_millis(it.into()));
         consensus.election_timeout = flags.election_timeout.map_or(consensus.election_timeout, milliseconds);
         consensus.heartbeat_interval =
             flags.heartbeat_interval.map_or(consensus.heartbeat_interval, milliseconds);
+        timeouts = consensus.check();
         options.no_leader_timeout = consensus.election_timeout * 3;
         options.request_timeout = consensus.election_timeout * 2 + Duration::from_secs(5);
         node.driver.max_frame_bytes = node.driver.max_frame_bytes.max(options.frame_bytes());
@@ -116,6 +125,7 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
         node.max_snapshot_bytes = node.max_snapshot_bytes.max(options.quota_bytes.saturating_mul(2));
         has_tls = node.tls.is_some();
     });
+    timeouts.context("--election-timeout and --heartbeat-interval")?;
     options.check().map_err(anyhow::Error::msg)?;
     let listed = flags.initial_cluster.iter().map(|(_, url)| url);
     for url in listed.chain(&flags.listen_peer_urls).chain(&flags.initial_advertise_peer_urls) {

@@ -15,10 +15,8 @@ use crate::wire::cluster::{AlarmAction, Member};
 use crate::wire::kv::{KeyValue, Request, ResponseOp};
 use crate::wire::log::{Announce, Expire, Import, Kind, Lease};
 
-/// How far the revision jumps in a cluster that was restored or recovered. It must exceed the writes that were lost.
-const REVISIONS_AFTER_LOSS: i64 = 1_000_000_000;
-/// No import can bring the revision near an overflow.
-const MAX_IMPORTED_REVISION: i64 = 1 << 62;
+/// No import or restore can bring the revision near an overflow.
+const MAX_REVISION: i64 = 1 << 62;
 
 /// A clone takes constant time.
 #[derive(Clone, Default)]
@@ -127,12 +125,14 @@ impl State {
     }
 
     /// A restore or a recovery makes a new cluster, which may lack writes that clients have seen. So their revisions must never be used again,
-    /// and watches must fail instead of continuing in another history.
+    /// and watches must fail instead of continuing in another history. Its log continues above every index of all earlier clusters, and a
+    /// revision takes at least one entry, so the index is such a revision.
     fn announce(&mut self, Announce { cluster, member }: &Announce) {
         if self.cluster != *cluster && self.cluster != 0 {
             self.members = CowMap::new();
             if self.import == 0 {
-                self.keys.history.revision += REVISIONS_AFTER_LOSS;
+                let index = i64::try_from(self.index).unwrap_or(i64::MAX).min(MAX_REVISION);
+                self.keys.history.revision = index.max(self.keys.history.revision + 1);
                 self.keys.history.compacted = self.keys.history.revision;
             }
         }
@@ -172,7 +172,7 @@ impl State {
         (history.revision, history.compacted, history.swept) =
             (step.revision, step.compacted, step.compacted);
         self.import = 0;
-        let is_valid = (step.compacted.max(1)..=MAX_IMPORTED_REVISION).contains(&step.revision)
+        let is_valid = (step.compacted.max(1)..=MAX_REVISION).contains(&step.revision)
             && history.records.range((step.revision + 1, 0)..).next().is_none()
             && self.keys.leases_in_use().all(|id| self.leases.contains_key(&id));
         if is_valid { Ok(()) } else { Err(INVALID_IMPORT) }

@@ -40,6 +40,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("synod/Cargo.toml", "getrandom"),
     // A program, so no other crate gets its dependencies.
     ("synod/ctl/Cargo.toml", "anyhow"),
+    // Only with the feature `program`.
+    ("etcd/Cargo.toml", "anyhow"),
 ];
 
 /// Code that is banned everywhere.
