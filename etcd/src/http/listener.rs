@@ -12,6 +12,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use socket2::{SockRef, TcpKeepalive};
 use synod::{Role, Stream, Tls};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -26,6 +27,11 @@ const SILENCE: Duration = Duration::from_secs(60);
 const GRACE: Duration = Duration::from_secs(1);
 /// Further requests on the same connection wait in the client.
 const MAX_STREAMS: u32 = 1 << 16;
+/// How many bytes a client may send on one stream before we read them.
+const STREAM_WINDOW: u32 = 256 << 10;
+/// The same for a connection. h2 also charges each unread frame up to 256 bytes, and closes the connection if those exceed half of this
+/// window. So it must allow for a whole stream window of the shortest messages, which have five bytes, each in a frame of its own.
+const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 /// How often the TLS files are checked without a handshake.
 const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -73,6 +79,8 @@ async fn connection(
     shutdown: Watcher,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
+    // HTTP/1 has no pings, so a quiet watch would keep the connection of a vanished client for ever.
+    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
     let (stream, role) = timeout(SILENCE, handshake(socket, tls)).await??;
     requests(routes, stream, role, shutdown).await
 }
@@ -94,6 +102,9 @@ pub(crate) async fn requests(
     http.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE);
     // The pings end the watches of clients that have vanished.
     http.http2().timer(TokioTimer::new()).keep_alive_interval(SILENCE).max_concurrent_streams(MAX_STREAMS);
+    http.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    // By default, a client loses its connection if it cancels more than 20 requests that we haven't read yet, as after a pause.
+    http.http2().max_pending_accept_reset_streams(MAX_STREAMS as usize);
     let silent = async {
         sleep(SILENCE).await;
         if has_spoken.load(Ordering::Relaxed) {

@@ -1,0 +1,114 @@
+//! What keeps a connection open, and what ends it. Some tests write HTTP/2 frames by hand, to send them as etcd's Go client does.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a mistake in a test is a panic")]
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use synod::Role;
+use synod_etcd::internal::{LeaseId, LeaseResponse};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::support::{Connection, Members};
+
+/// Types of frames, from section 6 of RFC 9113.
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RESET: u8 = 3;
+const SETTINGS: u8 = 4;
+const GOAWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
+/// Flags.
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let [_, length @ ..] = u32::try_from(payload.len()).unwrap().to_be_bytes();
+    [&length[..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// Opens a stream of keep-alives. HPACK's static table has `POST`, `http`, and the names of the path and the content type.
+fn open(stream: u32) -> Vec<u8> {
+    let fields = b"\x83\x86\x04\x22/etcdserverpb.Lease/LeaseKeepAlive\x0f\x10\x10application/grpc";
+    frame(HEADERS, END_HEADERS, stream, fields)
+}
+
+/// Opens a stream, and sends each keep-alive for the lease 1 in a frame of its own.
+fn keep_alives(stream: u32, count: usize) -> Vec<u8> {
+    let message = [vec![0, 0, 0, 0, 2], LeaseId { id: 1 }.encode_to_vec()].concat();
+    [open(stream), frame(DATA, 0, stream, &message).repeat(count), frame(DATA, END_STREAM, stream, &[])]
+        .concat()
+}
+
+/// Sends all frames before the server reads any, and returns the TTLs in the responses on one stream.
+async fn exchange(etcd: &Connection, frames: &[u8], stream: u32) -> Vec<i64> {
+    let ((mut ours, theirs), server) = (tokio::io::duplex(1 << 20), Arc::clone(&etcd.server));
+    let window = (1u32 << 30).to_be_bytes();
+    let windows =
+        [frame(SETTINGS, 0, 0, &[&[0, 4][..], &window].concat()), frame(WINDOW_UPDATE, 0, 0, &window)];
+    ours.write_all(&[b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &*windows.concat(), frames].concat())
+        .await
+        .unwrap();
+    tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
+    let mut body = Vec::new();
+    loop {
+        let [a, b, c, kind] = ours.read_u32().await.unwrap().to_be_bytes();
+        let (flags, id) = (ours.read_u8().await.unwrap(), ours.read_u32().await.unwrap());
+        let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
+        ours.read_exact(&mut payload).await.unwrap();
+        match kind {
+            GOAWAY => panic!("the server has closed the connection: {}", payload.escape_ascii()),
+            DATA if id == stream => body.extend(payload),
+            HEADERS if id == stream && flags & END_STREAM != 0 => break,
+            _ => {}
+        }
+    }
+    let (mut rest, mut ttls) = (&*body, Vec::new());
+    while let [0, 0, 0, 0, length, tail @ ..] = rest {
+        let message;
+        (message, rest) = tail.split_at(usize::from(*length));
+        ttls.push(LeaseResponse::decode(message).unwrap().ttl);
+    }
+    ttls
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_can_renew_thousands_of_leases_at_once() {
+    let members = Members::one().await;
+    members.at(0).lease("a", 1, 60).await;
+    assert_eq!(exchange(members.at(0), &keep_alives(1, 3000), 1).await, [60; 3000]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_cancels_many_requests_keeps_its_connection() {
+    let members = Members::one().await;
+    members.at(0).lease("a", 1, 60).await;
+    let cancelled = (1..201).step_by(2).flat_map(|id| [open(id), frame(RESET, 0, id, &[0, 0, 0, 8])]);
+    let frames: Vec<_> = cancelled.chain([keep_alives(201, 1)]).flatten().collect();
+    assert_eq!(exchange(members.at(0), &frames, 201).await, [60]);
+}
+
+/// HTTP/1 has no pings, so only the kernel can notice that the client of a quiet watch has vanished.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_connection_has_tcp_keepalives() {
+    let members = Members::one().await;
+    let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, server) = (port.local_addr().unwrap(), Arc::clone(&members.at(0).server));
+    tokio::spawn(async move { server.serve(port, None).await });
+    let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
+    client.write_all(b"GET /version HTTP/1.1\r\n\r\n").await.unwrap();
+    client.read_u8().await.unwrap();
+    let [local, remote] = [address, client.local_addr().unwrap()].map(|it| format!(":{:04X}", it.port()));
+    let timer = loop {
+        let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let timer = table.lines().find_map(|line| match *Vec::from_iter(line.split_whitespace()) {
+            [_, from, to, _, _, timer, ..] if from.ends_with(&local) && to.ends_with(&remote) => Some(timer),
+            _ => None,
+        });
+        // The timer 01, for retransmissions, hides it until the response is acknowledged.
+        if let Some(timer) = timer.filter(|it| !it.starts_with("01:")) {
+            break timer.to_owned();
+        }
+    };
+    assert!(timer.starts_with("02:"), "{timer}");
+}
