@@ -7,10 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod::Consistency;
 use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use crate::replica::Replica;
 use crate::store::Store;
@@ -19,6 +21,7 @@ use crate::store::range::KeyRange;
 
 /// After more changes at once, all watchers look for themselves, so that the hub's lock is never held for long.
 const MAX_MATCHED_CHANGES: usize = 1 << 14;
+const RETRY: Duration = Duration::from_millis(100);
 
 /// A stream's number, and the id of a watcher on it.
 pub(super) type WatcherId = (u64, i64);
@@ -67,9 +70,14 @@ impl Hub {
                 self.added.notified().await;
                 continue;
             }
-            // If the replica has stalled, the next entry that it applies ends the wait below.
-            if let Ok(view) = replica.read(Consistency::Stale, View::of).await {
-                self.lock().advance(view);
+            match replica.read(Consistency::Stale, View::of).await {
+                Ok(view) => self.lock().advance(view),
+                Err(_) if status.borrow().stopped => return,
+                // Too many reads wait, or the replica has stalled. The entry may be the last one for a long time.
+                Err(_) => {
+                    sleep(RETRY).await;
+                    continue;
+                }
             }
             tokio::select! {
                 () = self.added.notified() => {}
