@@ -1,7 +1,10 @@
 //! `cargo xtask etcd`: runs etcd's real clients on synod-etcd, and compares it with etcd.
 
+mod etcdctl;
 mod kubernetes;
+mod patroni;
 mod smoke;
+mod suites;
 
 use std::process::{Command, ExitCode};
 
@@ -15,6 +18,9 @@ const ACCEPTANCE: &[&str] = &[
     // One per line.
     "smoke",
     "kubernetes",
+    "suites",
+    "patroni",
+    "etcdctl",
 ];
 
 /// Runs one scenario, or all acceptance scenarios. Needs root. Logs go to target/etcd, and downloads to target/etcd-tools or
@@ -34,6 +40,12 @@ enum Task {
     Smoke(smoke::Smoke),
     /// Run kube-apiserver and kube-controller-manager under faults, on a new cluster and after an import from etcd.
     Kubernetes(kubernetes::Kubernetes),
+    /// Run the test suites of python etcd3, tooz and etcd3gw on synod-etcd and on etcd, and compare the results.
+    Suites(suites::Suites),
+    /// Let Patroni fail PostgreSQL over, also while the store elects a leader.
+    Patroni(patroni::Patroni),
+    /// Use locks, elections and leases, and administer the cluster, with etcdctl and curl.
+    Etcdctl(etcdctl::Etcdctl),
 }
 
 impl Task {
@@ -41,6 +53,9 @@ impl Task {
         match self {
             Self::Smoke(it) => it,
             Self::Kubernetes(it) => it,
+            Self::Suites(it) => it,
+            Self::Patroni(it) => it,
+            Self::Etcdctl(it) => it,
         }
     }
 }
