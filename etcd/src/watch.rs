@@ -24,6 +24,8 @@ use crate::wire::watch::{Event, Filter, WatchAction, WatchCreateRequest, WatchRe
 const NO_WATCHER: i64 = -1;
 /// A watcher keeps its key and the end of its range in memory.
 const MAX_KEY_BYTES: usize = 16 << 10;
+/// Not every client cancels a watcher that a compaction has ended, so a stream remembers only this many.
+const MAX_COMPACTED_IDS: usize = 1024;
 
 struct WatchStream {
     replica: Arc<Replica>,
@@ -31,6 +33,8 @@ struct WatchStream {
     number: u64,
     wake: Arc<Notify>,
     watchers: BTreeMap<i64, Watcher>,
+    /// The watchers that a compaction has ended, with the revision at that time. As in etcd, an id stays in use until the client cancels it.
+    compacted: BTreeMap<i64, i64>,
     next_id: i64,
     last_served: i64,
     /// A request for progress waits until no watcher is behind.
@@ -70,7 +74,18 @@ impl WatchStream {
         let wake = Arc::default();
         let number = hub.lock().open(Arc::clone(&wake));
         let (watchers, ready) = (BTreeMap::new(), VecDeque::new());
-        Self { replica, hub, number, wake, watchers, next_id: 0, last_served: 0, owes_progress: false, ready }
+        Self {
+            replica,
+            hub,
+            number,
+            wake,
+            watchers,
+            compacted: BTreeMap::new(),
+            next_id: 0,
+            last_served: 0,
+            owes_progress: false,
+            ready,
+        }
     }
 
     async fn handle(&mut self, request: WatchRequest) -> Result<(), Status> {
@@ -80,7 +95,7 @@ impl WatchStream {
                 let view = self.replica.read(self.replica.local().await, view).await??;
                 self.create(request, view);
             }
-            Some(WatchAction::Cancel(request)) => self.cancel(request.watch_id, 0),
+            Some(WatchAction::Cancel(request)) => self.cancel(request.watch_id),
             Some(WatchAction::Progress(_)) => self.owes_progress = true,
             None => {}
         }
@@ -102,7 +117,7 @@ impl WatchStream {
         }
         let mut id = watcher.request.watch_id;
         if id == 0 {
-            id = (self.next_id..).find(|it| !self.watchers.contains_key(it)).unwrap_or_default();
+            id = (self.next_id..).find(|it| !self.is_in_use(*it)).unwrap_or_default();
             self.next_id = id + 1;
         }
         all.add((self.number, id), &watcher.request.key, &watcher.request.range_end, view);
@@ -122,7 +137,7 @@ impl WatchStream {
         let WatchCreateRequest { key, range_end, watch_id, filters, .. } = &watcher.request;
         Some(if watcher.keys().is_empty() {
             "mvcc: watcher range is empty"
-        } else if *watch_id != 0 && self.watchers.contains_key(watch_id) {
+        } else if *watch_id != 0 && self.is_in_use(*watch_id) {
             "mvcc: duplicate watch ID provided on the WatchStream"
         } else if filters.len() > 16 || filters.iter().any(|it| Filter::from_number(*it).is_none()) {
             "synod-etcd: a watch takes only the filters NOPUT and NODELETE"
@@ -135,12 +150,33 @@ impl WatchStream {
         })
     }
 
-    fn cancel(&mut self, id: i64, compact_revision: i64) {
-        let Some(watcher) = self.watchers.remove(&id) else { return };
-        let mut all = self.hub.lock();
-        let response = self.response(id, all.history.revision);
+    fn is_in_use(&self, id: i64) -> bool {
+        self.watchers.contains_key(&id) || self.compacted.contains_key(&id)
+    }
+
+    fn cancel(&mut self, id: i64) {
+        // The hub knows the revision only while the node has watchers.
+        let known = self.hub.lock().history.revision;
+        let Some(revision) = self.remove(id).or_else(|| self.compacted.remove(&id)) else { return };
+        self.ready.push_back(WatchResponse { canceled: true, ..self.response(id, revision.max(known)) });
+    }
+
+    /// The response has no revision, from which a client might resume.
+    fn cancel_compacted(&mut self, id: i64, compact_revision: i64) {
+        let Some(revision) = self.remove(id) else { return };
+        if self.compacted.len() == MAX_COMPACTED_IDS {
+            self.compacted.pop_first();
+        }
+        self.compacted.insert(id, revision);
+        self.ready.push_back(WatchResponse { canceled: true, compact_revision, ..self.response(id, 0) });
+    }
+
+    /// Returns the current revision, if there was such a watcher.
+    fn remove(&mut self, id: i64) -> Option<i64> {
+        let (watcher, mut all) = (self.watchers.remove(&id)?, self.hub.lock());
+        let revision = all.history.revision;
         all.remove((self.number, id), &watcher.request.key);
-        self.ready.push_back(WatchResponse { canceled: true, compact_revision, ..response });
+        Some(revision)
     }
 
     /// Reads one batch of events for one watcher.
@@ -151,7 +187,9 @@ impl WatchStream {
         drop(all);
         let Some(watcher) = self.watchers.get_mut(&id) else { return };
         (self.last_served, watcher.next) = (id, watcher.next.max(missed_from));
-        let Some(events) = watcher.read(&history) else { return self.cancel(id, history.compacted) };
+        let Some(events) = watcher.read(&history) else {
+            return self.cancel_compacted(id, history.compacted);
+        };
         if watcher.next <= history.revision {
             self.hub.lock().set_behind((self.number, id), watcher.next);
         }

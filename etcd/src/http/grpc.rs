@@ -60,7 +60,10 @@ pub(super) fn requests<Q: Message + Default + 'static>(
     Streaming::new_request(Protobuf::new(), body, None, Some(max_bytes)).map_err(move |error| {
         match error.code() {
             Code::OutOfRange => {
-                Status::resource_exhausted(format!("grpc: received message larger than max ({max_bytes})"))
+                // tonic gives the length only in its text, as the first number.
+                let length = error.message().split(' ').find(|it| it.parse::<u64>().is_ok()).unwrap_or("?");
+                let text = format!("grpc: received message larger than max ({length} vs. {max_bytes})");
+                Status::resource_exhausted(text)
             }
             _ => error,
         }

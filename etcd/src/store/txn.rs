@@ -8,7 +8,7 @@ use synod::CowMap;
 
 use super::keyspace::Keyspace;
 use super::range::KeyRange;
-use crate::error::{KEY_NOT_FOUND, LEASE_NOT_FOUND, RESPONSE_TOO_LARGE, Refusal};
+use crate::error::{COMPACTED, KEY_NOT_FOUND, LEASE_NOT_FOUND, RESPONSE_TOO_LARGE, Refusal};
 use crate::wire::kv::{
     DeleteRangeRequest, DeleteRangeResponse, Header, KeyValue, PutRequest, PutResponse, RangeRequest,
     Request, ResponseOp, TxnRequest, TxnResponse,
@@ -71,6 +71,8 @@ fn check(
         }
     }
     operations.iter().try_for_each(|operation| match operation {
+        // Outside a transaction, a negative revision means the current one.
+        Step::Range(range) if is_txn && range.revision < keys.history.compacted.min(0) => Err(COMPACTED),
         Step::Range(range) => keys.history.resolve(range.revision).map(drop),
         _ => Ok(()),
     })
