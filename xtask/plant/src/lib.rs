@@ -14,14 +14,17 @@
 //! - [`faults!`] declares a list of faults. The build script and the checkers both include it.
 //! - [`SourceCopy`] writes the edited copy.
 //! - [`with`] runs code with one fault active on this thread.
+//! - [`copy_program`] writes an edited copy of a server, where a variable switches a fault on for the whole process.
 
 mod active;
 mod copy;
 mod edit;
+mod program;
 
 pub use active::{is_active, with};
 pub use copy::{Included, SourceCopy};
 pub use edit::{Edit, EditError};
+pub use program::{FAULT_VARIABLE, copy_program};
 
 /// A list of faults, as [`faults!`] declares it.
 pub trait PlantedFault: Copy + Eq + Send + Sync + 'static {
