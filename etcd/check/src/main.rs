@@ -1,8 +1,11 @@
 //! `cargo xtask etcd`: runs etcd's real clients on synod-etcd, and compares it with etcd.
 
+mod differential;
 mod etcdctl;
+mod histories;
 mod kubernetes;
 mod patroni;
+mod plant;
 mod smoke;
 mod suites;
 
@@ -21,6 +24,9 @@ const ACCEPTANCE: &[&str] = &[
     "suites",
     "patroni",
     "etcdctl",
+    "differential",
+    "histories",
+    "plant",
 ];
 
 /// Runs one scenario, or all acceptance scenarios. Needs root. Logs go to target/etcd, and downloads to target/etcd-tools or
@@ -46,6 +52,12 @@ enum Task {
     Patroni(patroni::Patroni),
     /// Use locks, elections and leases, and administer the cluster, with etcdctl and curl.
     Etcdctl(etcdctl::Etcdctl),
+    /// Send the same seeded requests to three nodes and to etcd, and compare the responses and the events.
+    Differential(differential::Differential),
+    /// Check what concurrent clients, watchers and lease holders see while nodes fail.
+    Histories(histories::Histories),
+    /// Plant faults in a copy of the server, and require that `histories` finds each.
+    Plant(plant::Plant),
 }
 
 impl Task {
@@ -56,6 +68,9 @@ impl Task {
             Self::Suites(it) => it,
             Self::Patroni(it) => it,
             Self::Etcdctl(it) => it,
+            Self::Differential(it) => it,
+            Self::Histories(it) => it,
+            Self::Plant(it) => it,
         }
     }
 }

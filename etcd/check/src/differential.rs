@@ -1,0 +1,77 @@
+//! Sends the same seeded requests to three nodes and to a real etcd, and compares all that they answer.
+
+mod coverage;
+mod endpoint;
+mod pair;
+mod requests;
+mod stream;
+mod watches;
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::Result;
+use synod_etcd_check::cluster::{Cluster, Server, Spec};
+use synod_etcd_check::{Run, Scenario};
+
+use self::pair::Pair;
+use self::requests::{Generator, MAX_OPERATIONS, MAX_REQUEST_BYTES};
+use self::watches::Watches;
+
+/// After this many requests, the events are compared, and the history may be compacted.
+const ROUND_REQUESTS: usize = 200;
+
+#[derive(clap::Args)]
+pub(crate) struct Differential {
+    /// Determines all requests.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// How many requests to compare [default: 100000, or 2000 in the sample]
+    #[arg(long)]
+    requests: Option<u64>,
+}
+
+impl Scenario for Differential {
+    fn run(&self, run: &Run) -> Result<()> {
+        let mut flags = vec![
+            format!("--max-request-bytes={MAX_REQUEST_BYTES}"),
+            format!("--max-txn-ops={MAX_OPERATIONS}"),
+            "--experimental-watch-progress-notify-interval=100ms".to_owned(),
+        ];
+        let spec = Spec { flags: flags.clone(), ..Spec::new(run.server()?, 3) };
+        // In the sandbox's memory, because each request waits for the one before, and no node fails.
+        let mut tested = Cluster::start(Path::new("/dev/shm/nodes"), spec)?;
+        flags.push("--unsafe-no-fsync".to_owned());
+        let etcd = Cluster::start(&run.directory.join("etcd"), Spec { flags, ..Spec::new(Server::Etcd, 1) })?;
+        let requests = self.requests.unwrap_or(if run.options.sample { 2000 } else { 100_000 });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async {
+            let pair = Pair::connect(&tested.urls(), &etcd.url(0)?).await?;
+            compare(pair, Generator::new(self.seed), requests).await
+        })?;
+        tested.ensure_running()
+    }
+}
+
+async fn compare(mut pair: Pair, mut generator: Generator, requests: u64) -> Result<()> {
+    let (mut watches, mut reported) = (Watches::open(&pair).await?, Instant::now());
+    while pair.coverage.requests < requests {
+        for _ in 0..ROUND_REQUESTS {
+            generator.revisions = pair.revisions;
+            if generator.one_in(25) {
+                watches.create(&mut pair, &mut generator).await?;
+            } else {
+                pair.send(&generator.request(), generator.route()).await?;
+            }
+        }
+        watches.finish_round(&mut pair, &mut generator).await?;
+        // Only now, because it is a matter of timing whether a compaction cancels a watcher that is behind.
+        generator.revisions = pair.revisions;
+        pair.send(&generator.compaction(), generator.route()).await?;
+        if reported.elapsed().as_secs() >= 30 {
+            println!("{} requests are compared", pair.coverage.requests);
+            reported = Instant::now();
+        }
+    }
+    pair.finish()
+}
