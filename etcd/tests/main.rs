@@ -8,6 +8,7 @@ mod keys;
 mod leases;
 mod members;
 mod program;
+mod quirks;
 mod support;
 mod tls;
 mod watches;
