@@ -120,7 +120,9 @@ fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Resu
 }
 
 fn start(directory: &Path, server: &Server) -> Result<Cluster> {
-    Cluster::start(directory, Spec { namespaces: true, tls: true, ..Spec::new(server.clone(), 3) })
+    // With frequent snapshots, a wiped or partitioned node can't always catch up from the log.
+    let flags = vec!["--snapshot-count=50".to_owned()];
+    Cluster::start(directory, Spec { namespaces: true, tls: true, flags, ..Spec::new(server.clone(), 3) })
 }
 
 /// During each fault the Deployment must get another Pod. The deletion of the namespace begins before the first.
