@@ -16,7 +16,7 @@ use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Protocol, Server, Spec};
 use synod_etcd_check::process::step;
 use synod_etcd_check::{Run, Scenario, tools};
 
-use control_plane::{Api, ControlPlane};
+use control_plane::{Api, ControlPlane, version};
 use stream::Stream;
 use watcher::Resource;
 
@@ -24,6 +24,8 @@ use watcher::Resource;
 const UNCACHED: Resource = Resource { name: "configmaps", is_cached: false };
 const CACHED: Resource = Resource { name: "secrets", is_cached: true };
 
+/// A revision stays readable for one interval, so a watcher may lag by that much.
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(20);
 /// How long a fault lasts at least. A partitioned node of etcd ends its watches after about three seconds.
 const FAULT_TIME: Duration = Duration::from_secs(8);
 
@@ -72,20 +74,17 @@ impl Scenario for Kubernetes {
 
 fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Result<()> {
     let api = &Api::create(directory)?;
-    let flags = [
-        format!("--watch-cache-sizes={}#0", UNCACHED.name),
-        format!("--event-ttl={}s", workload::EVENT_TTL.as_secs()),
-        // A revision stays readable for one interval, so a watcher may lag by that much.
-        "--etcd-compaction-interval=20s".to_owned(),
-    ];
     let first = if part == Part::Import { &Server::Etcd } else { server };
     let mut cluster = step("start three nodes", || start(&directory.join("first"), first))?;
-    let mut plane = step("start Kubernetes", || ControlPlane::start(api, &cluster, &flags))?;
+    let mut plane = step("start Kubernetes", || start_plane(api, &cluster, COMPACTION_INTERVAL))?;
     step("two Deployments get their Pods", || {
         ["kept", "doomed"].into_iter().try_for_each(|namespace| workload::deploy(api, namespace))?;
         ["kept", "doomed"].into_iter().try_for_each(|namespace| workload::scale(api, namespace, 3))
     })?;
     let large = step("store an object of 1.5 MB", || workload::store_large_object(api))?;
+    if part == Part::Import && !is_sample {
+        step("the API server compacts etcd", || workload::await_compaction(api, large))?;
+    }
     let mut streams = [Stream::start(api, UNCACHED)?, Stream::start(api, CACHED)?];
 
     if part == Part::Import {
@@ -99,11 +98,12 @@ fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Resu
             step("stop Kubernetes, and import its etcd", || import::run(program, &cluster, &target))?;
             cluster = target;
         }
-        plane = step("start Kubernetes again", || ControlPlane::start(api, &cluster, &flags))?;
+        // A slow start would compact the revisions from which the watches must continue.
+        plane = step("start Kubernetes without compaction", || start_plane(api, &cluster, Duration::ZERO))?;
         step("watch from a resource version before that", || streams[0].replay())?;
     }
 
-    workload::create_event(api, "under-faults")?;
+    let before_faults = version(&workload::create_event(api, "under-faults")?)?;
     suffer_faults(api, &mut cluster, &mut streams, is_sample)?;
     step("the namespace is deleted", || workload::await_deletion(api, "doomed"))?;
     step("the large object is intact", || workload::check_large_object(api, large))?;
@@ -113,7 +113,13 @@ fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Resu
             workload::watch_expiry(api)?;
             ["imported", "under-faults"].into_iter().try_for_each(|name| workload::await_expiry(api, name))
         })?;
-        step("the API server compacts", || workload::await_compaction(api, large))?;
+        if part == Part::Import {
+            plane.ensure_running()?;
+            drop(plane);
+            plane =
+                step("start Kubernetes with compaction", || start_plane(api, &cluster, COMPACTION_INTERVAL))?;
+        }
+        step("the API server compacts", || workload::await_compaction(api, before_faults))?;
     }
     streams.iter().for_each(|stream| println!("          {}", stream.summary()));
     plane.ensure_running().and(cluster.ensure_running())
@@ -123,6 +129,16 @@ fn start(directory: &Path, server: &Server) -> Result<Cluster> {
     // With frequent snapshots, a wiped or partitioned node can't always catch up from the log.
     let flags = vec!["--snapshot-count=50".to_owned()];
     Cluster::start(directory, Spec { namespaces: true, tls: true, flags, ..Spec::new(server.clone(), 3) })
+}
+
+/// An interval of zero turns compaction off.
+fn start_plane(api: &Api, cluster: &Cluster, compaction_interval: Duration) -> Result<ControlPlane> {
+    let flags = [
+        format!("--watch-cache-sizes={}#0", UNCACHED.name),
+        format!("--event-ttl={}s", workload::EVENT_TTL.as_secs()),
+        format!("--etcd-compaction-interval={}s", compaction_interval.as_secs()),
+    ];
+    ControlPlane::start(api, cluster, &flags)
 }
 
 /// During each fault the Deployment must get another Pod. The deletion of the namespace begins before the first.
