@@ -45,7 +45,7 @@ refusals! {
 refusals! {
     UNKNOWN_ENUM: InvalidArgument "synod-etcd: the request has an unknown enum value",
     TOO_DEEP: InvalidArgument "synod-etcd: transactions may be nested 32 levels deep",
-    RESPONSE_TOO_LARGE: ResourceExhausted "synod-etcd: the response would exceed 32 MiB for a write, or 2 GiB for a read; nothing was changed",
+    RESPONSE_TOO_LARGE: ResourceExhausted "synod-etcd: a write may return or copy 32 MiB, and a read may return 2 GiB; nothing was changed",
     STALE_EPOCH: Aborted "synod-etcd: another leader measures the leases now",
     IMPORTING: Unavailable "synod-etcd: an import is unfinished; wait for it, or run `synod-etcd import` again",
     NOT_EMPTY: FailedPrecondition "synod-etcd: this cluster has been written to, or an import has finished here; import only into a new one",

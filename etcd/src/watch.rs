@@ -236,8 +236,8 @@ impl WatchStream {
         }
         let all = self.hub.lock();
         self.owes_progress = all.is_any_behind(self.number);
-        let latest_start = self.watchers.values().map(|it| it.request.start_revision).max();
-        if !self.owes_progress && latest_start.is_some_and(|start| start <= all.history.revision) {
+        let latest_start = || self.watchers.values().map(|it| it.request.start_revision).max();
+        if !self.owes_progress && latest_start().is_some_and(|start| start <= all.history.revision) {
             self.ready.push_back(self.response(NO_WATCHER, all.history.revision));
         }
     }

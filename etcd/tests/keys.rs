@@ -134,7 +134,7 @@ async fn what_exceeds_a_limit_is_refused_and_changes_nothing() {
     // These two fail after their first operation has taken effect.
     assert_refused(
         etcd.txn(then([vec![put("a", "").into()], vec![get; 23]].concat())).await,
-        "would exceed 32 MiB",
+        "return or copy 32 MiB",
     );
     let delete = DeleteRangeRequest { key: bytes("a"), range_end: bytes("\0"), prev_kv: false };
     let keep = PutRequest { ignore_value: true, ..put("large", "") };
@@ -193,4 +193,15 @@ async fn roles_limit_what_a_client_may_do() {
         "permission denied",
     );
     assert_refused(members.at(0).call::<Done>("Auth/AuthEnable", ()).await, "no users or passwords");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_request_cannot_copy_the_whole_state() {
+    let (members, value) = (Members::one().await, "x".repeat(1_500_000));
+    let mut copies = Vec::new();
+    for key in (0..23).map(|it| it.to_string()) {
+        members.at(0).put(&key, &value).await;
+        copies.push(PutRequest { ignore_value: true, ..put(&key, "") }.into());
+    }
+    assert_refused(members.at(0).txn(then(copies)).await, "return or copy 32 MiB");
 }

@@ -6,6 +6,7 @@ use axum::Json as JsonBody;
 use axum::body::{Body, BodyDataStream};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use bytes::BytesMut;
 use futures_util::{Stream, StreamExt as _, stream};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
@@ -17,7 +18,7 @@ use crate::wire::json::Json;
 struct Objects {
     body: BodyDataStream,
     max_bytes: usize,
-    buffer: Vec<u8>,
+    buffer: BytesMut,
     scanned: usize,
     depth: usize,
     is_in_string: bool,
@@ -32,7 +33,7 @@ pub(super) fn requests<Q: Json>(
         body: body.into_data_stream(),
         // Base64 takes a third more.
         max_bytes: max_message_bytes / 3 * 4,
-        buffer: Vec::new(),
+        buffer: BytesMut::new(),
         scanned: 0,
         depth: 0,
         is_in_string: false,
@@ -91,20 +92,20 @@ fn http_status(code: Code) -> StatusCode {
 
 impl Objects {
     /// What follows the last whole object is returned too, so that the parser says what is wrong with it.
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
+    async fn next(&mut self) -> Result<Option<BytesMut>, Status> {
         while !self.scan() {
             if self.buffer.len() > self.max_bytes {
                 return Err(REQUEST_TOO_LARGE.into());
             }
             match self.body.next().await {
-                Some(chunk) => {
-                    self.buffer.extend(&chunk.map_err(|error| Status::cancelled(error.to_string()))?)
-                }
+                Some(chunk) => self
+                    .buffer
+                    .extend_from_slice(&chunk.map_err(|error| Status::cancelled(error.to_string()))?),
                 None if self.buffer.trim_ascii().is_empty() => return Ok(None),
                 None => break,
             }
         }
-        Ok(Some(self.buffer.drain(..std::mem::take(&mut self.scanned)).collect()))
+        Ok(Some(self.buffer.split_to(std::mem::take(&mut self.scanned))))
     }
 
     /// Returns whether `scanned` is now the end of an object.

@@ -131,6 +131,10 @@ impl Execution<'_> {
         };
         let prev_kv = old.filter(|_| request.prev_kv).cloned();
         self.spend(prev_kv.as_slice())?;
+        if request.ignore_value {
+            // Otherwise a short request could copy gigabytes.
+            self.spend(std::slice::from_ref(&kv))?;
+        }
         self.keys.append(kv);
         self.keys.history.revision = self.revision;
         Ok(PutResponse { header: self.keys.header(), prev_kv })
