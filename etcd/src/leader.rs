@@ -100,8 +100,9 @@ async fn compact(replica: &Replica) -> Infallible {
 
 /// Returns whether the step has succeeded.
 fn report(what: &str, result: Result<(), Status>) -> bool {
-    if let Some(error) = result.as_ref().err().filter(|it| it.message() != STOPPED.1) {
+    let Err(error) = result else { return true };
+    if error.message() != STOPPED.1 {
         tracing::info!("{what} has failed, and is tried again: {}", error.message());
     }
-    result.is_ok()
+    false
 }

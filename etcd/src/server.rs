@@ -96,7 +96,7 @@ async fn announce(replica: &Replica) -> Result<(), StartError> {
         match error.code() {
             _ if error.message() == STOPPED.1 => return Err(StartError::Stopped),
             Code::Unavailable | Code::ResourceExhausted => {
-                tracing::warn!("waiting for a quorum: {}", error.message())
+                tracing::warn!("waiting for a quorum: {}", error.message());
             }
             _ => return Err(StartError::Refused(error.message().to_owned())),
         }

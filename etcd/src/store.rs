@@ -70,7 +70,7 @@ impl Store {
         let Some(deadlines) = slot else { return };
         match change {
             Kind::Grant(grant) => {
-                leases.get(&grant.id).into_iter().for_each(|it| deadlines.restart(it, Instant::now()))
+                leases.get(&grant.id).into_iter().for_each(|it| deadlines.restart(it, Instant::now()));
             }
             Kind::Revoke(lease) => deadlines.remove(lease.id),
             Kind::Expire(expire) => {

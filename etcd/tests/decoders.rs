@@ -1,4 +1,5 @@
 //! Damaged snapshots, commands and JSON never cause a panic, and the stored formats stay readable.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a mistake in a test is a panic")]
 
 use prost::Message as _;
 use serde::Deserialize as _;

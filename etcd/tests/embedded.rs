@@ -1,4 +1,5 @@
 //! The store inside another application, and in a backup.
+#![allow(clippy::unwrap_used, reason = "a mistake in a test is a panic")]
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -87,12 +87,11 @@ impl Members {
 impl Connection {
     pub(crate) async fn to(server: Arc<Server>, role: Role) -> Self {
         let ((ours, theirs), serving) = (tokio::io::duplex(1 << 16), Arc::clone(&server));
-        let _serving =
-            JoinSet::from_iter([async move { serving.serve_connection(theirs, role).await.unwrap() }]);
+        let task = JoinSet::from_iter([async move { serving.serve_connection(theirs, role).await.unwrap() }]);
         Self {
             server,
             client: Client::over(Box::new(ours), "http://test".parse().unwrap()).await.unwrap(),
-            _serving,
+            _serving: task,
         }
     }
 

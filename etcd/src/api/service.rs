@@ -68,7 +68,7 @@ impl Api {
                     metrics::gauge!("synod_etcd_quota_bytes").set(replica.options.quota_bytes as f64);
                     match (std::mem::replace(&mut was_full, bytes >= replica.options.quota_bytes), was_full) {
                         (false, true) => {
-                            tracing::warn!(bytes, "the quota is exhausted: delete keys, and compact")
+                            tracing::warn!(bytes, "the quota is exhausted: delete keys, and compact");
                         }
                         (true, false) => tracing::info!(bytes, "the state is below its quota again"),
                         _ => {}

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use axum::http::uri::{PathAndQuery, Uri};
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Url {
     pub(crate) is_tls: bool,
@@ -15,8 +17,8 @@ impl FromStr for Url {
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
         const EXPECTED: &str = "expected http://HOST:PORT or https://HOST:PORT";
-        let uri: axum::http::Uri = text.trim().parse().map_err(|_| EXPECTED)?;
-        match (uri.scheme_str(), uri.authority(), uri.path_and_query().map(|it| it.as_str())) {
+        let uri: Uri = text.trim().parse().map_err(|_| EXPECTED)?;
+        match (uri.scheme_str(), uri.authority(), uri.path_and_query().map(PathAndQuery::as_str)) {
             (Some(scheme @ ("http" | "https")), Some(it), None | Some("/"))
                 if it.port().is_some() && !it.host().is_empty() && !it.as_str().contains('@') =>
             {
