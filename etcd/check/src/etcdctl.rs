@@ -25,9 +25,9 @@ const CHECKS: &[(bool, &str, Check)] = &[
     (false, "lease keep-alive renews a lease until it is killed", recipes::lease),
     (true, "the Lock service and etcdctl lock exclude each other", gateway::lock),
     (true, "the Election service and etcdctl elect take turns", gateway::election),
-    (true, "an exhausted quota raises an alarm, and has a way out", maintenance::quota),
+    (false, "an exhausted quota raises an alarm, and has a way out", maintenance::quota),
     (true, "users, auth, snapshots and member add are refused", maintenance::refusals),
-    (true, "move-leader reaches each node", members::move_leader),
+    (false, "move-leader reaches each node", members::move_leader),
     (false, "a learner is promoted, and removed", members::promote),
     (false, "member remove keeps the quorum", members::remove),
 ];

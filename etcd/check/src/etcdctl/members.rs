@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use synod_etcd_check::cluster::{Server, clean_environment};
+use synod_etcd_check::cluster::{Protocol, Server, clean_environment};
 use synod_etcd_check::process::eventually;
 use synod_etcd_check::tools;
 
@@ -72,6 +72,8 @@ fn start_learner(shell: &Shell<'_>) -> Result<Job> {
         }
     });
     clean_environment(&mut command).env("SYNOD_VOTES", "false").current_dir(&shell.run.directory);
+    command
+        .envs((shell.run.options.protocol == Some(Protocol::Paxos)).then_some(("SYNOD_PROTOCOL", "paxos")));
     command.args(["--name=learner", "--initial-cluster-state=existing"]).args([
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
