@@ -115,12 +115,12 @@ impl fmt::Display for Suite {
 }
 
 impl Outcomes {
-    /// Reads lines such as `file.py::Class::method PASSED [ 5%]`. A failed teardown is a second line for its test.
+    /// Reads lines such as `file.py::Class::method PASSED [ 5%]`, and the summary at the end, which also has timeouts.
     fn parse(log: &str) -> Self {
         let mut outcomes = Self::default();
         for line in log.lines() {
             let mut words = line.split(' ');
-            let Some((_, test)) = words.next().and_then(|it| it.split_once("::")) else { continue };
+            let Some((_, test)) = words.clone().take(2).find_map(|it| it.split_once("::")) else { continue };
             match words.find(|word| ["PASSED", "FAILED", "ERROR", "SKIPPED"].contains(word)) {
                 Some("PASSED") => outcomes.passed.extend([test.to_owned()]),
                 Some("SKIPPED") => outcomes.skipped += 1,
@@ -150,4 +150,16 @@ fn etcd3_source(python: &Path) -> Result<PathBuf> {
         let tests = ["--strip-components=1", "-xf", "etcd3-0.12.0.tar.gz", "etcd3-0.12.0/tests"];
         output(Command::new("tar").current_dir(root).args(tests)).map(drop)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_and_a_failed_teardown_are_failures() {
+        let log = "f.py::A::good PASSED\nf.py::A::torn PASSED\nf.py::A::torn ERROR\n::A::slow \n+++ Timeout +++\nFAILED\n\
+                   ::A::other SKIPPED (why)\nFAILED ::A::slow - Failed: Timeout";
+        assert_eq!(Outcomes::parse(log).to_string(), "1 passed, 1 skipped, 2 failed A::slow A::torn");
+    }
 }
