@@ -1,5 +1,6 @@
 //! The client port. gRPC, the JSON gateway and the probes share it, as in etcd.
 
+mod batching;
 mod call;
 mod gateway;
 pub(crate) mod grpc;

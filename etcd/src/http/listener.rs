@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
+use super::batching::Batched;
 use super::routes::Routes;
 use crate::api::service::Health;
 
@@ -105,6 +106,9 @@ pub(crate) async fn requests(
     http.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     // By default, a client loses its connection if it cancels more than 20 requests that we haven't read yet, as after a pause.
     http.http2().max_pending_accept_reset_streams(MAX_STREAMS as usize);
+    http.http2().auto_date_header(false);
+    let stream = Batched::new(stream);
+    let served = shutdown.watch(http.serve_connection(TokioIo::new(stream.clone()), service));
     let silent = async {
         sleep(SILENCE).await;
         if has_spoken.load(Ordering::Relaxed) {
@@ -114,7 +118,7 @@ pub(crate) async fn requests(
         }
     };
     tokio::select! {
-        result = shutdown.watch(http.serve_connection(TokioIo::new(stream), service)) => result.map_err(io::Error::other),
+        result = stream.drive(served.map_err(io::Error::other)) => result,
         error = silent => Err(error),
     }
 }
