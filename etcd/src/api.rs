@@ -3,6 +3,7 @@
 mod cluster;
 mod kv;
 mod lease;
+mod lookups;
 mod maintenance;
 mod recipes;
 pub(crate) mod service;

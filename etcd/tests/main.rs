@@ -6,6 +6,7 @@ mod embedded;
 mod import;
 mod keys;
 mod leases;
+mod lookups;
 mod members;
 mod program;
 mod quirks;

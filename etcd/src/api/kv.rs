@@ -5,11 +5,11 @@ use std::sync::Arc;
 use synod::Consistency;
 use tonic::Status;
 
+use super::lookups::{Answer, answer};
 use super::service::Api;
 use super::validate::validate;
 use crate::error::{REQUEST_TOO_LARGE, UNEXPECTED_REPLY};
 use crate::leader::sweep;
-use crate::store::state::State;
 use crate::wire::kv::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Done, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Request, RequestOp, Response, TxnRequest, TxnResponse,
@@ -51,7 +51,7 @@ impl Api {
     }
 
     /// Returns the response, and the revision after the operation.
-    async fn execute(&self, request: Request) -> Result<(Option<Response>, i64), Status> {
+    async fn execute(&self, request: Request) -> Result<Answer, Status> {
         let options = &self.replica.options;
         validate(&request, options.max_txn_ops)?;
         if request.any(|it| !matches!(it, Request::Range(_))) {
@@ -67,11 +67,12 @@ impl Api {
         let consistency =
             if is_serializable { self.replica.local().await } else { Consistency::Linearizable };
         let is_quick = matches!(&request, Request::Range(it) if it.range_end.is_empty() && it.revision <= 0);
-        let query =
-            move |state: &State| state.query(&request).map(|it| (it.kind, state.keys.history.revision));
-        if is_quick {
-            return Ok(self.replica.read(consistency, move |it| query(&it.state)).await??);
+        match (is_quick, consistency) {
+            (true, Consistency::Stale) => {
+                Ok(self.replica.read(consistency, move |it| answer(&it.state, &request)).await??)
+            }
+            (true, _) => self.lookups.read(&self.replica, request).await,
+            (false, _) => self.scan(consistency, move |state| answer(state, &request)).await,
         }
-        self.scan(consistency, query).await
     }
 }

@@ -8,6 +8,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
+use super::lookups::Lookups;
 use crate::error::{Refusal, STOPPED};
 use crate::replica::Replica;
 use crate::store::state::State;
@@ -24,6 +25,7 @@ pub(crate) struct Api {
     pub(crate) replica: Arc<Replica>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) health: watch::Sender<Health>,
+    pub(super) lookups: Arc<Lookups>,
     /// Long reads take turns, so that they leave tokio's blocking threads to the node.
     scans: Arc<Semaphore>,
 }
@@ -43,6 +45,7 @@ impl Api {
             replica: Arc::new(replica),
             hub: Arc::default(),
             health: watch::Sender::new(Health::Serving),
+            lookups: Lookups::new(),
             scans,
         }
     }
