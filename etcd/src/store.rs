@@ -2,6 +2,7 @@
 
 mod deadlines;
 pub(crate) mod history;
+mod key;
 mod keyspace;
 pub(crate) mod range;
 pub(crate) mod read;

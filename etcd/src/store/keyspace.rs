@@ -12,6 +12,7 @@ use bytes::Bytes;
 use synod::CowMap;
 
 use super::history::{History, Position, Record};
+use super::key::Key;
 use super::range::KeyRange;
 use crate::error::{COMPACTED, FUTURE_REVISION, Refusal};
 use crate::wire::kv::KeyValue;
@@ -26,7 +27,7 @@ const SWEEP_RECORDS: usize = 1024;
 pub(crate) struct Keyspace {
     pub(crate) history: History,
     /// Invariant: each key's last record in `history`, which may be a deletion.
-    latest: CowMap<Bytes, Arc<Record>>,
+    latest: CowMap<Key, Arc<Record>>,
     /// Invariant: the lease and the key of each record in `latest` that has a lease.
     attached: CowMap<(i64, Bytes), ()>,
     /// Invariant: the sum of the records' costs.
@@ -67,7 +68,7 @@ impl Keyspace {
 
     /// Adds a key's next version, or its deletion. It copies the bytes, because those of a request keep the whole request alive.
     pub(super) fn append(&mut self, mut kv: KeyValue) {
-        let before = self.latest.get(&kv.key);
+        let before = self.latest.get(&*kv.key);
         kv.key = before.map_or_else(|| Bytes::copy_from_slice(&kv.key), |it| it.kv.key.clone());
         kv.value = Bytes::copy_from_slice(&kv.value);
         self.sequence += 1;
@@ -84,7 +85,7 @@ impl Keyspace {
         let (key, lease, record) = (record.kv.key.clone(), record.kv.lease, Arc::new(record));
         self.bytes += cost(&record.kv);
         self.history.records.insert(record.position(), Arc::clone(&record));
-        let old_lease = self.latest.insert(key.clone(), record).map_or(0, |old| old.kv.lease);
+        let old_lease = self.latest.insert(Key::from(&key), record).map_or(0, |old| old.kv.lease);
         if old_lease != lease && old_lease != 0 {
             self.attached.remove(&(old_lease, key.clone()));
         }
@@ -140,9 +141,9 @@ impl Keyspace {
         let Some(record) = self.history.records.remove(&position) else { return };
         self.bytes -= cost(&record.kv);
         if record.kv.is_deletion()
-            && self.latest.get(&record.kv.key).is_some_and(|it| it.position() == position)
+            && self.latest.get(&*record.kv.key).is_some_and(|it| it.position() == position)
         {
-            self.latest.remove(&record.kv.key);
+            self.latest.remove(&*record.kv.key);
         }
     }
 }
