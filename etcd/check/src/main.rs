@@ -1,5 +1,6 @@
 //! `cargo xtask etcd`: runs etcd's real clients on synod-etcd, and compares it with etcd.
 
+mod bench;
 mod differential;
 mod etcdctl;
 mod histories;
@@ -42,6 +43,8 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Compare speed and memory with etcd's, in release builds. With --soak, check that they stay flat.
+    Bench(bench::Bench),
     /// Write with etcdctl while the leader is killed, wiped, paused and partitioned.
     Smoke(smoke::Smoke),
     /// Run kube-apiserver and kube-controller-manager under faults, on a new cluster and after an import from etcd.
@@ -63,6 +66,7 @@ enum Task {
 impl Task {
     fn scenario(&self) -> &dyn Scenario {
         match self {
+            Self::Bench(it) => it,
             Self::Smoke(it) => it,
             Self::Kubernetes(it) => it,
             Self::Suites(it) => it,
