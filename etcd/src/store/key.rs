@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 
 /// With its length and the enum's tag, a short key takes no more room than a long one.
-const SHORT_BYTES: usize = 38;
+pub(super) const SHORT_BYTES: usize = 38;
 
 /// A search compares many keys, and following a pointer to each is a cache miss. So short keys lie in the tree's nodes. It is ordered as
 /// its bytes are.

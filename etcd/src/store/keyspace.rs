@@ -12,7 +12,7 @@ use bytes::Bytes;
 use synod::CowMap;
 
 use super::history::{History, Position, Record};
-use super::key::Key;
+use super::key::{Key, SHORT_BYTES};
 use super::range::KeyRange;
 use crate::error::{COMPACTED, FUTURE_REVISION, Refusal};
 use crate::wire::kv::KeyValue;
@@ -69,7 +69,9 @@ impl Keyspace {
     /// Adds a key's next version, or its deletion. It copies the bytes, because those of a request keep the whole request alive.
     pub(super) fn append(&mut self, mut kv: KeyValue) {
         let before = self.latest.get(&*kv.key);
-        kv.key = before.map_or_else(|| Bytes::copy_from_slice(&kv.key), |it| it.kv.key.clone());
+        // To share a key takes a counter, which is as large as a short key.
+        let shared = before.filter(|_| kv.key.len() > SHORT_BYTES).map(|it| it.kv.key.clone());
+        kv.key = shared.unwrap_or_else(|| Bytes::copy_from_slice(&kv.key));
         kv.value = Bytes::copy_from_slice(&kv.value);
         self.sequence += 1;
         let previous = before.map(|it| it.position()).unwrap_or_default();
@@ -82,15 +84,16 @@ impl Keyspace {
     }
 
     pub(super) fn insert(&mut self, record: Record) {
-        let (key, lease, record) = (record.kv.key.clone(), record.kv.lease, Arc::new(record));
+        let (lease, record) = (record.kv.lease, Arc::new(record));
+        let key = &record.kv.key;
         self.bytes += cost(&record.kv);
         self.history.records.insert(record.position(), Arc::clone(&record));
-        let old_lease = self.latest.insert(Key::from(&key), record).map_or(0, |old| old.kv.lease);
+        let old_lease = self.latest.insert(Key::from(key), Arc::clone(&record)).map_or(0, |old| old.kv.lease);
         if old_lease != lease && old_lease != 0 {
             self.attached.remove(&(old_lease, key.clone()));
         }
         if old_lease != lease && lease != 0 {
-            self.attached.insert((lease, key), ());
+            self.attached.insert((lease, key.clone()), ());
         }
     }
 

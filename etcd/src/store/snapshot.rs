@@ -81,7 +81,11 @@ impl State {
         write(&mut out, &mut buffer, &head)?;
         self.leases.values().try_for_each(|lease| write(&mut out, &mut buffer, lease))?;
         for record in history.records.values() {
-            write(&mut out, &mut buffer, &StoredRecord { kv: record.kv.clone(), sequence: record.sequence })?;
+            // The fields of a `StoredRecord`. A clone of the key and the value would add a counter to each, for as long as they live.
+            buffer.clear();
+            prost::encoding::message::encode(1, &record.kv, &mut buffer);
+            prost::encoding::uint64::encode(2, &record.sequence, &mut buffer);
+            write_bytes(&mut out, &buffer)?;
         }
         out.flush()
     }
@@ -133,8 +137,12 @@ impl State {
 fn write(out: &mut impl Write, buffer: &mut Vec<u8>, message: &impl Message) -> io::Result<()> {
     buffer.clear();
     message.encode(buffer)?;
-    out.write_all(&u32::try_from(buffer.len()).map_err(io::Error::other)?.to_le_bytes())?;
-    out.write_all(buffer)
+    write_bytes(out, buffer)
+}
+
+fn write_bytes(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
+    out.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_le_bytes())?;
+    out.write_all(bytes)
 }
 
 fn read<M: Message + Default>(input: &mut impl Read, buffer: &mut Vec<u8>) -> io::Result<M> {
