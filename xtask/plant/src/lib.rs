@@ -8,13 +8,11 @@
 //! if synod_plant::is_active(3) { replacement } else { original }
 //! ```
 //!
-//! so one copy contains all faults, and each can be switched on at run time with [`with`]. If the product changes and an
-//! edit no longer matches, the build fails and names it.
+//! so one copy contains all faults, and each can be switched on at run time with [`with`]. An edit that no longer matches fails the build.
 //!
 //! - [`faults!`] declares a list of faults. The build script and the checkers both include it.
-//! - [`SourceCopy`] writes the edited copy.
+//! - [`SourceCopy`] writes the edited copy, and [`copy_program`] that of a server, whose fault is active in the whole process.
 //! - [`with`] runs code with one fault active on this thread.
-//! - [`copy_program`] writes an edited copy of a server, where a variable switches a fault on for the whole process.
 
 mod active;
 mod copy;
