@@ -83,7 +83,7 @@ pub(crate) fn record(directory: &Path, spec: Spec, plan: &[(Fault, Victim)], see
     let mut cluster = Cluster::start(directory, spec)?;
     let (urls, is_over) = (cluster.urls(), AtomicBool::new(false));
     let mut journal = thread::scope(|scope| {
-        let clients = scope.spawn(|| workload::run(urls, seed, &is_over));
+        let clients = scope.spawn(|| workload::run(&urls, seed, &is_over));
         let faults = plan.iter().try_for_each(|(fault, victim)| suffer(&mut cluster, *fault, *victim));
         is_over.store(true, Ordering::Relaxed);
         faults.and(clients.join().map_err(|_| anyhow!("a client has panicked"))?)

@@ -106,7 +106,7 @@ fn visit(value: &Value, report: &mut dyn FnMut(&str, &Value)) {
             visit(value, report);
         }),
         Value::String(text) if text.bytes().all(|it| it.is_ascii_uppercase() || it == b'_') => {
-            report(text, value)
+            report(text, value);
         }
         _ => {}
     }

@@ -111,13 +111,12 @@ impl Pair {
     fn mask_leases(&self, request: &Request, answer: &mut Value) {
         let elapsed = i64::try_from(self.begun.elapsed().as_secs()).unwrap_or(i64::MAX);
         let granted = number(answer.get("grantedTTL"));
+        let plausible = (granted - elapsed - 1).max(1)..=granted;
         for (name, value) in answer.as_object_mut().into_iter().flatten() {
             match (request.method, name.as_str(), value) {
                 (Method::LeaseGrant, "ID", id) if request.json.get("ID").is_none() => *id = json!("chosen"),
-                (Method::LeaseTimeToLive, "TTL", ttl) if granted > 0 => {
-                    if (granted - elapsed - 1..=granted).contains(&number(Some(ttl))) {
-                        *ttl = json!("plausible");
-                    }
+                (Method::LeaseTimeToLive, "TTL", ttl) if plausible.contains(&number(Some(ttl))) => {
+                    *ttl = json!("plausible");
                 }
                 (Method::LeaseTimeToLive, "keys", Value::Array(keys)) => keys.sort_by_key(Value::to_string),
                 (Method::LeaseLeases, "leases", Value::Array(leases)) => {

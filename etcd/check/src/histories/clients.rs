@@ -106,7 +106,7 @@ impl<'a> Caller<'a> {
             let mut journal = self.journal.borrow_mut();
             match journal.leases.get_mut(&key) {
                 Some(lease) if response.ttl > 0 => {
-                    (lease.renewed, lease.keep_alives) = (sent, lease.keep_alives + 1)
+                    (lease.renewed, lease.keep_alives) = (sent, lease.keep_alives + 1);
                 }
                 _ => return journal.end_lease(&key),
             }

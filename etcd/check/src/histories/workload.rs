@@ -16,9 +16,9 @@ use super::watchers::{Style, Watcher};
 /// For what must happen once all faults are repaired.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) fn run(urls: Vec<String>, seed: u64, is_over: &AtomicBool) -> Result<Journal> {
+pub(super) fn run(urls: &[String], seed: u64, is_over: &AtomicBool) -> Result<Journal> {
     let (journal, rng) = (RefCell::new(Journal::default()), RefCell::new(Rng::new(seed)));
-    let caller = || Caller::new(&urls, &journal, rng.borrow_mut().fork(0));
+    let caller = || Caller::new(urls, &journal, rng.borrow_mut().fork(0));
     let mut watchers = [
         (Style::Reference, Keys::all()),
         (Style::Prompt, Keys::all()),
