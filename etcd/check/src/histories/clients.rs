@@ -43,7 +43,7 @@ impl<'a> Caller<'a> {
         let action = match self.rng.below(5) {
             0 => Action::Delete,
             1 | 2 => Action::Put { value, lease: 0 },
-            _ => Action::Swap { expected: self.read(Keys::of(&key), 0).await, value },
+            _ => Action::Swap { expected: self.read(Keys::only(&key), 0).await, value },
         };
         self.execute(key, action).await;
         self.rest(10).await;
@@ -51,7 +51,11 @@ impl<'a> Caller<'a> {
 
     /// One read of the current revision, or of an old one that may be compacted.
     pub(super) async fn read_any(&mut self) {
-        let keys = if self.rng.below(3) == 0 { Keys::all() } else { Keys::of(&self.key()) };
+        let keys = match self.rng.below(3) {
+            0 => Keys::all(),
+            1 => Keys::of(&self.key()),
+            _ => Keys::only(&self.key()),
+        };
         let (compacted, seen) = (self.journal.borrow().compacted, self.journal.borrow().seen);
         let between = compacted.saturating_add_unsigned(self.rng.below(seen.abs_diff(compacted) + 1));
         let revision = match self.rng.below(8) {
@@ -177,7 +181,9 @@ impl<'a> Caller<'a> {
     /// Returns the revision at which the first key was modified, or zero.
     async fn read(&mut self, keys: Keys, requested: i64) -> i64 {
         let (floor, compacted) = (self.journal.borrow().seen, self.journal.borrow().compacted);
-        let Keys(key, range_end) = keys.clone();
+        // The server has a path of its own for a read of one key.
+        let Keys(key, end) = keys.clone();
+        let range_end = if end == Keys::only(&key).1 { Bytes::new() } else { end };
         let request = RangeRequest { key, range_end, revision: requested, ..RangeRequest::default() };
         let answer = self.call::<RangeResponse>("KV/Range", request).await;
         let header = self.see(answer.as_ref().ok().and_then(|it| it.header.as_ref()));

@@ -156,6 +156,10 @@ impl Keys {
         Self("a".into(), "z".into())
     }
 
+    pub(super) fn only(key: &Bytes) -> Self {
+        Self(key.clone(), [key, &b"\0"[..]].concat().into())
+    }
+
     /// A key and its copy.
     pub(super) fn of(key: &Bytes) -> Self {
         Self(key.clone(), [key, &b"0"[..]].concat().into())
