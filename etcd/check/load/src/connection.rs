@@ -32,8 +32,8 @@ const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 const DEFAULT_WINDOW_BYTES: usize = 65_535;
-/// For the connection and for each stream. A stream's window is renewed together with the connection's.
-const WINDOW_BYTES: u32 = 1 << 30;
+/// For the connection and for each stream.
+const WINDOW_BYTES: u32 = 16 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type StreamId = u32;
@@ -58,6 +58,7 @@ pub(crate) struct Connection {
 struct Stream {
     partial: BytesMut,
     has_message: bool,
+    received_bytes: u32,
 }
 
 impl Connection {
@@ -152,12 +153,6 @@ impl Connection {
     }
 
     fn flush(&mut self) -> Result<()> {
-        if self.received_bytes > WINDOW_BYTES / 4 {
-            let bytes = std::mem::take(&mut self.received_bytes).to_be_bytes();
-            for stream in self.streams.keys().copied().chain([0]) {
-                write_frame(&mut self.output, WINDOW_UPDATE, 0, stream, &bytes);
-            }
-        }
         self.socket.get_mut().write_all(&self.output)?;
         self.output.clear();
         Ok(())
@@ -171,10 +166,7 @@ impl Connection {
         self.frame.resize(length as usize, 0);
         self.socket.read_exact(&mut self.frame)?;
         match (kind, flags & (ACK | END_STREAM) != 0) {
-            (DATA, _) => {
-                self.received_bytes += length;
-                self.read_data(stream)?;
-            }
+            (DATA, _) => self.read_data(stream, length)?,
             (HEADERS, true) => {
                 let ended = self.streams.remove(&stream);
                 ensure!(ended.is_some_and(|it| it.has_message), "the server has refused a call");
@@ -192,8 +184,15 @@ impl Connection {
         Ok(())
     }
 
-    fn read_data(&mut self, id: StreamId) -> Result<()> {
+    fn read_data(&mut self, id: StreamId, length: u32) -> Result<()> {
         let stream = self.streams.get_mut(&id).context("the server has sent data on a closed stream")?;
+        for (id, received_bytes) in [(0, &mut self.received_bytes), (id, &mut stream.received_bytes)] {
+            *received_bytes += length;
+            if *received_bytes > WINDOW_BYTES / 4 {
+                let increment = std::mem::take(received_bytes).to_be_bytes();
+                write_frame(&mut self.output, WINDOW_UPDATE, 0, id, &increment);
+            }
+        }
         stream.partial.extend_from_slice(&self.frame);
         while let Some(&[_, length @ ..]) = stream.partial.first_chunk::<5>() {
             let end = 5 + u32::from_be_bytes(length) as usize;
