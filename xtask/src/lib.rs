@@ -54,7 +54,7 @@ pub fn cargo() -> Command {
 }
 
 /// Cargo's options for the whole workspace, except for the packages with gRPC. Those would enable HTTP/2 for all others, and so rebuild them.
-pub const WORKSPACE: [&str; 3] = ["--workspace", "--exclude=synod-etcd", "--exclude=synod-etcd-check"];
+pub const WORKSPACE: [&str; 2] = ["--workspace", "--exclude=synod-etcd*"];
 
 /// Whether tasks build with the features of the whole [`WORKSPACE`], and so reuse the libraries of its tests.
 pub fn shares_features() -> bool {

@@ -65,7 +65,7 @@ impl Tool {
         let mut cargo = xtask::cargo();
         cargo.current_dir(workspace_root()?).arg("build");
         cargo.args(["--bin", self.program]).args(self.companions.iter().flat_map(|it| ["--bin", it]));
-        if xtask::shares_features() && !xtask::WORKSPACE.contains(&&*format!("--exclude={}", self.package)) {
+        if xtask::shares_features() && !self.package.starts_with("synod-etcd") {
             // Any example enables the dev-dependencies, so all libraries are those that the workspace's tests build.
             cargo.args(xtask::WORKSPACE).args(["--example", "replace_voter"]);
         } else {
