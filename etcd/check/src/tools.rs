@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{FlockOperation, flock};
 use xtask::tools::{Unavailable, conda_forge, installed, output};
 use xtask::workspace_root;
@@ -67,11 +67,16 @@ pub fn once(name: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<Pat
     let marker = root.join(".installed");
     if !marker.exists() {
         eprintln!("Installing {name} in {}.", root.display());
+        // The variable may name a directory with the user's own files, so only what an earlier call has begun is removed.
+        let begun = tools.join(format!(".{name}.begun"));
         if root.exists() {
+            ensure!(begun.exists(), Unavailable(format!("{} isn't ours; move it away", root.display())));
             fs::remove_dir_all(&root)?;
         }
+        File::create(&begun)?;
         install(&root).with_context(|| Unavailable(format!("cannot install {name}")))?;
         File::create(marker)?;
+        fs::remove_file(begun)?;
     }
     Ok(root)
 }
