@@ -1,7 +1,7 @@
 //! The client port. gRPC, the JSON gateway and the probes share it, as in etcd.
 
-mod batching;
 mod call;
+mod connection;
 mod gateway;
 pub(crate) mod grpc;
 pub(crate) mod listener;

@@ -114,16 +114,20 @@ impl Replica {
     }
 
     /// Executes a command exactly once, also if the leader changes meanwhile.
-    pub(crate) async fn call(&self, change: impl Into<Change>) -> Result<Outcome, Status> {
+    pub(crate) fn call(&self, change: impl Into<Change>) -> impl Future<Output = Result<Outcome, Status>> {
         let change = change.into();
         let bytes = u32::try_from(change.encoded_len() + WRITE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
-        let _room = self.pending.try_acquire_many(bytes).map_err(|_| TOO_MANY_REQUESTS)?;
-        let reply = self.node.call(Command::new(change, self.options.quota_bytes)).await;
-        let Reply(outcome) = reply.map_err(|error| self.call_failed(error))?.ok_or(UNEXPECTED_REPLY)?;
-        self.acknowledged.fetch_max(outcome.index, Ordering::Relaxed);
-        match i32::try_from(outcome.code).map_or(Code::Unknown, Code::from) {
-            Code::Ok => Ok(outcome),
-            code => Err(Status::new(code, outcome.message)),
+        // The future holds only this box, and no further copies of the command.
+        let call = self.node.call(Command::new(change, self.options.quota_bytes));
+        async move {
+            let _room = self.pending.try_acquire_many(bytes).map_err(|_| TOO_MANY_REQUESTS)?;
+            let Reply(outcome) =
+                call.await.map_err(|error| self.call_failed(error))?.ok_or(UNEXPECTED_REPLY)?;
+            self.acknowledged.fetch_max(outcome.index, Ordering::Relaxed);
+            match i32::try_from(outcome.code).map_or(Code::Unknown, Code::from) {
+                Code::Ok => Ok(outcome),
+                code => Err(Status::new(code, outcome.message)),
+            }
         }
     }
 

@@ -26,17 +26,22 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Opens a stream of keep-alives. HPACK's static table has `POST`, `http`, and the names of the path and the content type.
-fn open(stream: u32) -> Vec<u8> {
-    let fields = b"\x83\x86\x04\x22/etcdserverpb.Lease/LeaseKeepAlive\x0f\x10\x10application/grpc";
-    frame(HEADERS, END_HEADERS, stream, fields)
+/// Opens a stream for a method of the service `Lease`. HPACK's static table has `POST`, `http`, and the names of the path and the content type.
+fn open(stream: u32, method: &str) -> Vec<u8> {
+    let path = format!("/etcdserverpb.Lease/{method}");
+    let start = [0x83, 0x86, 0x04, path.len().try_into().unwrap()];
+    frame(HEADERS, END_HEADERS, stream, &[&start, path.as_bytes(), b"\x0f\x10\x10application/grpc"].concat())
+}
+
+/// A message that names the lease 1, after gRPC's prefix.
+fn lease_message() -> Vec<u8> {
+    [vec![0, 0, 0, 0, 2], LeaseId { id: 1 }.encode_to_vec()].concat()
 }
 
 /// Opens a stream, and sends each keep-alive for the lease 1 in a frame of its own.
 fn keep_alives(stream: u32, count: usize) -> Vec<u8> {
-    let message = [vec![0, 0, 0, 0, 2], LeaseId { id: 1 }.encode_to_vec()].concat();
-    [open(stream), frame(DATA, 0, stream, &message).repeat(count), frame(DATA, END_STREAM, stream, &[])]
-        .concat()
+    let messages = frame(DATA, 0, stream, &lease_message()).repeat(count);
+    [open(stream, "LeaseKeepAlive"), messages, frame(DATA, END_STREAM, stream, &[])].concat()
 }
 
 /// Sends all frames before the server reads any, and returns the TTLs in the responses on one stream.
@@ -82,9 +87,33 @@ async fn a_client_can_renew_thousands_of_leases_at_once() {
 async fn a_client_that_cancels_many_requests_keeps_its_connection() {
     let members = Members::one().await;
     members.at(0).lease("a", 1, 60).await;
-    let cancelled = (1..201).step_by(2).flat_map(|id| [open(id), frame(RESET, 0, id, &[0, 0, 0, 8])]);
+    let cancelled =
+        (1..201).step_by(2).flat_map(|id| [open(id, "LeaseKeepAlive"), frame(RESET, 0, id, &[0, 0, 0, 8])]);
     let frames: Vec<_> = cancelled.chain([keep_alives(201, 1)]).flatten().collect();
     assert_eq!(exchange(members.at(0), &frames, 201).await, [60]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_means_the_same_however_it_is_split_into_frames() {
+    let members = Members::one().await;
+    members.at(0).lease("a", 1, 60).await;
+    let changed = |at: usize, byte| {
+        let mut message = lease_message();
+        message.splice(at..=at, [byte]);
+        message
+    };
+    let (compressed, truncated, malformed) = (changed(0, 1), changed(4, 3), changed(5, 0));
+    for (message, responses) in [(lease_message(), 1), (compressed, 0), (truncated, 0), (malformed, 0)] {
+        for (first, rest) in (1..=message.len()).map(|at| message.split_at(at)) {
+            let frames =
+                [open(1, "LeaseTimeToLive"), frame(DATA, 0, 1, first), frame(DATA, END_STREAM, 1, rest)];
+            let ttls = exchange(members.at(0), &frames.concat(), 1).await;
+            assert!(
+                ttls.len() == responses && ttls.iter().all(|it| *it > 50),
+                "{first:?} {rest:?}: {ttls:?}"
+            );
+        }
+    }
 }
 
 /// HTTP/1 has no pings, so only the kernel can notice that the client of a quiet watch has vanished.

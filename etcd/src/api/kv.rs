@@ -64,15 +64,20 @@ impl Api {
         // A transaction that only compares is linearizable too.
         let is_serializable = request.any(|it| matches!(it, Request::Range(it) if it.serializable))
             && !request.any(|it| matches!(it, Request::Range(it) if !it.serializable));
+        let is_quick = matches!(&request, Request::Range(it) if it.range_end.is_empty() && it.revision <= 0);
+        if is_quick && !is_serializable {
+            return self.lookups.read(&self.replica, request)?.await;
+        }
+        // Boxed, so that the futures of writes and lookups stay small.
+        Box::pin(self.query(request, is_serializable, is_quick)).await
+    }
+
+    async fn query(&self, request: Request, is_serializable: bool, is_quick: bool) -> Result<Answer, Status> {
         let consistency =
             if is_serializable { self.replica.local().await } else { Consistency::Linearizable };
-        let is_quick = matches!(&request, Request::Range(it) if it.range_end.is_empty() && it.revision <= 0);
-        match (is_quick, consistency) {
-            (true, Consistency::Stale) => {
-                Ok(self.replica.read(consistency, move |it| answer(&it.state, &request)).await??)
-            }
-            (true, _) => self.lookups.read(&self.replica, request).await,
-            (false, _) => self.scan(consistency, move |state| answer(state, &request)).await,
+        if is_quick {
+            return Ok(self.replica.read(consistency, move |it| answer(&it.state, &request)).await??);
         }
+        self.scan(consistency, move |state| answer(state, &request)).await
     }
 }

@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures_util::TryFutureExt as _;
 use synod::Consistency;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::Status;
@@ -36,22 +37,21 @@ impl Lookups {
         Arc::new(Self { batch: Mutex::default(), pending: Arc::new(Semaphore::new(MAX_PENDING)) })
     }
 
-    pub(super) async fn read(
+    /// Adds a request to the next batch.
+    pub(super) fn read(
         self: &Arc<Self>,
         replica: &Arc<Replica>,
         request: Request,
-    ) -> Result<Answer, Status> {
+    ) -> Result<impl Future<Output = Result<Answer, Status>> + use<>, Refusal> {
         let room = Arc::clone(&self.pending).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS)?;
         let (reply, answer) = oneshot::channel();
-        {
-            let mut batch = self.batch();
-            if batch.is_empty() {
-                // In a task of its own, because this caller may go away.
-                tokio::spawn(Arc::clone(self).answer_batch(Arc::clone(replica)));
-            }
-            batch.push((request, Caller { reply, _room: room }));
+        let mut batch = self.batch();
+        if batch.is_empty() {
+            // In a task of its own, because this caller may go away.
+            tokio::spawn(Arc::clone(self).answer_batch(Arc::clone(replica)));
         }
-        answer.await.map_err(|_| STOPPED)?
+        batch.push((request, Caller { reply, _room: room }));
+        Ok(answer.unwrap_or_else(|_| Err(STOPPED.into())))
     }
 
     async fn answer_batch(self: Arc<Self>, replica: Arc<Replica>) {

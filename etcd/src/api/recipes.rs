@@ -94,10 +94,12 @@ impl Api {
     /// Queues up, or continues in the place that this lease already has, and waits to be the first.
     async fn acquire(
         self: Arc<Self>,
-        name: Bytes,
+        mut name: Bytes,
         lease: i64,
         value: Bytes,
     ) -> Result<(Option<Header>, LeaderKey), Status> {
+        // The copy lets go of the connection's buffer, because the wait can be long.
+        name = Bytes::copy_from_slice(&name);
         let lease = match lease {
             0 => Arc::clone(&self).lease_grant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 }).await?.id,
             lease => lease,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::response::Response;
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use hyper::body::Incoming;
 use prost::Message;
 use synod::Role;
 use tokio::time::timeout;
@@ -36,7 +37,7 @@ pub(super) struct Call {
     pub(super) role: Role,
     /// The client prefers an error, and another member, to a member that is cut off.
     pub(super) requires_leader: bool,
-    pub(super) body: Body,
+    pub(super) body: Incoming,
 }
 
 impl Call {
@@ -49,24 +50,23 @@ impl Call {
         if let Some(error) = self.refusal(role) {
             return self.refuse(error);
         }
-        let (api, encoding) = (Arc::clone(&self.api), self.encoding);
-        let mut requests = self.requests();
-        let response = async move {
-            let request = timeout(SEND_TIMEOUT, requests.try_next()).await;
-            drop(requests);
-            let request = request
-                .map_err(|_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time"))??;
-            // An empty body is an empty object in JSON. tonic also ends the requests without an error if the client has cancelled.
-            let request = request.or_else(|| (encoding == Encoding::Json).then(Q::default));
-            method(api, request.ok_or_else(|| Status::internal("grpc: the request has no message"))?).await
+        let Self { api, encoding, body, .. } = self;
+        let arrived = match encoding {
+            Encoding::Grpc => grpc::arrived_request(body, api.replica.options.message_bytes()),
+            Encoding::Json => Err(Body::new(body)),
         };
-        Box::pin(async move {
-            match (response.await, encoding) {
-                (Ok(response), Encoding::Grpc) => grpc::respond(stream::iter([Ok(response)])),
-                (Ok(response), Encoding::Json) => gateway::respond_once(&response),
-                (Err(error), _) => encoding.refuse(error),
+        let respond = move |response| match (response, encoding) {
+            (Ok(response), Encoding::Grpc) => grpc::respond_once(&response),
+            (Ok(response), Encoding::Json) => gateway::respond_once(&response),
+            (Err(error), _) => encoding.refuse(error),
+        };
+        match arrived {
+            Ok(request) => Box::pin(method(api, request).map(respond)),
+            Err(body) => {
+                let request = encoding.only_request(encoding.requests(&api, body));
+                Box::pin(async move { method(api, request.await?).await }.map(respond))
             }
-        })
+        }
     }
 
     pub(super) fn streaming<Q, R>(
@@ -81,8 +81,9 @@ impl Call {
         if let Some(error) = self.refusal(role) {
             return self.refuse(error);
         }
-        let (api, encoding, requires_leader) = (Arc::clone(&self.api), self.encoding, self.requires_leader);
-        let responses = while_healthy(&api, requires_leader, method(Arc::clone(&api), self.requests()));
+        let Self { api, encoding, requires_leader, body, .. } = self;
+        let requests = encoding.requests(&api, Body::new(body));
+        let responses = while_healthy(&api, requires_leader, method(Arc::clone(&api), requests));
         Box::pin(std::future::ready(match encoding {
             Encoding::Grpc => grpc::respond(responses),
             Encoding::Json => gateway::respond(responses),
@@ -94,10 +95,8 @@ impl Call {
         Box::pin(async move {
             if self.encoding == Encoding::Json {
                 // The refusal is the answer, whether or not the rest arrives.
-                drop(
-                    timeout(DRAIN_TIMEOUT, to_bytes(self.body, self.api.replica.options.message_bytes()))
-                        .await,
-                );
+                let rest = to_bytes(Body::new(self.body), self.api.replica.options.message_bytes());
+                drop(timeout(DRAIN_TIMEOUT, rest).await);
             }
             self.encoding.refuse(error)
         })
@@ -109,17 +108,25 @@ impl Call {
         }
         failure(*self.api.health.borrow(), self.requires_leader)
     }
-
-    fn requests<Q: Message + Json + Default + 'static>(self) -> Messages<Q> {
-        let max_bytes = self.api.replica.options.message_bytes();
-        match self.encoding {
-            Encoding::Grpc => grpc::requests(self.body, max_bytes).boxed(),
-            Encoding::Json => gateway::requests(self.body, max_bytes).boxed(),
-        }
-    }
 }
 
 impl Encoding {
+    fn requests<Q: Message + Json + Default + 'static>(self, api: &Api, body: Body) -> Messages<Q> {
+        let max_bytes = api.replica.options.message_bytes();
+        match self {
+            Self::Grpc => grpc::requests(body, max_bytes).boxed(),
+            Self::Json => gateway::requests(body, max_bytes).boxed(),
+        }
+    }
+
+    async fn only_request<Q: Default>(self, mut requests: Messages<Q>) -> Result<Q, Status> {
+        let late = |_| Status::deadline_exceeded("synod-etcd: the request didn't arrive in time");
+        let request = timeout(SEND_TIMEOUT, requests.try_next()).await.map_err(late)??;
+        // An empty body is an empty object in JSON. tonic also ends the requests without an error if the client has cancelled.
+        let request = request.or_else(|| (self == Self::Json).then(Q::default));
+        request.ok_or_else(|| Status::internal("grpc: the request has no message"))
+    }
+
     fn refuse(self, error: Status) -> Response {
         match self {
             Self::Grpc => error.into_http(),

@@ -1,16 +1,25 @@
-//! gRPC's framing, through tonic.
+//! gRPC's framing, through tonic. A call whose request is one frame of HTTP/2 and whose response is one message needs none of tonic's buffers.
 
+use std::convert::Infallible;
 use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 use axum::body::Body;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::Response;
-use futures_util::{Stream, TryStreamExt as _};
+use bytes::{Buf as _, BufMut as _, Bytes};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use hyper::body::{Body as _, Frame, Incoming};
 use prost::Message;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder, Streaming};
 use tonic::{Code, Status};
 
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
+
+const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+/// A message follows a flag for compression, and its length in four bytes.
+const PREFIX_BYTES: usize = 5;
 
 /// Encodes and decodes with prost. Unlike tonic's own codec, it doesn't allocate 8 KiB for every message.
 pub(crate) struct Protobuf<T>(PhantomData<fn() -> T>);
@@ -30,8 +39,9 @@ impl<T: Message> Encoder for Protobuf<T> {
     type Error = Status;
 
     fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(message.encoded_len());
-        message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
+        // prost writes numbers byte by byte, which is inlined only for a `Vec`.
+        buffer.put_slice(&message.encode_to_vec());
+        Ok(())
     }
 
     fn buffer_settings(&self) -> BufferSettings {
@@ -49,6 +59,24 @@ impl<T: Message + Default> Decoder for Protobuf<T> {
 
     fn buffer_settings(&self) -> BufferSettings {
         buffers()
+    }
+}
+
+/// Decodes the first message if it has already arrived, as one frame. Otherwise, and if anything is wrong with it, this returns the whole body.
+pub(super) fn arrived_request<Q: Message + Default>(mut body: Incoming, max_bytes: usize) -> Result<Q, Body> {
+    let Poll::Ready(Some(frame)) = Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop()))
+    else {
+        return Err(Body::new(body));
+    };
+    let first = frame.map(|it| it.into_data().unwrap_or_default()).map_err(axum::Error::new);
+    let decode = |data: &Bytes| {
+        let mut data = data.clone();
+        let (is_compressed, length) = (data.try_get_u8().ok()? != 0, data.try_get_u32().ok()? as usize);
+        (!is_compressed && length == data.len() && length <= max_bytes).then(|| Q::decode(data).ok())?
+    };
+    match first.as_ref().ok().and_then(decode) {
+        Some(request) => Ok(request),
+        None => Err(Body::from_stream(stream::iter([first]).chain(Body::new(body).into_data_stream()))),
     }
 }
 
@@ -73,8 +101,51 @@ pub(super) fn requests<Q: Message + Default + 'static>(
 pub(super) fn respond<R: Message + 'static>(
     responses: impl Stream<Item = Result<R, Status>> + Send + 'static,
 ) -> Response {
-    let body = EncodeBody::new_server(Protobuf::new(), responses, None, Default::default(), None);
-    let mut response = Response::new(Body::new(body));
-    response.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
+    response(Body::new(EncodeBody::new_server(Protobuf::new(), responses, None, Default::default(), None)))
+}
+
+pub(super) fn respond_once(message: &impl Message) -> Response {
+    let length = message.encoded_len();
+    let Ok(prefix) = u32::try_from(length) else {
+        return Status::resource_exhausted("grpc: the response is longer than 4 GiB").into_http();
+    };
+    let mut data = Vec::with_capacity(PREFIX_BYTES + length);
+    data.put_u8(0);
+    data.put_u32(prefix);
+    match message.encode(&mut data) {
+        Ok(()) => response(Body::new(OneMessage { data: Some(data.into()), owes_status: true })),
+        Err(error) => Status::internal(error.to_string()).into_http(),
+    }
+}
+
+fn response(body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.headers_mut() = one_header(header::CONTENT_TYPE, CONTENT_TYPE);
     response
+}
+
+fn one_header(name: HeaderName, value: HeaderValue) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(1);
+    headers.insert(name, value);
+    headers
+}
+
+/// A message, and then the status OK.
+struct OneMessage {
+    data: Option<Bytes>,
+    owes_status: bool,
+}
+
+impl hyper::body::Body for OneMessage {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let status = || Frame::trailers(one_header(STATUS, const { HeaderValue::from_static("0") }));
+        let data = self.data.take().map(Frame::data);
+        Poll::Ready(data.or_else(|| std::mem::take(&mut self.owes_status).then(status)).map(Ok))
+    }
 }

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use axum::body::Body;
-use futures_util::{FutureExt as _, TryFutureExt as _};
+use futures_util::FutureExt as _;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use socket2::{SockRef, TcpKeepalive};
@@ -18,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::batching::Batched;
+use super::connection::{Executor, drive};
 use super::routes::Routes;
 use crate::api::service::Health;
 
@@ -97,18 +96,12 @@ pub(crate) async fn requests(
     let spoken = Arc::clone(&has_spoken);
     let service = service_fn(move |request| {
         spoken.store(true, Ordering::Relaxed);
-        routes.respond(request.map(Body::new), role).map(Ok::<_, Infallible>)
+        routes.respond(request, role).map(Ok::<_, Infallible>)
     });
-    let mut http = auto::Builder::new(TokioExecutor::new());
-    http.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE);
-    // The pings end the watches of clients that have vanished.
-    http.http2().timer(TokioTimer::new()).keep_alive_interval(SILENCE).max_concurrent_streams(MAX_STREAMS);
-    http.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
-    // By default, a client loses its connection if it cancels more than 20 requests that we haven't read yet, as after a pause.
-    http.http2().max_pending_accept_reset_streams(MAX_STREAMS as usize);
-    http.http2().auto_date_header(false);
-    let stream = Batched::new(stream);
-    let served = shutdown.watch(http.serve_connection(TokioIo::new(stream.clone()), service));
+    let served = drive(stream, |socket, executor| async move {
+        let http = settings(executor);
+        shutdown.watch(http.serve_connection(TokioIo::new(socket), service)).await.map_err(io::Error::other)
+    });
     let silent = async {
         sleep(SILENCE).await;
         if has_spoken.load(Ordering::Relaxed) {
@@ -118,9 +111,21 @@ pub(crate) async fn requests(
         }
     };
     tokio::select! {
-        result = stream.drive(served.map_err(io::Error::other)) => result,
+        result = served => result,
         error = silent => Err(error),
     }
+}
+
+fn settings(executor: Executor) -> auto::Builder<Executor> {
+    let mut http = auto::Builder::new(executor);
+    http.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE);
+    // The pings end the watches of clients that have vanished.
+    http.http2().timer(TokioTimer::new()).keep_alive_interval(SILENCE).max_concurrent_streams(MAX_STREAMS);
+    http.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    // By default, a client loses its connection if it cancels more than 20 requests that we haven't read yet, as after a pause.
+    http.http2().max_pending_accept_reset_streams(MAX_STREAMS as usize);
+    http.http2().auto_date_header(false);
+    http
 }
 
 /// Reports on the client port's TLS files with the node's own metrics, so that the same alerts cover them.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::http::{HeaderMap, Method, Request, StatusCode, header};
+use axum::http::{HeaderName, Method, Request, StatusCode, header};
 use axum::response::IntoResponse as _;
 use axum::{Json, Router};
+use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde_json::json;
@@ -16,6 +16,10 @@ use tonic::Status;
 use super::call::{Call, Encoding, Responding};
 use crate::api::service::{Api, ETCD_VERSION};
 use crate::wire::cluster::HashResponse;
+
+const REQUIRES_LEADER: HeaderName = HeaderName::from_static("hasleader");
+const JSON_REQUIRES_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
+const COMPRESSION: HeaderName = HeaderName::from_static("grpc-encoding");
 
 const NO_AUTH: &str = "synod-etcd has no users or passwords; use client certificates";
 const NO_SNAPSHOT: &str = "synod-etcd has no etcd snapshots; use `synodctl backup` on the peer port";
@@ -30,7 +34,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    pub(super) fn respond(&self, request: Request<Body>, role: Role) -> Responding {
+    pub(super) fn respond(&self, request: Request<Incoming>, role: Role) -> Responding {
         let is_grpc = request
             .headers()
             .get(header::CONTENT_TYPE)
@@ -39,15 +43,12 @@ impl Routes {
             return Box::pin(self.clone().monitoring(request));
         }
         let (head, body) = request.into_parts();
+        let leader_header = if is_grpc { REQUIRES_LEADER } else { JSON_REQUIRES_LEADER };
         let call = Call {
             api: Arc::clone(&self.api),
             encoding: if is_grpc { Encoding::Grpc } else { Encoding::Json },
             role,
-            requires_leader: has(
-                &head.headers,
-                if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" },
-                "true",
-            ),
+            requires_leader: head.headers.get(leader_header).is_some_and(|it| it == "true"),
             body,
         };
         // A browser lends its network position and its certificate to every page, and names the page's origin in every POST.
@@ -55,7 +56,7 @@ impl Routes {
             return call
                 .refuse(Status::permission_denied("synod-etcd: requests from web pages are not allowed"));
         }
-        if head.headers.contains_key("grpc-encoding") && !has(&head.headers, "grpc-encoding", "identity") {
+        if head.headers.get(COMPRESSION).is_some_and(|it| it != "identity") {
             return call.refuse(Status::unimplemented("synod-etcd takes no compressed requests"));
         }
         let path = head.uri.path();
@@ -63,7 +64,7 @@ impl Routes {
         route(if is_grpc { path } else { json_path().unwrap_or_default() }, call)
     }
 
-    async fn monitoring(self, request: Request<Body>) -> axum::response::Response {
+    async fn monitoring(self, request: Request<Incoming>) -> axum::response::Response {
         match request.uri().path() {
             "/version" => Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0" })).into_response(),
             "/health" => {
@@ -161,8 +162,4 @@ fn administration(path: &str, call: Call) -> Responding {
         }
         _ => call.refuse(Status::not_found("Not Found")),
     }
-}
-
-fn has(headers: &HeaderMap, name: &str, value: &str) -> bool {
-    headers.get(name).is_some_and(|it| it == value)
 }

@@ -91,13 +91,7 @@ fn prepare_process() -> std::io::Result<()> {
 }
 
 fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
-    // The node's disk has threads of its own, and long reads run on the blocking ones. They need the other cores.
-    let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 8));
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        runtime.worker_threads(workers);
-    }
-    runtime.enable_all().build()?.block_on(async {
+    tokio::runtime::Runtime::new()?.block_on(async {
         match task {
             None => {
                 let signals = Signals::catch().context("signals cannot be caught")?;

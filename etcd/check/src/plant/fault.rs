@@ -18,7 +18,8 @@ synod_plant::faults! {
         edit("store::keyspace::sweep", "record.kv.is_deletion()", "true");
     /// A node answers a linearizable read from its own state.
     StaleRead = "stale-read" breaks "linearizability"
-        edit("api::kv::execute", "Consistency::Linearizable", "Consistency::Stale");
+        edit("api::lookups::answer_batch", "Consistency::Linearizable", "Consistency::Stale")
+        edit("api::kv::query", "Consistency::Linearizable", "Consistency::Stale");
     /// A keep-alive is acknowledged, but doesn't move the deadline.
     EarlyExpiry = "early-expiry" breaks "leases"
         edit("store::time_to_live", "deadlines.restart(lease, now);", "");

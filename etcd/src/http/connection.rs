@@ -1,0 +1,147 @@
+//! Runs a connection and all of its requests in one task, and sends the responses that are ready at the same time with one system call.
+//!
+//! By default, hyper spawns a task for each stream of HTTP/2. All of them share one lock, so they gain nothing from further threads, and each wakes
+//! the connection on its own. Besides, the crate `h2` flushes after every message of 256 bytes or more. So the socket here ignores flushes, and is
+//! flushed once all requests have been polled.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::task::{Context, Poll, ready};
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use synod::Stream;
+use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+use tokio::task::unconstrained;
+
+/// A full buffer is written at once, and holds up the writer as the socket would.
+const BUFFER_BYTES: usize = 32 << 10;
+
+/// A stream that is flushed only by [`drive`].
+#[derive(Clone)]
+pub(super) struct Socket(Arc<Mutex<Shared>>);
+
+struct Shared {
+    stream: BufWriter<Box<dyn Stream>>,
+    owes_flush: bool,
+}
+
+/// Passes hyper's requests to [`drive`].
+#[derive(Clone)]
+pub(super) struct Executor(mpsc::Sender<BoxFuture<'static, ()>>);
+
+/// Runs the connection that `start` makes of the socket and the executor. hyper ends one with a shutdown, which writes the rest.
+pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
+    stream: Box<dyn Stream>,
+    start: impl FnOnce(Socket, Executor) -> C,
+) -> io::Result<()> {
+    let stream = BufWriter::with_capacity(BUFFER_BYTES, stream);
+    let socket = Socket(Arc::new(Mutex::new(Shared { stream, owes_flush: false })));
+    let (executor, accepted) = mpsc::channel();
+    let mut connection = pin!(start(socket.clone(), Executor(executor)));
+    let mut requests = FuturesUnordered::new();
+    poll_fn(move |cx| {
+        if let Poll::Ready(result) = connection.as_mut().poll(cx) {
+            return Poll::Ready(result);
+        }
+        requests.extend(accepted.try_iter());
+        // Once tokio's budget is used up, each further request would be polled in vain.
+        while let Poll::Ready(Some(())) = unconstrained(requests.next()).poll_unpin(cx) {}
+        // This encodes their responses.
+        if let Poll::Ready(result) = connection.as_mut().poll(cx) {
+            return Poll::Ready(result);
+        }
+        if let Ok(request) = accepted.try_recv() {
+            requests.push(request);
+            cx.waker().wake_by_ref();
+        }
+        let mut shared = socket.lock();
+        if shared.owes_flush {
+            ready!(Pin::new(&mut shared.stream).poll_flush(cx))?;
+            shared.owes_flush = false;
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
+    fn execute(&self, request: F) {
+        // If the connection has ended, so does the request.
+        drop(self.0.send(Box::pin(request)));
+    }
+}
+
+impl Socket {
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.lock().stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let mut shared = self.lock();
+        shared.owes_flush = true;
+        Pin::new(&mut shared.stream).poll_write(cx, buf)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.lock().stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::rt::Executor as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Each part comes from a request of its own, and is flushed. The connection stays open.
+    fn send(stream: impl Stream, parts: Vec<Vec<u8>>) -> impl Future<Output = io::Result<()>> {
+        drive(Box::new(stream), async |mut socket, executor| {
+            let respond = |part| {
+                let (sender, response) = oneshot::channel::<Vec<u8>>();
+                executor.execute(async { sender.send(part).unwrap() });
+                response
+            };
+            for response in Vec::from_iter(parts.into_iter().map(respond)) {
+                socket.write_all(&response.await.unwrap()).await?;
+                socket.flush().await?;
+            }
+            std::future::pending().await
+        })
+    }
+
+    #[test]
+    fn requests_are_answered_in_the_poll_that_accepts_them() {
+        let ((ours, mut theirs), mut got) = (duplex(16), [0; 16]);
+        assert!(send(ours, vec![vec![1], vec![2, 3]]).now_or_never().is_none());
+        assert_eq!(theirs.read(&mut got).now_or_never().unwrap().unwrap(), 3);
+    }
+
+    #[tokio::test]
+    async fn a_slow_reader_gets_everything_and_a_failed_write_ends_the_connection() {
+        let parts = vec![vec![1; 100], vec![2; 2 * BUFFER_BYTES], vec![3; 100]];
+        let ((ours, mut theirs), expected) = (duplex(16), parts.concat());
+        let (sending, mut got) = (tokio::spawn(send(ours, parts)), vec![0; expected.len() - 50]);
+        theirs.read_exact(&mut got).await.unwrap();
+        assert!(expected.starts_with(&got));
+        drop(theirs);
+        assert_eq!(sending.await.unwrap().unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    }
+}
