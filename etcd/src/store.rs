@@ -9,9 +9,10 @@ pub(crate) mod read;
 mod snapshot;
 pub(crate) mod state;
 mod txn;
+pub(crate) mod view;
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use prost::Message;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 
 use self::deadlines::Deadlines;
 use self::state::State;
+use self::view::{Subscription, View};
 use crate::error::Refusal;
 use crate::wire::lease::LeaseResponse;
 use crate::wire::log::{Change, Entry, Expire, Kind, Outcome};
@@ -33,6 +35,8 @@ pub struct Store {
     pub(crate) state: State,
     /// Not replicated. Invariant: `Some` only on the node that has begun `state.epoch`, and then it has exactly the leases of `state`.
     deadlines: Mutex<Option<Deadlines>>,
+    /// Not replicated either.
+    subscription: Mutex<Weak<Subscription>>,
 }
 
 /// A change of a [`Store`]. Only a [`Server`](crate::Server) creates them.
@@ -48,8 +52,13 @@ impl Store {
     #[allow(clippy::needless_pass_by_value, reason = "like `App::apply`")]
     pub fn apply(&mut self, command: Command, index: u64) -> Reply {
         self.state.index = index;
+        let revision_before = self.state.keys.history.revision;
         let result = command.change().map_or(Ok(None), |it| self.state.apply(it, command.0.quota));
         let outcome = Outcome { index, revision: self.state.keys.history.revision, ..Outcome::default() };
+        if outcome.revision != revision_before {
+            let subscription = self.subscription.get_mut().unwrap_or_else(PoisonError::into_inner).upgrade();
+            subscription.inspect(|it| it.offer(|| self.view()));
+        }
         Reply(match result {
             Ok(response) => {
                 command.change().into_iter().for_each(|it| self.follow(it));
@@ -62,6 +71,15 @@ impl Store {
     /// The current value of a key, for your own commands and reads.
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.state.keys.get(key).filter(|_| self.state.require_complete().is_ok()).map(|kv| &*kv.value)
+    }
+
+    pub(crate) fn view(&self) -> View {
+        View { index: self.state.index, history: self.state.keys.history.clone() }
+    }
+
+    /// Replaces the last subscription. A restored snapshot ends it too.
+    pub(crate) fn subscribe(&self, subscription: Weak<Subscription>) {
+        *self.subscription.lock().unwrap_or_else(PoisonError::into_inner) = subscription;
     }
 
     /// Keeps the deadlines in step with the leases.
@@ -143,7 +161,7 @@ impl Command {
 
 impl From<State> for Store {
     fn from(state: State) -> Self {
-        Self { state, deadlines: Mutex::default() }
+        Self { state, deadlines: Mutex::default(), subscription: Mutex::default() }
     }
 }
 

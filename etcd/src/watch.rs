@@ -1,6 +1,6 @@
 //! A watch stream, which carries any number of watchers.
 //!
-//! A stream produces a response only when its client can take one, and is the only source of its responses. So a progress notification can't
+//! A stream produces responses only when its client has taken the last ones, and is their only source. So a progress notification can't
 //! overtake an event, and nothing piles up for a slow client.
 
 pub(crate) mod hub;
@@ -12,12 +12,15 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use prost::Message as _;
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tonic::Status;
 
-use self::hub::{Hub, View};
-use self::watcher::Watcher;
+use self::hub::Hub;
+use self::watcher::{BATCH_BYTES, Watcher};
 use crate::replica::Replica;
+use crate::store::Store;
+use crate::store::view::View;
 use crate::wire::watch::{Event, Filter, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
 
 /// The id in a response that concerns no watcher, or all of them.
@@ -26,6 +29,8 @@ const NO_WATCHER: i64 = -1;
 const MAX_KEY_BYTES: usize = 16 << 10;
 /// Not every client cancels a watcher that a compaction has ended, so a stream remembers only this many.
 const MAX_COMPACTED_IDS: usize = 1024;
+/// How many watchers a stream serves before it lets others run.
+const WATCHERS_PER_TURN: usize = 32;
 
 struct WatchStream {
     replica: Arc<Replica>,
@@ -39,6 +44,8 @@ struct WatchStream {
     last_served: i64,
     /// A request for progress waits until no watcher is behind.
     owes_progress: bool,
+    /// Some watchers are still behind, but the connection and its other requests must run first.
+    owes_turn: bool,
     ready: VecDeque<WatchResponse>,
 }
 
@@ -57,7 +64,11 @@ pub(crate) fn serve(
             if let Some(response) = this.ready.pop_front() {
                 return Ok(Some((response, (this, requests, ticks))));
             }
-            tokio::task::consume_budget().await;
+            if std::mem::take(&mut this.owes_turn) {
+                // At the first one, tonic passes on the responses that it has gathered, and is polled again at once.
+                yield_now().await;
+                yield_now().await;
+            }
             tokio::select! {
                 Some(request) = requests.next() => this.handle(request?).await?,
                 () = this.wake.notified() => this.deliver(),
@@ -84,6 +95,7 @@ impl WatchStream {
             next_id: 0,
             last_served: 0,
             owes_progress: false,
+            owes_turn: false,
             ready,
         }
     }
@@ -91,7 +103,7 @@ impl WatchStream {
     async fn handle(&mut self, request: WatchRequest) -> Result<(), Status> {
         match request.kind {
             Some(WatchAction::Create(request)) => {
-                let view = |it: &crate::store::Store| it.state.require_complete().map(|()| View::of(it));
+                let view = |it: &Store| it.state.require_complete().map(|()| it.view());
                 let view = self.replica.read(self.replica.local().await, view).await??;
                 self.create(request, view);
             }
@@ -106,7 +118,7 @@ impl WatchStream {
         let (mut watcher, hub) = (Watcher::new(request), Arc::clone(&self.hub));
         let mut all = hub.lock();
         if let Some(reason) = self.refusal(&watcher, all.count) {
-            let refusal = self.response(NO_WATCHER, view.1.revision);
+            let refusal = self.response(NO_WATCHER, view.history.revision);
             let cancel_reason = reason.to_owned();
             return self.ready.push_back(WatchResponse {
                 created: true,
@@ -179,34 +191,53 @@ impl WatchStream {
         Some(revision)
     }
 
-    /// Reads one batch of events for one watcher.
+    /// Serves some of the watchers that are behind.
     fn deliver(&mut self) {
+        let mut bytes = 0;
+        for _ in 0..WATCHERS_PER_TURN {
+            let Some(sent) = self.deliver_one() else { return };
+            bytes += sent;
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        self.owes_turn = true;
+        self.wake.notify_one();
+    }
+
+    /// Reads one batch of events for one watcher, and returns their bytes. `None` if no watcher is behind.
+    fn deliver_one(&mut self) -> Option<usize> {
         let mut all = self.hub.lock();
-        let Some((id, missed_from)) = all.take_behind((self.number, self.last_served)) else { return };
+        let (id, missed_from) = all.take_behind((self.number, self.last_served))?;
         let history = all.history.clone();
         drop(all);
-        let Some(watcher) = self.watchers.get_mut(&id) else { return };
+        let Some(watcher) = self.watchers.get_mut(&id) else { return Some(0) };
         (self.last_served, watcher.next) = (id, watcher.next.max(missed_from));
         let Some(events) = watcher.read(&history) else {
-            return self.cancel_compacted(id, history.compacted);
+            self.cancel_compacted(id, history.compacted);
+            return Some(0);
         };
         if watcher.next <= history.revision {
             self.hub.lock().set_behind((self.number, id), watcher.next);
         }
-        if !events.is_empty() {
-            watcher.is_quiet = false;
-            let max_bytes =
-                if watcher.request.fragment { self.replica.options.max_request_bytes } else { usize::MAX };
-            self.send(id, history.revision, events, max_bytes);
+        if events.is_empty() {
+            return Some(0);
         }
+        watcher.is_quiet = false;
+        let bytes = events.iter().map(Event::encoded_len).sum();
+        if watcher.request.fragment && bytes > self.replica.options.max_request_bytes {
+            self.send_fragments(id, history.revision, events);
+        } else {
+            self.ready.push_back(WatchResponse { events, ..self.response(id, history.revision) });
+        }
+        Some(bytes)
     }
 
-    /// Splits the events into fragments if they exceed `max_bytes`.
-    fn send(&mut self, id: i64, revision: i64, events: Vec<Event>, max_bytes: usize) {
+    fn send_fragments(&mut self, id: i64, revision: i64, events: Vec<Event>) {
         let (mut response, mut bytes) = (self.response(id, revision), 0);
         for event in events {
             let length = event.encoded_len();
-            if bytes > 0 && bytes + length > max_bytes {
+            if bytes > 0 && bytes + length > self.replica.options.max_request_bytes {
                 let full = std::mem::replace(&mut response, self.response(id, revision));
                 self.ready.push_back(WatchResponse { fragment: true, ..full });
                 bytes = 0;

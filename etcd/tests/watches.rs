@@ -1,7 +1,9 @@
 //! Watches, across failures and compactions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use synod::Protocol;
 use synod_etcd::internal::{Done, Empty, WatchCancelRequest, WatchCreateRequest};
 
@@ -28,6 +30,31 @@ async fn a_watch_misses_nothing_across_elections_restarts_and_a_new_disk() {
         members.restart(writing).await;
         for at in [leader, writing] {
             assert_eq!(members.at(at).watch(all_keys_from(1)).await.revisions_through(last).await, [2, 3, 4]);
+        }
+    }
+}
+
+/// A stream serves its watchers in turns, and the store reports only the first change of a batch by itself.
+#[tokio::test(start_paused = true)]
+async fn many_watchers_of_one_stream_get_lone_writes_and_batches() {
+    const WATCHERS: i64 = 100;
+    let members = Members::one().await;
+    let etcd = members.at(0);
+    let mut watch = etcd.watch(all_keys_from(0)).await;
+    for _ in 1..WATCHERS {
+        watch.send(all_keys_from(0));
+        assert!(watch.next().await.unwrap().created);
+    }
+    let mut next: BTreeMap<i64, i64> = (0..WATCHERS).map(|id| (id, 2)).collect();
+    for writes in [1, 1, 20, 1, 2] {
+        let last = join_all((0..writes).map(|_| etcd.put("a", ""))).await.into_iter().max().unwrap();
+        while next.values().any(|revision| *revision <= last) {
+            let response = watch.next().await.unwrap();
+            let expected = next.get_mut(&response.watch_id).unwrap();
+            for event in response.events {
+                assert_eq!(event.kv.unwrap().mod_revision, *expected);
+                *expected += 1;
+            }
         }
     }
 }

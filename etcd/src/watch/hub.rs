@@ -10,14 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod::Consistency;
-use tokio::sync::Notify;
+use synod::{Consistency, Status};
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::store::history::History;
 use crate::store::range::KeyRange;
+use crate::store::view::{Subscription, View};
 
 /// After more changes at once, all watchers look for themselves, so that the hub's lock is never held for long.
 const MAX_MATCHED_CHANGES: usize = 1 << 14;
@@ -26,13 +27,11 @@ const RETRY: Duration = Duration::from_millis(100);
 /// A stream's number, and the id of a watcher on it.
 pub(super) type WatcherId = (u64, i64);
 
-/// The history after the command with this log index.
-pub(super) struct View(u64, pub(super) History);
-
 #[derive(Default)]
 pub(crate) struct Hub {
     watchers: Mutex<Watchers>,
     added: Notify,
+    subscription: Arc<Subscription>,
 }
 
 #[derive(Default)]
@@ -51,13 +50,8 @@ pub(super) struct Watchers {
 struct Inbox {
     /// For each watcher that is behind, a revision before which it has missed nothing.
     behind: BTreeMap<i64, i64>,
+    /// Notified when the first one falls behind. A stream that leaves some behind notifies itself.
     wake: Arc<Notify>,
-}
-
-impl View {
-    pub(super) fn of(store: &Store) -> Self {
-        Self(store.state.index, store.state.keys.history.clone())
-    }
 }
 
 impl Hub {
@@ -65,12 +59,17 @@ impl Hub {
     pub(crate) async fn run(&self, replica: &Replica) {
         let mut status = replica.status.clone();
         loop {
-            let applied = status.borrow_and_update().applied_index;
+            let applied = status.borrow_and_update().applied_index.get();
             if self.lock().count == 0 {
                 self.added.notified().await;
                 continue;
             }
-            match replica.read(Consistency::Stale, View::of).await {
+            let subscription = Arc::downgrade(&self.subscription);
+            let subscribe = |store: &Store| {
+                store.subscribe(subscription);
+                store.view()
+            };
+            match replica.read(Consistency::Stale, subscribe).await {
                 Ok(view) => self.lock().advance(view),
                 Err(_) if status.borrow().stopped => return,
                 // Too many reads wait, or the replica has stalled. The entry may be the last one for a long time.
@@ -81,11 +80,29 @@ impl Hub {
             }
             tokio::select! {
                 () = self.added.notified() => {}
-                is_running = async { status.wait_for(|it| it.applied_index != applied).await.is_ok() } => if !is_running {
+                is_running = self.follow(&mut status, applied) => if !is_running {
                     return;
                 },
             }
         }
+    }
+
+    /// Takes views from the subscription, until the node has applied an entry that they don't cover. Returns whether the node still runs.
+    async fn follow(&self, status: &mut watch::Receiver<Status>, mut covered: u64) -> bool {
+        while self.lock().count > 0 {
+            let view = tokio::select! {
+                biased;
+                Ok(view) = self.subscription.next_change() => view,
+                is_running = has_applied(status, covered + 1) => return is_running,
+            };
+            covered = view.index;
+            self.lock().advance(view);
+            // The node may still be applying a batch, of which one view is enough.
+            if !has_applied(status, covered).await {
+                return false;
+            }
+        }
+        true
     }
 
     /// Call it after adding a watcher, whose view may be older than the last one that the hub has dropped.
@@ -112,7 +129,7 @@ impl Watchers {
     /// The new watcher isn't behind, so it gets the changes after `history.revision`.
     pub(super) fn add(&mut self, id: WatcherId, key: &Bytes, end: &Bytes, view: View) {
         if self.count == 0 {
-            View(self.index, self.history) = view;
+            (self.index, self.history) = (view.index, view.history);
         } else {
             self.advance(view);
         }
@@ -153,16 +170,13 @@ impl Watchers {
 
     /// Takes the stream's next watcher that is behind, and its revision. It continues after `last`, so that all get their turn.
     pub(super) fn take_behind(&mut self, (stream, last): WatcherId) -> Option<(i64, i64)> {
-        let Inbox { behind, wake } = self.inboxes.get_mut(&stream)?;
+        let behind = &mut self.inboxes.get_mut(&stream)?.behind;
         let next =
             *behind.range(last..).map(|(id, _)| id).find(|id| **id != last).or(behind.keys().next())?;
-        if behind.len() > 1 {
-            wake.notify_one();
-        }
         behind.remove_entry(&next)
     }
 
-    fn advance(&mut self, View(index, history): View) {
+    fn advance(&mut self, View { index, history }: View) {
         if self.count == 0 || index <= self.index {
             return;
         }
@@ -187,9 +201,16 @@ impl Watchers {
     }
 }
 
+/// Waits for a log index. False if the node has ended first.
+async fn has_applied(status: &mut watch::Receiver<Status>, index: u64) -> bool {
+    status.wait_for(|it| it.applied_index.get() >= index).await.is_ok()
+}
+
 fn mark(inboxes: &mut HashMap<u64, Inbox>, (stream, watcher): WatcherId, revision: i64) {
     if let Some(inbox) = inboxes.get_mut(&stream) {
+        if inbox.behind.is_empty() {
+            inbox.wake.notify_one();
+        }
         inbox.behind.entry(watcher).and_modify(|it| *it = revision.min(*it)).or_insert(revision);
-        inbox.wake.notify_one();
     }
 }

@@ -8,7 +8,7 @@ use crate::store::range::KeyRange;
 use crate::wire::watch::{Event, EventType, Filter, WatchCreateRequest};
 
 /// A response ends with the first revision that exceeds one of these. A revision is never split, except into fragments.
-const BATCH_BYTES: usize = 256 << 10;
+pub(super) const BATCH_BYTES: usize = 256 << 10;
 const BATCH_RECORDS: usize = 4096;
 
 pub(super) struct Watcher {

@@ -1,0 +1,38 @@
+//! How the history reaches the watches.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::oneshot;
+
+use super::history::History;
+
+/// The history after the command with this log index.
+pub(crate) struct View {
+    pub(crate) index: u64,
+    pub(crate) history: History,
+}
+
+/// Gets a view right from the command that changes the history, which saves a read of the node, with two hand-overs between threads.
+///
+/// It is only a shortcut. A view makes the next command copy its path in the history, so each one must be asked for, and changes in between are
+/// not reported.
+#[derive(Default)]
+pub(crate) struct Subscription(Mutex<Option<oneshot::Sender<View>>>);
+
+impl Subscription {
+    pub(crate) fn next_change(&self) -> oneshot::Receiver<View> {
+        let (sender, view) = oneshot::channel();
+        *self.lock() = Some(sender);
+        view
+    }
+
+    pub(super) fn offer(&self, view: impl FnOnce() -> View) {
+        let Some(sender) = self.lock().take() else { return };
+        // The subscriber may have stopped waiting.
+        drop(sender.send(view()));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<oneshot::Sender<View>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
