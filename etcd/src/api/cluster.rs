@@ -37,7 +37,7 @@ impl Api {
     ) -> Result<MemberListResponse, Status> {
         self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)?;
         let before = Arc::clone(&self).member_list(MemberListRequest::default()).await?;
-        // The removal's own check takes a member for alive until two election timeouts after its crash. This one asks the members now.
+        // The removal itself would wait for a silent voter to return, but etcd's clients expect a refusal.
         // One of two voters can never stop, but can be removed.
         if before.members.iter().filter(|it| !it.is_learner).count() > 2 {
             self.admin().can_stop(&[id]).await.map_err(admin_failed)?;

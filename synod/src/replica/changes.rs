@@ -13,6 +13,7 @@ use synod_node::{CommandError, Status};
 use synod_tcp::Peers;
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::Refusal;
+use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
 use synod_transport::replication::{Command, News};
 use tokio::sync::{OwnedMutexGuard, watch};
 
@@ -39,11 +40,14 @@ pub(crate) enum Removal {
     Forced,
 }
 
-/// Knows whether other groups need a member.
+/// Knows whether other groups need a member, and which members run.
 #[async_trait]
 pub(crate) trait Guard: Send + Sync {
     /// The answer holds until the result is dropped, or the members change.
     async fn permit(&self, node: NodeId, removal: Removal) -> Result<OwnedMutexGuard<()>, OperationError>;
+
+    /// Asks these members, and returns those that answer.
+    async fn running(&self, members: &Configuration) -> Vec<NodeId>;
 }
 
 /// Works with any protocol and any service.
@@ -266,6 +270,19 @@ impl Changes {
         guard.upgrade().ok_or(OperationError::Stopped)?.permit(node, removal).await.map(Some)
     }
 
+    /// The protocol takes a voter for alive until two election timeouts after its last message. If another voter left within that time after a
+    /// crash, the rest might have no quorum, and no further change could repair that.
+    async fn require_running_quorum(&self, goal: &Configuration) -> Result<(), OperationError> {
+        let Some(guard) = self.guard.get() else { return Ok(()) };
+        let running = guard.upgrade().ok_or(OperationError::Stopped)?.running(goal).await;
+        let slots = running.iter().filter_map(|id| goal.ids().slot(*id)).fold(NodeSet::EMPTY, NodeSet::with);
+        if goal.quorum().verdict(Phase::Two, slots, NodeSet::EMPTY) == Verdict::Won {
+            return Ok(());
+        }
+        let silent = goal.iter().map(|(id, _)| id).find(|id| goal.votes(*id) && !running.contains(id));
+        Err(silent.map_or(ChangeError::NoLiveQuorum, ChangeError::DeadVoterStays).into())
+    }
+
     fn leader(&self) -> Option<NodeId> {
         self.status.borrow().leader
     }
@@ -298,6 +315,9 @@ impl Changes {
                 // Before each step, so that a node whose removal is refused keeps its vote.
                 let leaving = members.iter().map(|(id, _)| id).find(|id| goal.get(*id).is_none());
                 let _permit = self.permit(leaving, removal).await?;
+                if leaving.is_some_and(|id| members.votes(id)) {
+                    self.require_running_quorum(&goal).await?;
+                }
                 self.request(Request { based_on, change }).await?;
             }
         })

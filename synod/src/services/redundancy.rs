@@ -225,6 +225,10 @@ impl Guard for Surveyor {
         require_unneeded(&survey.census, &[node], doubt).map_err(OperationError::Needed)?;
         Ok(permit)
     }
+
+    async fn running(&self, members: &Configuration) -> Vec<NodeId> {
+        self.ask_all(members, &Answers::new()).await.into_keys().map(NodeId::new).collect()
+    }
 }
 
 impl Sources {

@@ -65,6 +65,24 @@ async fn a_killed_follower_disturbs_nobody() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_running_voter_is_not_removed_right_after_another_has_crashed() {
+    for &protocol in PROTOCOLS {
+        let mut cluster = cluster_of::<List>(3, protocol).await;
+        let leader = cluster.leader().await;
+        let (running, crashed) = ((leader + 1) % 3, (leader + 2) % 3);
+        let [running_id, crashed_id] = [running, crashed].map(|at| cluster.node(at).place().id.get());
+        cluster.crash(crashed);
+        let node = cluster.node(leader);
+        let error = node.admin().with_timeout(Duration::from_secs(3)).remove(running_id).await.unwrap_err();
+        node.client().call(&1).await.unwrap();
+        assert!(error.to_string().contains(&format!("node {crashed_id} does not answer")), "{error}");
+        node.admin().remove(crashed_id).await.unwrap();
+        node.admin().remove(running_id).await.unwrap();
+        assert_eq!(node.client().call(&2).await.unwrap(), 2, "{protocol:?}");
+    }
+}
+
 /// To the follower, this looks exactly like the leader's death.
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_loses_its_connections_does_not_disturb_a_healthy_leader() {
