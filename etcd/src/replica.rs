@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use synod::membership::configuration::Configuration;
@@ -190,8 +191,10 @@ impl Replica {
     }
 
     fn unavailable(&self) -> Status {
+        // While a node finishes its open requests, its status doesn't show that it stops, but it refuses reads at once.
+        let probe = self.node.read(Consistency::Stale, Box::new(|_| Box::new(()))).now_or_never();
         match &*self.status.borrow() {
-            synod::Status { stopped: true, .. } => STOPPED.into(),
+            status if status.stopped || matches!(probe, Some(Err(ReadError::Stopped))) => STOPPED.into(),
             synod::Status { leader: None, .. } => NO_LEADER.into(),
             _ => TIMED_OUT.into(),
         }

@@ -160,6 +160,7 @@ async fn a_member_that_takes_a_second_to_stop_does_not_claim_to_have_no_leader()
     };
     let heal = async {
         pass(Duration::from_secs(1)).await;
+        assert_refused(members.at(at).try_put(put("c", "")).await, "etcdserver: server stopped");
         members.nodes.network(at).heal();
     };
     let (written, (), ()) = tokio::join!(members.at(at).try_put(put("b", "")), stop, heal);
