@@ -24,7 +24,7 @@ async fn a_removal_right_after_a_crash_keeps_the_quorum() {
         members.crash(dead);
         let removed = remove(&members, leader, alive).await;
         members.at(leader).put("a", "").await;
-        assert_refused(removed, "for its quorum");
+        assert_refused(removed, "for its quorum; start or remove the members that are down");
         assert_eq!(remove(&members, leader, dead).await.unwrap(), 2);
         assert_eq!(remove(&members, leader, alive).await.unwrap(), 1);
         members.at(leader).put("b", "").await;

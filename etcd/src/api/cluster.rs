@@ -40,7 +40,12 @@ impl Api {
         // The removal itself would wait for a silent voter to return, but etcd's clients expect a refusal.
         // One of two voters can never stop, but can be removed.
         if before.members.iter().filter(|it| !it.is_learner).count() > 2 {
-            self.admin().can_stop(&[id]).await.map_err(admin_failed)?;
+            self.admin().can_stop(&[id]).await.map_err(|error| match error {
+                AdminError::Refused(why) => Status::failed_precondition(format!(
+                    "synod-etcd: {why}; start or remove the members that are down, which `etcdctl endpoint health --cluster` shows"
+                )),
+                error => admin_failed(error),
+            })?;
         }
         self.admin().remove(id).await.map_err(admin_failed)?;
         // This node may be the one that is gone.

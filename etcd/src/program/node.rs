@@ -55,7 +55,9 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
 }
 
 pub(crate) async fn recover(flags: &Flags) -> anyhow::Result<()> {
-    let recovered = builder(flags, &config(flags)?, &mut flags.options()?)?.recover().await?;
+    let recovered = builder(flags, &config(flags)?, &mut flags.options()?)?.recover().await;
+    let recovered =
+        recovered.context("the recovery has failed; it needs a stopped node that has its data")?;
     writeln!(
         std::io::stdout(),
         "this node is the only member of a new cluster; writes after entry {} may be missing",
