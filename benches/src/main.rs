@@ -41,7 +41,7 @@ struct Args {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Name {
     Clock,
-    /// Needs Linux, and Debian's packages unless `etcd` and `protoc` are on PATH.
+    /// Needs Linux, and downloads Debian's etcd 3.5 and protoc.
     Cluster,
     /// Needs Linux with user namespaces, `unshare` and `mount`.
     Footprint,
@@ -51,7 +51,7 @@ enum Name {
     /// Needs Linux and about 20 GiB of memory.
     Large,
     Lease,
-    /// Needs Linux, and Debian's packages unless `etcd` and `protoc` are on PATH.
+    /// Needs Linux, and downloads Debian's etcd 3.5 and protoc.
     Locks,
     Membership,
     Node,

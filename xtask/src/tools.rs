@@ -9,6 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::workspace_root;
 
+/// Debian 13 has etcd 3.5.16. Its programs also run on Debian 12, whose etcd is too old for Kubernetes.
+const DEBIAN_13: &str = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main\n";
+
 /// This machine can't run a check. That is no verdict.
 #[derive(Debug)]
 pub struct Unavailable(pub String);
@@ -30,9 +33,46 @@ pub fn prometheus(program: &str) -> Result<PathBuf> {
     debian(program, "prometheus", &["prometheus", program])
 }
 
-/// The server of etcd.
+/// The server of etcd 3.5.
 pub fn etcd() -> Result<PathBuf> {
-    debian("etcd", "etcd", &["etcd-server"])
+    let root = workspace_root()?.join("target/tools/etcd-3.5");
+    let unpacked = root.join("usr/bin/etcd");
+    if !unpacked.exists() {
+        eprintln!("Unpacking Debian's etcd in {}.", root.display());
+        unpack_etcd(&root).with_context(|| Unavailable("cannot download etcd 3.5".to_owned()))?;
+    }
+    Ok(unpacked)
+}
+
+/// Unpacks the server and the command line of etcd 3.5. Apt gets sources and lists of its own, so the host's stay as they are.
+pub fn unpack_etcd(root: &Path) -> Result<()> {
+    let state = root.join("apt");
+    fs::create_dir_all(state.join("lists/partial"))?;
+    fs::write(state.join("sources.list"), DEBIAN_13)?;
+    let paths = [
+        ("Etc::SourceList", "sources.list"),
+        ("Etc::SourceParts", "none"),
+        ("State::Lists", "lists"),
+        ("Cache", "."),
+    ];
+    let options = paths.map(|(key, path)| format!("-oDir::{key}={}", state.join(path).display()));
+    for arguments in [&["update"][..], &["download", "etcd-server", "etcd-client"]] {
+        output(
+            Command::new(installed("apt-get", "apt")?).current_dir(&state).args(&options).args(arguments),
+        )?;
+    }
+    extract(&state, root)
+}
+
+/// Extracts the Debian packages in a directory, and removes that directory.
+pub fn extract(archives: &Path, root: &Path) -> Result<()> {
+    for entry in fs::read_dir(archives)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "deb") {
+            output(Command::new("dpkg-deb").arg("--extract").arg(path).arg(root))?;
+        }
+    }
+    Ok(fs::remove_dir_all(archives)?)
 }
 
 /// The compiler of Protocol Buffers, which the build of etcd's client needs.
@@ -116,10 +156,7 @@ fn unpack(package: &str, root: &Path) -> Result<()> {
     let downloads = root.join("downloads");
     fs::create_dir_all(&downloads)?;
     output(Command::new("apt-get").args(["download", package]).current_dir(&downloads))?;
-    for archive in fs::read_dir(&downloads)? {
-        output(Command::new("dpkg-deb").arg("--extract").arg(archive?.path()).arg(root))?;
-    }
-    Ok(fs::remove_dir_all(downloads)?)
+    extract(&downloads, root)
 }
 
 fn on_path(program: &str) -> Option<PathBuf> {

@@ -113,7 +113,7 @@ async fn round(
     for _ in 0..clients {
         users.push(user().await?);
     }
-    let (sample, users) = load::round(users, servers, time, None).await?;
+    let (sample, users) = load::round(users, servers, time.into(), None).await?;
     for lock in users.into_iter().flat_map(User::into_locks) {
         releases.spawn(lock.release());
     }

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use etcd_client::Client;
+use etcd_client::{Client, CompactionOptions};
 
 use super::processes::{Processes, free_addresses};
 
 /// A running cluster.
 #[derive(Debug)]
 pub struct Etcd {
-    /// With its version, such as `etcd 3.4.23`.
+    /// With its version, such as `etcd 3.5.16`.
     pub name: String,
     /// Where each member serves gRPC.
     pub endpoints: Vec<String>,
@@ -20,7 +20,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Without a program, it takes the one on `PATH`, or unpacks Debian's.
+    /// Without a program, it unpacks version 3.5 from Debian 13.
     pub async fn start(program: Option<&Path>, directory: &Path) -> Result<Self> {
         let program = program.map_or_else(xtask::tools::etcd, |it| Ok(it.to_owned()))?;
         let urls: Vec<_> = free_addresses(6)?.iter().map(|address| format!("http://{address}")).collect();
@@ -34,8 +34,8 @@ impl Etcd {
             command.args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]);
             command.args(["--listen-client-urls", endpoint, "--advertise-client-urls", endpoint]);
             command.args(["--initial-cluster", &all.join(","), "--initial-cluster-state", "new"]);
-            // It never has to compact its history.
-            command.args(["--quota-backend-bytes", "8589934592"]);
+            // It needn't compact its history during a round, and keeps as few entries in memory as version 3.6 does by default.
+            command.args(["--quota-backend-bytes", "8589934592", "--snapshot-count", "10000"]);
             processes.start(&mut command, directory.join(format!("etcd-{node}.log")))?;
         }
         let mut version = String::new();
@@ -48,6 +48,15 @@ impl Etcd {
             version = processes.until_ready(ready).await?;
         }
         Ok(Self { name: format!("etcd {version}"), endpoints: endpoints.to_vec(), processes })
+    }
+
+    /// Removes all old revisions, so that its history doesn't count as its memory.
+    pub async fn compact(&self) -> Result<()> {
+        let mut client = self.client(true).await?;
+        // It refuses to compact the same revision twice.
+        let revision = client.put("ready", "", None).await?.take_header().context("no header")?.revision();
+        client.compact(revision, Some(CompactionOptions::new().with_physical())).await?;
+        self.processes.until_idle().await
     }
 
     /// A client that talks only to the leader, or only to a follower.

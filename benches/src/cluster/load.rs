@@ -15,6 +15,9 @@ use crate::measure::{Effort, median, number, process_cpu_ns};
 
 /// How long the last requests of a round may take.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// For how long a round may wait for its number of requests, and how often it counts them.
+const LONGEST_ROUND: Duration = Duration::from_secs(300);
+const COUNT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Makes one request at a time.
 pub trait Caller: Send + 'static {
@@ -28,6 +31,21 @@ pub fn rounds(effort: Effort) -> (usize, Duration) {
         (true, _) => (1, Duration::from_millis(200)),
         (_, true) => (7, Duration::from_secs(5)),
         _ => (3, Duration::from_secs(2)),
+    }
+}
+
+/// A round measures for at least this time, and until at least this many requests are answered.
+#[derive(Clone, Copy, Debug)]
+pub struct Length {
+    /// A quarter of it is added for the warm-up.
+    pub time: Duration,
+    /// At least one, because a short round may fall between two batches of responses.
+    pub requests: u64,
+}
+
+impl From<Duration> for Length {
+    fn from(time: Duration) -> Self {
+        Self { time, requests: 1 }
     }
 }
 
@@ -81,14 +99,14 @@ enum Phase {
     Over,
 }
 
-/// Runs one round, after a warm-up of a quarter of its time. Returns the callers once all have their last response.
+/// Runs one round, after its warm-up. Returns the callers once all have their last response.
 ///
 /// Without a rate, each caller sends a request as soon as it has a response. With one, requests are scheduled at fixed intervals and given to
 /// the callers in turn. Their latency counts from the scheduled time, so a stall is charged to every request that it delays.
 pub async fn round<C: Caller>(
     callers: Vec<C>,
     servers: &Processes,
-    time: Duration,
+    Length { time, requests }: Length,
     rate: Option<u32>,
 ) -> Result<(Sample, Vec<C>)> {
     let (phase, mut tasks, mut queues) = (Arc::new(Mutex::new(Phase::WarmingUp)), JoinSet::new(), Vec::new());
@@ -102,9 +120,13 @@ pub async fn round<C: Caller>(
     sleep(time / 4).await;
     let (begun, server_cpu, own_cpu) = (Instant::now(), servers.cpu_time()?, process_cpu_ns());
     *lock(&phase) = Phase::Measuring(Histogram::new(3)?);
-    // A short round may fall between two batches of responses.
-    while matches!(&*lock(&phase), Phase::Measuring(it) if it.is_empty()) && begun.elapsed() < DRAIN_TIMEOUT {
-        sleep(time).await;
+    sleep(time).await;
+    let needs_more = || matches!(&*lock(&phase), Phase::Measuring(it) if it.len() < requests);
+    while needs_more() && begun.elapsed() < LONGEST_ROUND {
+        if let Some(ended) = tasks.try_join_next() {
+            ended?.context("a request has failed")?;
+        }
+        sleep(COUNT_INTERVAL).await;
     }
     let measured = std::mem::replace(&mut *lock(&phase), Phase::Over);
     let time = begun.elapsed();
@@ -117,7 +139,7 @@ pub async fn round<C: Caller>(
         pacer.await?;
     }
     let Phase::Measuring(latencies) = measured else { anyhow::bail!("the round has not begun") };
-    ensure!(!latencies.is_empty(), "no request was answered within {time:?}");
+    ensure!(latencies.len() >= requests, "only {} requests were answered within {time:?}", latencies.len());
     Ok((Sample { latencies, time, cpu_ns }, callers))
 }
 

@@ -42,6 +42,19 @@ impl Processes {
         }
     }
 
+    /// Waits until they have finished their work in the background, such as a snapshot, so that it doesn't slow down the next contender.
+    pub async fn until_idle(&self) -> Result<()> {
+        let end = Instant::now() + START_TIMEOUT;
+        while Instant::now() < end {
+            let before = self.cpu_time()?;
+            sleep(20 * CLOCK_TICK).await;
+            if self.cpu_time()? - before <= 3 * CLOCK_TICK {
+                return Ok(());
+            }
+        }
+        bail!("the servers are still busy after {START_TIMEOUT:?} without requests")
+    }
+
     /// The largest resident set that any of them has had, in bytes. It excludes the kernel's page cache.
     pub fn peak_memory(&self) -> Result<u64> {
         self.0.iter().try_fold(0, |most, (child, _)| {

@@ -8,15 +8,12 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{FlockOperation, flock};
-use xtask::tools::{Unavailable, conda_forge, installed, output};
+use xtask::tools::{Unavailable, conda_forge, extract, installed, output, unpack_etcd};
 use xtask::workspace_root;
-
-/// Debian 13 has etcd 3.5.16. Its programs also run on Debian 12, whose etcd is too old for Kubernetes.
-const DEBIAN_13: &str = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main\n";
 
 /// The server of etcd 3.5.
 pub fn etcd() -> Result<PathBuf> {
-    Ok(once("etcd", install_etcd)?.join("usr/bin/etcd"))
+    Ok(once("etcd", unpack_etcd)?.join("usr/bin/etcd"))
 }
 
 /// The command line of etcd 3.5.
@@ -43,7 +40,7 @@ pub fn debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
         apt.args(["install", "--download-only", "--reinstall", "--no-install-recommends", "--yes"]);
         apt.arg("-oDebug::NoLocking=1").arg(format!("-oDir::Cache::Archives={}", archives.display()));
         output(apt.args(packages)).context("apt-get update may help")?;
-        unpack(&archives, root)
+        extract(&archives, root)
     })
 }
 
@@ -79,35 +76,4 @@ pub fn once(name: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<Pat
         fs::remove_file(begun)?;
     }
     Ok(root)
-}
-
-/// Apt gets sources and lists of its own, so the host's stay as they are.
-fn install_etcd(root: &Path) -> Result<()> {
-    let state = root.join("apt");
-    fs::create_dir_all(state.join("lists/partial"))?;
-    fs::write(state.join("sources.list"), DEBIAN_13)?;
-    let paths = [
-        ("Etc::SourceList", "sources.list"),
-        ("Etc::SourceParts", "none"),
-        ("State::Lists", "lists"),
-        ("Cache", "."),
-    ];
-    let options = paths.map(|(key, path)| format!("-oDir::{key}={}", state.join(path).display()));
-    for arguments in [&["update"][..], &["download", "etcd-server", "etcd-client"]] {
-        output(
-            Command::new(installed("apt-get", "apt")?).current_dir(&state).args(&options).args(arguments),
-        )?;
-    }
-    unpack(&state, root)
-}
-
-/// Extracts the Debian packages in a directory, and removes that directory.
-fn unpack(archives: &Path, root: &Path) -> Result<()> {
-    for entry in fs::read_dir(archives)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|it| it == "deb") {
-            output(Command::new("dpkg-deb").arg("--extract").arg(path).arg(root))?;
-        }
-    }
-    Ok(fs::remove_dir_all(archives)?)
 }

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use synod::Admin;
 use synod_benches::cluster::processes::{Processes, build_kv, free_addresses};
+use synod_kv::client::Client;
 
 pub(crate) struct Kv {
     nodes: Vec<Node>,
@@ -15,6 +17,12 @@ pub(crate) struct Kv {
 pub(crate) struct Node {
     pub(crate) address: String,
     pub(crate) http: String,
+}
+
+impl Node {
+    pub(crate) fn client(&self) -> Client {
+        Client::new([&self.address], Duration::from_secs(10))
+    }
 }
 
 impl Kv {

@@ -5,16 +5,15 @@ mod kv;
 mod workload;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use synod_benches::cluster::etcd::Etcd;
 use synod_benches::cluster::http;
-use synod_benches::cluster::load::{self, Sample};
-use synod_benches::cluster::processes::data_directory;
-use synod_benches::figure::{Row, write_all};
-use synod_benches::measure::Effort;
+use synod_benches::cluster::load::{self, Length, Sample};
+use synod_benches::cluster::processes::{Processes, data_directory};
+use synod_benches::figure::{Figure, Row, write_all};
+use synod_benches::measure::{Effort, number};
 
 use kv::Kv;
 use workload::{Connection, Operation, Workload};
@@ -24,10 +23,10 @@ use workload::{Connection, Operation, Workload};
 struct Args {
     #[command(flatten)]
     effort: Effort,
-    /// Only the rows whose name contains one of these, such as `puts/leader/64/`, `/http` or `bare`.
+    /// Only the rows whose name contains one of these, such as `puts/leader/64/`, `/http`, `large/` or `bare`.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
-    /// The program `etcd` [default: the one on PATH, or Debian's].
+    /// The program `etcd` [default: version 3.5, from Debian 13].
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
     /// The program `synod-kv` [default: builds it].
@@ -36,8 +35,8 @@ struct Args {
     /// A directory on the disk to measure.
     #[arg(long, value_name = "DIRECTORY", default_value = ".")]
     data: PathBuf,
-    /// How many keys the callers share.
-    #[arg(long, default_value_t = 16_384)]
+    /// How many keys the callers share. The rows whose name begins with `large/` have ten times as many.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(4096..=10_000_000))]
     keys: u64,
     /// Requests per second in the open loop.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -59,18 +58,28 @@ struct Case {
     workload: Workload,
 }
 
+/// The cases that run on one pair of clusters, each with its chosen contenders.
+type Tables = Vec<(Case, Vec<Contender>)>;
+
 // The load generator has one thread, so that it leaves the other cores to the servers.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let args = Args::parse();
-    let is_chosen = |name: &str| args.only.is_empty() || args.only.iter().any(|it| name.contains(it));
-    let mut tables = Vec::new();
-    for case in cases(&args) {
-        let mut contenders = case.contenders();
-        contenders.retain(|it| is_chosen(&case.row_name(*it)));
-        tables.extend((!contenders.is_empty()).then_some((case, contenders)));
+    let keys = if args.effort.quick { args.keys.min(10_000) } else { args.keys };
+    let all = [cases(keys, args.rate), large_cases(10 * keys)].map(|cases| args.choose(cases));
+    ensure!(all.iter().any(|tables| !tables.is_empty()) || args.is_chosen("bare"), "no row has such a name");
+    if args.is_chosen("bare") {
+        let ((rounds, time), directory) = (load::rounds(args.effort), data_directory(&args.data)?);
+        write_all(&bare::measure(directory.path(), rounds, time / 2)?, &mut std::io::stdout())?;
     }
-    ensure!(!tables.is_empty() || is_chosen("bare"), "no row has such a name");
+    for tables in all {
+        measure(&args, tables).await?;
+    }
+    Ok(())
+}
+
+async fn measure(args: &Args, tables: Tables) -> Result<()> {
+    let Some(keys) = tables.first().map(|(case, _)| case.workload.keys) else { return Ok(()) };
     let needs = |etcd| tables.iter().flat_map(|(_, all)| all).any(|it| (*it == Contender::Etcd) == etcd);
     let directory = data_directory(&args.data)?;
     let mut systems = Systems { kv: None, etcd: None };
@@ -80,51 +89,74 @@ async fn main() -> Result<()> {
     if needs(true) {
         systems.etcd = Some(Etcd::start(args.etcd.as_deref(), directory.path()).await?);
     }
-    let (rounds, time) = load::rounds(args.effort);
-    if is_chosen("bare") {
-        write_all(&bare::measure(directory.path(), rounds, time / 2)?, &mut std::io::stdout())?;
-    }
+    systems.fill(keys).await?;
     for (case, contenders) in tables {
         let mut samples: Vec<Vec<Sample>> = contenders.iter().map(|_| Vec::new()).collect();
-        for _ in 0..rounds {
+        for _ in 0..load::rounds(args.effort).0 {
             for (contender, samples) in contenders.iter().zip(&mut samples) {
                 let name = case.row_name(*contender);
-                let sample = systems.round(case, *contender, time).await.context(name.clone())?;
+                let sample = systems.round(case, *contender, args.effort).await.context(name.clone())?;
                 eprintln!("{name}: {:.0}/s", sample.throughput());
                 samples.push(sample);
             }
         }
         for (contender, samples) in contenders.iter().zip(&samples) {
-            let row =
-                Row::new(case.name, systems.name(case, *contender)).with("callers", case.workload.callers);
+            let row = Row::new(case.name, systems.name(case, *contender)).with("keys", keys);
+            let row = row.with("callers", case.workload.callers);
             let row = case.workload.rate.into_iter().fold(row, |row, rate| row.with("rate", rate.into()));
             write_all(&load::figures(&row, "throughput", samples), &mut std::io::stdout())?;
         }
     }
-    Ok(())
+    Ok(write_all(&systems.peak_memory(keys)?, &mut std::io::stdout())?)
 }
 
-fn cases(args: &Args) -> Vec<Case> {
+impl Args {
+    fn is_chosen(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|it| name.contains(it))
+    }
+
+    fn choose(&self, cases: Vec<Case>) -> Tables {
+        let chosen = cases.into_iter().map(|case| {
+            let mut contenders = case.contenders();
+            contenders.retain(|it| self.is_chosen(&case.row_name(*it)));
+            (case, contenders)
+        });
+        chosen.filter(|(_, contenders)| !contenders.is_empty()).collect()
+    }
+}
+
+fn cases(keys: u64, rate: u32) -> Vec<Case> {
     let case = |name, at_leader, operation, callers, rate| Case {
         name,
         at_leader,
-        workload: Workload { operation, callers, rate, keys: args.keys },
+        workload: Workload { operation, callers, rate, keys },
     };
     let mut cases = Vec::new();
     cases.extend(
-        [1, 16, 64, 256, 4096].map(|callers| case("puts/leader", true, Operation::Put, callers, None)),
+        [1, 16, 64, 250, 4096].map(|callers| case("puts/leader", true, Operation::Put, callers, None)),
     );
-    cases.extend([64, 256, 4096].map(|callers| case("puts/follower", false, Operation::Put, callers, None)));
+    cases.extend([64, 4096].map(|callers| case("puts/follower", false, Operation::Put, callers, None)));
     cases.push(case("reads/leader", true, Operation::Read, 64, None));
-    cases.push(case("open/leader", true, Operation::Put, 128, Some(args.rate)));
-    cases.push(case("open/follower", false, Operation::Put, 128, Some(args.rate)));
+    cases.push(case("open/leader", true, Operation::Put, 128, Some(rate)));
+    cases.push(case("open/follower", false, Operation::Put, 128, Some(rate)));
     cases
+}
+
+/// A round with a snapshot of this state takes long, so there are few.
+fn large_cases(keys: u64) -> Vec<Case> {
+    let case = |name, operation, callers| Case {
+        name,
+        at_leader: true,
+        workload: Workload { operation, callers, rate: None, keys },
+    };
+    vec![case("large/puts", Operation::Put, 250), case("large/reads", Operation::Read, 64)]
 }
 
 impl Case {
     fn contenders(self) -> Vec<Contender> {
         let mut all = vec![Contender::Remote, Contender::Http, Contender::Etcd];
-        all.retain(|it| *it != Contender::Http || self.workload.callers <= http::MAX_CONNECTIONS);
+        let has_http = self.workload.callers <= http::MAX_CONNECTIONS && !self.name.starts_with("large/");
+        all.retain(|it| *it != Contender::Http || has_http);
         all
     }
 
@@ -155,8 +187,22 @@ impl Systems {
         }
     }
 
-    async fn round(&self, case: Case, contender: Contender, time: Duration) -> Result<Sample> {
-        let Case { workload, at_leader, .. } = case;
+    async fn fill(&self, keys: u64) -> Result<()> {
+        if let Some(kv) = &self.kv {
+            let client = kv.node(true).await?.client();
+            workload::fill(keys, async || Ok(Connection::Remote(client.clone()))).await?;
+            kv.processes.until_idle().await?;
+        }
+        if let Some(etcd) = &self.etcd {
+            let client = etcd.client(true).await?;
+            workload::fill(keys, async || Ok(Connection::Etcd(Box::new(client.kv_client())))).await?;
+            etcd.processes.until_idle().await?;
+        }
+        Ok(())
+    }
+
+    async fn round(&self, case: Case, contender: Contender, effort: Effort) -> Result<Sample> {
+        let (Case { workload, at_leader, .. }, (_, time)) = (case, load::rounds(effort));
         if contender == Contender::Etcd {
             let etcd = self.etcd.as_ref().context("etcd doesn't run")?;
             let client = etcd.client(at_leader).await?;
@@ -166,15 +212,27 @@ impl Systems {
                     client.kv_client().get("ready", None).await?.take_header().context("no header")?;
                 Ok((header.raft_term(), header.revision().try_into()?))
             };
-            return workload.round(&etcd.processes, time, connect, progress).await;
+            let sample = workload.round(&etcd.processes, Length::from(time), connect, progress).await?;
+            return etcd.compact().await.map(|()| sample);
         }
         let kv = self.kv.as_ref().context("synod-kv doesn't run")?;
         let node = kv.node(at_leader).await?;
-        let client = synod_kv::client::Client::new([&node.address], Duration::from_secs(10));
+        let client = node.client();
         let connect = async || match contender {
             Contender::Http => Ok(Connection::Http(http::Client::connect(&node.http).await?)),
             _ => Ok(Connection::Remote(client.clone())),
         };
-        workload.round(&kv.processes, time, connect, async || kv.progress().await).await
+        let length = if effort.quick { Length::from(time) } else { workload.with_snapshot(time) };
+        workload.round(&kv.processes, length, connect, async || kv.progress().await).await
+    }
+
+    fn peak_memory(&self, keys: u64) -> Result<Vec<Figure>> {
+        let kv = self.kv.iter().map(|kv| ("synod-kv", &kv.processes));
+        let etcd = self.etcd.iter().map(|etcd| (etcd.name.as_str(), &etcd.processes));
+        let figure = |(name, processes): (&str, &Processes)| {
+            let mebibytes = number(processes.peak_memory()? >> 20);
+            Ok(Row::new("memory", name).with("keys", keys).figure("largest node", mebibytes, "MiB"))
+        };
+        kv.chain(etcd).map(figure).collect()
     }
 }

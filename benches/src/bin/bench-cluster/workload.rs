@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use synod_benches::cluster::load::{self, Caller, Sample};
+use etcd_client::{Txn, TxnOp};
+use synod::transport::rng::Rng;
+use synod_benches::cluster::load::{self, Caller, Length, Sample};
 use synod_benches::cluster::processes::Processes;
 use synod_kv::service::Expect;
 use tokio::task::JoinSet;
@@ -13,6 +15,11 @@ use tokio::task::JoinSet;
 use crate::http;
 
 pub(crate) const VALUE_BYTES: usize = 256;
+/// The keys are first written by this many tasks, and in transactions of this many puts to etcd.
+const FILLERS: u64 = 1024;
+const PUTS_PER_TXN: usize = 100;
+/// A prime above every number of keys. Multiplying by it shuffles them.
+const SHUFFLE: u64 = 2_654_435_761;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -37,41 +44,55 @@ pub(crate) enum Connection {
     Etcd(Box<etcd_client::KvClient>),
 }
 
-/// Writes its own part of the keys in turn, so it knows what each of them must contain.
+/// Picks its keys at random from a share of its own, so it knows what the last one must contain.
 struct User {
     connection: Connection,
     workload: Workload,
     number: u64,
+    rng: Rng,
     puts: u64,
     last: (String, Bytes),
 }
 
+/// Writes each key once, in a scattered order.
+pub(crate) async fn fill(keys: u64, connect: impl AsyncFn() -> Result<Connection>) -> Result<()> {
+    let mut tasks = JoinSet::new();
+    for filler in 0..FILLERS {
+        let share = (filler * keys / FILLERS..(filler + 1) * keys / FILLERS).map(|at| at * SHUFFLE % keys);
+        let (mut connection, share) = (connect().await?, Vec::from_iter(share));
+        tasks.spawn(async move { connection.put_all(&share).await });
+    }
+    tasks.join_all().await.into_iter().collect()
+}
+
 impl Workload {
+    /// A round of `synod-kv` with many writers lasts until each node has begun a snapshot. That is due after 64 MiB of commands, or after as many
+    /// bytes as the state has. A command is longer than its value, and than its entry in the state.
+    pub(crate) fn with_snapshot(self, time: Duration) -> Length {
+        let is_busy = self.operation == Operation::Put && self.callers >= 64 && self.rate.is_none();
+        Length { time, requests: if is_busy { self.keys.max((64 << 20) / VALUE_BYTES as u64) } else { 1 } }
+    }
+
     /// `progress` returns the system's term, and a counter that grows with each put.
     pub(crate) async fn round(
         self,
         servers: &Processes,
-        time: Duration,
+        length: Length,
         connect: impl AsyncFn() -> Result<Connection>,
         progress: impl AsyncFn() -> Result<(u64, u64)>,
     ) -> Result<Sample> {
         let (term, before) = progress().await?;
         let mut preparing = JoinSet::new();
         for number in 0..self.callers {
-            let mut user = User {
-                connection: connect().await?,
-                workload: self,
-                number,
-                puts: 0,
-                last: Default::default(),
-            };
+            let (connection, rng) = (connect().await?, Rng::new(before * self.callers + number));
+            let mut user = User { connection, workload: self, number, rng, puts: 0, last: Default::default() };
             preparing.spawn(async move { user.put().await.map(|()| user) });
         }
         let users = preparing.join_all().await.into_iter().collect::<Result<_>>()?;
-        let (sample, users) = load::round(users, servers, time, self.rate).await?;
+        let (sample, users) = load::round(users, servers, length, self.rate).await?;
         let (puts, mut checks) = (users.iter().map(|user| user.puts).sum::<u64>(), JoinSet::new());
         for mut user in users {
-            checks.spawn(async move { user.read().await });
+            checks.spawn(async move { user.check_last_put().await });
         }
         checks.join_all().await.into_iter().collect::<Result<()>>()?;
         let (last_term, after) = progress().await?;
@@ -80,47 +101,85 @@ impl Workload {
             after >= before + puts,
             "{puts} puts were acknowledged, but the log went from {before} to {after}"
         );
+        servers.until_idle().await?;
         Ok(sample)
     }
 }
 
 impl Caller for User {
     async fn call(&mut self) -> Result<()> {
-        match self.workload.operation {
-            Operation::Put => self.put().await,
-            Operation::Read => self.read().await,
+        if self.workload.operation == Operation::Put {
+            return self.put().await;
         }
+        let key = self.random_key();
+        ensure!(self.connection.get(&key).await?.len() == VALUE_BYTES, "{key} has a value of another length");
+        Ok(())
     }
 }
 
 impl User {
-    async fn put(&mut self) -> Result<()> {
-        static SERIAL: AtomicU64 = AtomicU64::new(0);
+    fn random_key(&mut self) -> String {
         let Workload { callers, keys, .. } = self.workload;
-        let key = format!("key-{:08}", self.number + callers * (self.puts % (keys / callers).max(1)));
-        let value = Bytes::from(SERIAL.fetch_add(1, Ordering::Relaxed).to_le_bytes().repeat(VALUE_BYTES / 8));
-        match &mut self.connection {
-            Connection::Remote(client) => drop(client.put(&key, value.clone(), Expect::Anything).await?),
-            Connection::Http(client) => drop(client.request("PUT", &key, &value).await?),
-            // Boxed, so that the tasks of the others stay small.
-            Connection::Etcd(client) => drop(Box::pin(client.put(key.as_str(), value.to_vec(), None)).await?),
-        }
+        key(self.number + callers * (self.rng.next_u64() % (keys / callers).max(1)))
+    }
+
+    async fn put(&mut self) -> Result<()> {
+        let (key, value) = (self.random_key(), new_value());
+        self.connection.put(&key, &value).await?;
         (self.puts, self.last) = (self.puts + 1, (key, value));
         Ok(())
     }
 
-    /// Fails unless the last put is there.
-    async fn read(&mut self) -> Result<()> {
+    async fn check_last_put(&mut self) -> Result<()> {
         let (key, value) = &self.last;
-        let is_there = match &mut self.connection {
-            Connection::Remote(client) => client.get(key).await?.context("a key is absent")?.value == value,
-            Connection::Http(client) => client.request("GET", key, &[]).await? == value,
-            Connection::Etcd(client) => {
-                let found = Box::pin(client.get(key.as_str(), None)).await?;
-                found.kvs().first().context("a key is absent")?.value() == value
-            }
-        };
-        ensure!(is_there, "{key} doesn't have the value of its last put");
+        ensure!(self.connection.get(key).await? == value, "{key} doesn't have the value of its last put");
         Ok(())
     }
+}
+
+/// The futures of etcd's client are boxed, so that the tasks of the others stay small.
+impl Connection {
+    async fn put(&mut self, key: &str, value: &Bytes) -> Result<()> {
+        match self {
+            Self::Remote(client) => drop(client.put(key, value.clone(), Expect::Anything).await?),
+            Self::Http(client) => drop(client.request("PUT", key, value).await?),
+            Self::Etcd(client) => drop(Box::pin(client.put(key, value.to_vec(), None)).await?),
+        }
+        Ok(())
+    }
+
+    async fn put_all(&mut self, numbers: &[u64]) -> Result<()> {
+        if let Self::Etcd(client) = self {
+            for numbers in numbers.chunks(PUTS_PER_TXN) {
+                let puts = numbers.iter().map(|number| TxnOp::put(key(*number), new_value(), None));
+                Box::pin(client.txn(Txn::new().and_then(Vec::from_iter(puts)))).await?;
+            }
+            return Ok(());
+        }
+        for number in numbers {
+            self.put(&key(*number), &new_value()).await?;
+        }
+        Ok(())
+    }
+
+    async fn get(&mut self, key: &str) -> Result<Bytes> {
+        Ok(match self {
+            Self::Remote(client) => client.get(key).await?.context("a key is absent")?.value,
+            Self::Http(client) => client.request("GET", key, &[]).await?,
+            Self::Etcd(client) => {
+                let found = Box::pin(client.get(key, None)).await?.take_kvs().pop();
+                found.context("a key is absent")?.into_key_value().1.into()
+            }
+        })
+    }
+}
+
+fn key(number: u64) -> String {
+    format!("key-{number:08}")
+}
+
+/// No two values are equal.
+fn new_value() -> Bytes {
+    static SERIAL: AtomicU64 = AtomicU64::new(0);
+    SERIAL.fetch_add(1, Ordering::Relaxed).to_le_bytes().repeat(VALUE_BYTES / 8).into()
 }

@@ -16,7 +16,7 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest,
     VoteResponse,
 };
 use openraft::storage::{
@@ -42,7 +42,9 @@ impl openraft::RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Command, u64, ()>;
+    type Membership = impls::Membership<u64, ()>;
+    type MembershipEdit = impls::ChangeMembers<u64, ()>;
+    type Payload = EntryPayload<Command, Self::Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type Responder<T: openraft::OptionalSend + 'static> = impls::OneshotResponder<Self, T>;
     type Batch<T: openraft::OptionalSend + 'static> = impls::InlineBatch<T>;
@@ -323,7 +325,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         Ok(self.target()?.append_entries(request).await.map_err(unreachable)?)
     }
 
@@ -333,7 +335,7 @@ impl RaftNetworkV2<Types> for Link {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
+        Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
     > {
         if !self.is_pipelined {
             return stream_append_sequential(self, requests, option);
