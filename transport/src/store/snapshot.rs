@@ -188,32 +188,9 @@ pub fn check_install(
     Ok(())
 }
 
-/// Continues a CRC-32C (Castagnoli) checksum with `bytes`. Start with zero. It processes about 400 MB/s, which is enough for
-/// snapshots but not for hot paths.
+/// Continues a CRC-32C (Castagnoli) checksum with `bytes`. Start with zero. It uses the processor's instruction if there is one.
 pub fn crc32c(before: u32, bytes: &[u8]) -> u32 {
-    const TABLE: [u32; 256] = {
-        let mut table = [0u32; 256];
-        let mut at = 0u32;
-        while at < 256 {
-            let mut crc = at;
-            let mut bit = 0;
-            while bit < 8 {
-                crc = if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
-                bit += 1;
-            }
-            let (place, _) = table.split_at_mut(at as usize + 1);
-            if let [.., last] = place {
-                *last = crc;
-            }
-            at += 1;
-        }
-        table
-    };
-    let step = |crc: u32, byte: &u8| {
-        let [low, ..] = crc.to_le_bytes();
-        TABLE.get(usize::from(low ^ byte)).copied().unwrap_or_default() ^ (crc >> 8)
-    };
-    !bytes.iter().fold(!before, step)
+    crc32c::crc32c_append(before, bytes)
 }
 
 #[cfg(test)]
