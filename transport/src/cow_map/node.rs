@@ -1,6 +1,7 @@
 //! The B+ tree. Every write descends through `Arc::make_mut`, which copies a node if another tree shares it.
 
 use core::borrow::Borrow;
+use core::cmp::Ordering;
 use core::slice;
 use std::sync::Arc;
 
@@ -8,6 +9,9 @@ use std::sync::Arc;
 pub(super) const FULL: usize = 32;
 /// A node with fewer entries is merged with a sibling.
 pub(super) const MIN: usize = FULL / 4;
+
+/// A search first compares every so many keys of a node.
+const STRIDE: usize = 4;
 
 /// A subtree, and a lower bound of its keys that is above all keys to its left. The leftmost subtrees of a tree may have lower keys, so a
 /// search never looks at the bound of a first child.
@@ -157,7 +161,23 @@ fn child_mut<K: Clone, V: Clone>(children: &mut [Child<K, V>], at: usize) -> Opt
 }
 
 fn search<K: Borrow<Q>, Q: Ord + ?Sized, V>(entries: &[(K, V)], key: &Q) -> Result<usize, usize> {
-    entries.binary_search_by(|(own, _)| own.borrow().cmp(key))
+    search_by(entries, |own| own.borrow().cmp(key))
+}
+
+/// Like `binary_search_by`. In a large map, most comparisons miss the cache, and a binary search waits for each before it can begin the next. The
+/// processor predicts that a scan goes on, so it overlaps those misses.
+fn search_by<K, V>(entries: &[(K, V)], compare: impl Fn(&K) -> Ordering) -> Result<usize, usize> {
+    let (mut start, mut end) = (0, entries.len());
+    for stride in [STRIDE, 1] {
+        while let Some((key, _)) = entries.get(start + stride - 1..end).and_then(<[_]>::first) {
+            match compare(key) {
+                Ordering::Less => start += stride,
+                Ordering::Equal => return Ok(start + stride - 1),
+                Ordering::Greater => end = start + stride - 1,
+            }
+        }
+    }
+    Err(start)
 }
 
 fn child_for<K: Borrow<Q>, Q: Ord + ?Sized, V>(children: &[Child<K, V>], key: &Q) -> usize {
@@ -166,7 +186,14 @@ fn child_for<K: Borrow<Q>, Q: Ord + ?Sized, V>(children: &[Child<K, V>], key: &Q
 
 /// The last child whose bound meets a condition, or else the first one.
 fn last_child_where<K, V>(children: &[Child<K, V>], is_met: impl Fn(&K) -> bool) -> usize {
-    children.get(1..).unwrap_or_default().partition_point(|(bound, _)| is_met(bound))
+    count_where(children.get(1..).unwrap_or_default(), is_met)
+}
+
+/// How many keys meet a condition. They must precede all others.
+fn count_where<K, V>(entries: &[(K, V)], is_met: impl Fn(&K) -> bool) -> usize {
+    let (Ok(count) | Err(count)) =
+        search_by(entries, |key| if is_met(key) { Ordering::Less } else { Ordering::Greater });
+    count
 }
 
 /// Walks through the entries of a tree, in order.
@@ -187,7 +214,7 @@ impl<'a, K, V> Cursor<'a, K, V> {
     fn descend(&mut self, node: &'a Node<K, V>, is_skipped: &impl Fn(&K) -> bool) {
         match node {
             Node::Leaf(entries) => {
-                let at = entries.partition_point(|(key, _)| is_skipped(key));
+                let at = count_where(entries, is_skipped);
                 self.leaf = entries.get(at..).unwrap_or_default().iter();
             }
             Node::Branch(children) => {
