@@ -84,7 +84,11 @@ impl MemLogStore {
 
     #[inline(never)]
     fn append_many(&mut self, entries: &mut Vec<Entry>) {
-        entries.iter().for_each(|entry| self.note_run(entry));
+        let continues =
+            |run: &RunStart| entries.iter().all(|it| it.position.term == run.term && it.kind == run.kind);
+        if !self.runs.last().is_some_and(continues) {
+            entries.iter().for_each(|entry| self.note_run(entry));
+        }
         self.payloads.extend(entries.drain(..).map(|entry| entry.payload));
     }
 
@@ -136,7 +140,7 @@ impl LogStore for MemLogStore {
             LogSummary { base: self.base, hard_state: self.hard_state, ..LogSummary::default() };
         // An empty log can't be read.
         let _ = self
-            .walk(self.base.index.next(), self.last().index, usize::MAX, |entry| summary.push_entry(entry));
+            .visit(self.base.index.next(), self.last().index, usize::MAX, &mut |it| summary.push_entry(it));
         summary
     }
 
@@ -187,9 +191,12 @@ impl LogStore for MemLogStore {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        self.walk(first, last, max_bytes, |EntryRef { position, kind, payload }| {
-            out.push(Entry { position, kind, payload: payload.clone() });
-        })
+        let owned = |EntryRef { position, kind, payload }: EntryRef<'_>| Entry {
+            position,
+            kind,
+            payload: payload.clone(),
+        };
+        self.walk(first, last, max_bytes, |run, payloads| out.extend(run.entries(payloads).map(owned)))
     }
 
     #[inline]
@@ -200,7 +207,7 @@ impl LogStore for MemLogStore {
         max_bytes: usize,
         each: &mut dyn FnMut(EntryRef<'_>),
     ) -> Result<(), StoreError> {
-        self.walk(first, last, max_bytes, each)
+        self.walk(first, last, max_bytes, |run, payloads| run.entries(payloads).for_each(&mut *each))
     }
 }
 
@@ -232,14 +239,14 @@ impl CellStore for MemLogStore {
 }
 
 impl MemLogStore {
-    /// Visits entries as [`LogStore::read`] describes.
+    /// Visits the entries that [`LogStore::read`] describes, a run at a time.
     #[inline(always)]
     fn walk(
         &self,
         first: LogIndex,
         last: LogIndex,
         max_bytes: usize,
-        mut each: impl FnMut(EntryRef<'_>),
+        mut each: impl FnMut(RunStart, &[Bytes]),
     ) -> Result<(), StoreError> {
         let missing = || StoreError::Missing { first, last };
         if first <= self.base.index || first > last || last > self.last_index() {
@@ -249,30 +256,53 @@ impl MemLogStore {
             self.payloads.len() - usize::try_from(self.last_index().get() - index.get()).unwrap_or(0)
         };
         let payloads = self.payloads.get(place(first) - 1..place(last)).ok_or_else(missing)?;
-        if let ([payload], Some(run)) = (payloads, self.runs.last().filter(|run| run.first <= first)) {
-            each(EntryRef { position: Position { term: run.term, index: first }, kind: run.kind, payload });
+        let mut payloads = within(payloads, max_bytes);
+        // Most reads start in the newest run.
+        if let Some(newest) = self.runs.last().filter(|run| run.first <= first) {
+            each(RunStart { first, ..*newest }, payloads);
             return Ok(());
         }
-        // Most reads start in the newest run.
-        let behind = match self.runs.last() {
-            Some(newest) if newest.first <= first => self.runs.len(),
-            _ => self.runs.partition_point(|run| run.first <= first),
-        };
-        let (mut run, mut later) =
-            self.runs.get(behind.wrapping_sub(1)..).and_then(<[_]>::split_first).ok_or_else(missing)?;
-        let mut bytes = 0usize;
-        for (payload, index) in payloads.iter().zip(first.get()..) {
-            if bytes > 0 && bytes.saturating_add(payload.len()) > max_bytes {
+        let runs = self.runs.get(self.runs.partition_point(|run| run.first <= first).wrapping_sub(1)..);
+        let runs = runs.ok_or_else(missing)?;
+        let ends = runs.iter().skip(1).map(|next| next.first).chain([last.next()]);
+        for (run, end) in runs.iter().zip(ends) {
+            let first = run.first.max(first);
+            let count = usize::try_from(end.since(first)).unwrap_or(usize::MAX).min(payloads.len());
+            let (own, later) = payloads.split_at(count);
+            each(RunStart { first, ..*run }, own);
+            if later.is_empty() {
                 break;
             }
-            bytes = bytes.saturating_add(payload.len().max(1));
-            if let Some(next) = later.split_first().filter(|(next, _)| next.first.get() <= index) {
-                (run, later) = next;
-            }
-            each(EntryRef { position: Position::new(run.term.get(), index), kind: run.kind, payload });
+            payloads = later;
         }
         Ok(())
     }
+}
+
+impl RunStart {
+    #[inline(always)]
+    fn entries(self, payloads: &[Bytes]) -> impl Iterator<Item = EntryRef<'_>> {
+        let Self { first, term, kind } = self;
+        payloads.iter().enumerate().map(move |(at, payload)| {
+            let index = LogIndex::new(first.get().wrapping_add(at as u64));
+            EntryRef { position: Position { term, index }, kind, payload }
+        })
+    }
+}
+
+/// The first payload, and as many more as fit into `max_bytes`. An empty one counts as a byte.
+#[inline(always)]
+fn within(payloads: &[Bytes], max_bytes: usize) -> &[Bytes] {
+    if max_bytes == usize::MAX {
+        return payloads;
+    }
+    let mut bytes = 0usize;
+    let is_beyond = |payload: &Bytes| {
+        let is_beyond = bytes > 0 && bytes.saturating_add(payload.len()) > max_bytes;
+        bytes = bytes.saturating_add(payload.len().max(1));
+        is_beyond
+    };
+    payloads.split_at(payloads.iter().position(is_beyond).unwrap_or(payloads.len())).0
 }
 
 #[cfg(test)]
