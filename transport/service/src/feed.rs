@@ -4,12 +4,11 @@
 //!  batch:  through u64 │ change …        change:  index u64 │ format u8 │ len u32 │ command │ format u8 │ len u32 │ reply
 //! ```
 //!
-//! A watch may start in the past, so changes are kept even while nobody watches. They lie in one ring buffer, encoded as in a batch. Adding
+//! A watch may start in the past, so changes are kept even while nobody watches. Their commands and replies lie in one ring buffer. Adding
 //! one allocates nothing, and keeps no log entry alive, whose memory belongs to a whole frame.
 
 use core::fmt;
 use core::future::poll_fn;
-use core::ops::Range;
 use core::task::{Context, Poll, Waker, ready};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,8 +25,6 @@ const MAX_BYTES: usize = 4 << 20;
 const BATCH_BYTES: usize = 1 << 20;
 /// What an event costs besides its bytes.
 const OVERHEAD: usize = 64;
-/// The fields of a change besides its command and its reply.
-const FIELD_BYTES: usize = 18;
 
 /// The index of a command, the command, and the reply.
 pub(crate) type Event = (u64, Encoded, Encoded);
@@ -39,9 +36,8 @@ pub struct Feed(Arc<Mutex<Events>>);
 
 #[derive(Default)]
 struct Events {
-    /// The index of each change, and its offset among all bytes that were ever added.
-    starts: VecDeque<(u64, usize)>,
-    /// Invariant: exactly the changes in `starts`.
+    heads: VecDeque<Head>,
+    /// Invariant: exactly the commands and replies of `heads`.
     changes: VecDeque<u8>,
     /// The offset of the first byte of `changes`. Offsets wrap around.
     offset: usize,
@@ -59,6 +55,17 @@ struct Events {
     is_over: bool,
 }
 
+/// An event without its bytes.
+#[derive(Clone, Copy)]
+struct Head {
+    index: u64,
+    /// The offset of its command among all bytes that were ever added. The reply follows.
+    start: usize,
+    /// Of the command and the reply.
+    lens: [u32; 2],
+    formats: [Format; 2],
+}
+
 impl Feed {
     /// Whether anybody has ever waited for an event.
     pub fn was_watched(&self) -> bool {
@@ -72,7 +79,7 @@ impl Feed {
         if !core::mem::take(&mut events.was_watched) {
             events.limit = Some(bytes).filter(|bytes| *bytes > 0).or(events.limit);
             while events.cost() > bytes && events.drop_oldest() {}
-            events.starts.shrink_to_fit();
+            events.heads.shrink_to_fit();
             events.changes.shrink_to(bytes);
         }
     }
@@ -99,17 +106,21 @@ impl Feed {
     /// [`WatchError::Missed`].
     pub fn batch(&self, after: u64) -> Result<Bytes, WatchError> {
         let events = self.lock();
-        let first = events.position(after)?;
-        let (mut end, mut through) = (first, after);
-        for (index, _) in events.starts.range(first..) {
-            if events.start(end) - events.start(first) >= BATCH_BYTES {
-                break;
+        let (mut heads, mut through) = (events.heads.range(events.position(after)?..), after);
+        let mut batch = vec![0; size_of_val(&through)];
+        while let Some(head) = (batch.len() < BATCH_BYTES).then(|| heads.next()).flatten() {
+            batch.extend(head.index.to_le_bytes());
+            for (format, [front, back]) in events.parts(head) {
+                let len = u32::try_from(front.len() + back.len()).unwrap_or(u32::MAX);
+                batch.push((format == Format::Cbor).into());
+                [&len.to_le_bytes(), front, back].iter().for_each(|bytes| batch.extend_from_slice(bytes));
             }
-            (end, through) = (end + 1, *index);
+            through = head.index;
         }
         // The next node may have restored a snapshot, and can only continue from a recent index.
-        let through = if end == events.starts.len() { through.max(events.applied) } else { through };
-        Ok(events.copy(&through.to_le_bytes(), first..end))
+        let through = if heads.len() == 0 { through.max(events.applied) } else { through };
+        batch.splice(..size_of_val(&through), through.to_le_bytes());
+        Ok(batch.into())
     }
 
     /// Adds an event. Readers learn of it with the next [`Self::advance`].
@@ -123,19 +134,16 @@ impl Feed {
             }
         }
         let start = events.offset.wrapping_add(events.changes.len());
-        events.starts.push_back((index, start));
-        events.changes.extend(&index.to_le_bytes());
-        for (format, bytes) in [command, reply] {
-            let [a, b, c, d] = u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes();
-            events.changes.extend(&[(format == Format::Cbor).into(), a, b, c, d]);
-            events.changes.extend(bytes);
-        }
+        let lens = [command, reply].map(|(_, bytes)| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
+        events.heads.push_back(Head { index, start, lens, formats: [command.0, reply.0] });
+        events.changes.extend(command.1);
+        events.changes.extend(reply.1);
     }
 
     /// The reply to the command in this entry, if that is the latest one.
     pub(crate) fn reply_at(&self, index: u64) -> Option<Encoded> {
         let events = self.lock();
-        let (latest, _, reply) = events.get(events.starts.len().checked_sub(1)?)?;
+        let (latest, _, reply) = events.get(events.heads.len().checked_sub(1)?)?;
         (latest == index).then_some(reply)
     }
 
@@ -148,7 +156,7 @@ impl Feed {
     /// The state was replaced, so nobody knows what happened up to this index.
     pub(crate) fn restart(&self, missing: u64) {
         let mut events = self.lock();
-        events.starts.clear();
+        events.heads.clear();
         events.changes.clear();
         (events.missing, events.applied) = (missing, missing);
         events.waiting.drain(..).for_each(Waker::wake);
@@ -187,7 +195,7 @@ impl Events {
     ) -> Poll<Result<usize, WatchError>> {
         (self.was_watched, self.limit) = (true, None);
         let position = self.position(after)?;
-        if position < self.starts.len() {
+        if position < self.heads.len() {
             return Poll::Ready(Ok(position));
         }
         if self.is_over {
@@ -207,35 +215,35 @@ impl Events {
         if after < self.missing {
             return Err(WatchError::Missed(self.missing));
         }
-        Ok(self.starts.partition_point(|(index, _)| *index <= after))
-    }
-
-    /// Where the event at this position begins in `changes`, or else their end.
-    fn start(&self, position: usize) -> usize {
-        self.starts.get(position).map_or(self.changes.len(), |(_, start)| start.wrapping_sub(self.offset))
+        Ok(self.heads.partition_point(|head| head.index <= after))
     }
 
     fn get(&self, position: usize) -> Option<Event> {
-        read_change(&mut Reader::new(self.copy(&[], position..position + 1))).ok()
+        let head = self.heads.get(position)?;
+        let [command, reply] = self.parts(head).map(|(format, pieces)| (format, pieces.concat().into()));
+        Some((head.index, command, reply))
     }
 
-    /// A prefix, and the changes at these positions.
-    fn copy(&self, prefix: &[u8], positions: Range<usize>) -> Bytes {
-        let (start, end) = (self.start(positions.start), self.start(positions.end));
-        let (front, back) = self.changes.as_slices();
-        let in_front = front.get(start..end.min(front.len()));
-        let in_back = back.get(start.saturating_sub(front.len())..end.saturating_sub(front.len()));
-        [prefix, in_front.unwrap_or_default(), in_back.unwrap_or_default()].concat().into()
+    /// The command and the reply of an event. Each has two pieces, because the buffer wraps around.
+    fn parts(&self, head: &Head) -> [(Format, [&[u8]; 2]); 2] {
+        let ((front, back), mut end) = (self.changes.as_slices(), head.start.wrapping_sub(self.offset));
+        let mut next = |len: u32| {
+            let start = end;
+            end += len as usize;
+            let in_back = start.saturating_sub(front.len())..end.saturating_sub(front.len());
+            [front.get(start..end.min(front.len())), back.get(in_back)].map(Option::unwrap_or_default)
+        };
+        [(head.formats[0], next(head.lens[0])), (head.formats[1], next(head.lens[1]))]
     }
 
     fn cost(&self) -> usize {
-        self.changes.len() + self.starts.len() * (OVERHEAD - FIELD_BYTES)
+        self.changes.len() + self.heads.len() * OVERHEAD
     }
 
     /// Returns whether there was an event.
     fn drop_oldest(&mut self) -> bool {
-        let Some((index, _)) = self.starts.pop_front() else { return false };
-        let len = self.start(0);
+        let Some(Head { index, lens: [command, reply], .. }) = self.heads.pop_front() else { return false };
+        let len = command as usize + reply as usize;
         self.changes.drain(..len);
         (self.offset, self.missing) = (self.offset.wrapping_add(len), index);
         true
@@ -244,7 +252,7 @@ impl Events {
 
 impl fmt::Debug for Feed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Feed").field("events", &self.lock().starts.len()).finish_non_exhaustive()
+        f.debug_struct("Feed").field("events", &self.lock().heads.len()).finish_non_exhaustive()
     }
 }
 

@@ -104,7 +104,9 @@ impl Sessions {
         execute(outcome)?;
         session.store(slot, (key, number), Some(outcome), &mut self.bytes);
         note_change(&mut self.changed, key, (client, slot));
-        self.make_room();
+        if self.bytes > MAX_BYTES {
+            self.make_room();
+        }
         Ok(Reply::Done(outcome))
     }
 
@@ -225,6 +227,7 @@ impl Slot {
     }
 }
 
+#[inline]
 fn note_change(changed: &mut Option<BTreeMap<u64, (u64, u16)>>, key: u64, slot: (u64, u16)) {
     if let Some(changed) = changed {
         changed.insert(key, slot);
