@@ -4,6 +4,7 @@ mod cbor;
 mod error;
 mod limits;
 mod order;
+mod pipe;
 mod positional;
 mod window;
 
@@ -16,7 +17,9 @@ use cbor::{Origin, Summary};
 pub(crate) use error::CodecError;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
 pub use limits::{MAX_DEPTH, MAX_STATE_DEPTH};
+use order::Histogram;
 pub(crate) use order::is_unordered;
+pub(crate) use pipe::{Outlet, Pipe, pipe};
 use window::with_window;
 
 /// The first bytes of a CBOR value where postcard could stand instead: a state, a query, or the answer to one. They are no valid varint,
@@ -159,6 +162,25 @@ impl Draft {
             Format::Cbor => cbor::decode(&bytes, limits, Origin::SameTypes).map(|read| (bytes, read)),
         }
     }
+}
+
+/// Encodes a state as CBOR into a pipe, and returns what it reads back as. `None` if it can't be judged, because it is written differently each time.
+///
+/// The state is only read, but by another thread, and it needn't be `Sync`.
+pub(crate) fn pipe_state<T: Serialize + DeserializeOwned + Send>(
+    state: &mut T,
+    pipe: Pipe,
+) -> Result<Option<T>, CodecError> {
+    let (lent, mut read) = (&mut *state, None);
+    let sent = pipe.run(&mut move |tee| cbor::encode_into(tee, lent, Limits::STATE), &mut |window| {
+        read = cbor::stream(window, &[], Limits::STATE);
+    })?;
+    if read.is_some() {
+        return Ok(read);
+    }
+    // Some states can only be judged as a whole: see `stream_state`.
+    let (bytes, read) = Format::Cbor.draft(state, Limits::STATE)?.read_back()?;
+    Ok((Histogram::of(&bytes) == sent).then_some(read))
 }
 
 /// Decodes a state of `len` bytes, with its [mark](Format::mark), and buffers little more than its longest string.

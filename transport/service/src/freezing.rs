@@ -8,20 +8,39 @@
 
 use core::any::TypeId;
 use std::collections::BTreeSet;
+use std::io::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::Serialize;
 
-use crate::codec::{CodecError, with_large_stack};
+use crate::codec::{CodecError, Outlet, Pipe, pipe, with_large_stack};
 use crate::digest::{Extent, Survey, survey};
 
-/// A result that may still have to be computed, on any thread.
-pub(crate) type Deferred<R> = Box<dyn FnOnce() -> Result<R, CodecError> + Send>;
+/// Work that can be done on any thread.
+type Step<R> = Box<dyn FnOnce() -> Result<R, CodecError> + Send>;
 
-/// Runs `encode` on the state as it is now, and `finish` after the clone has been dropped. Both get a stack that suffices for the state.
+/// A result that may still have to be computed.
+pub(crate) struct Deferred<R> {
+    work: Step<R>,
+    /// If the state is still to be encoded.
+    outlet: Option<Outlet>,
+}
+
+impl<R: Send> Deferred<R> {
+    /// Meanwhile writes what goes into the pipe. The outer error is that of `out`, or of starting a thread.
+    pub(crate) fn compute(self, out: &mut dyn Write) -> io::Result<Result<R, CodecError>> {
+        let Some(outlet) = self.outlet else { return Ok((self.work)()) };
+        let (mut work, mut result) = (Some(self.work), None);
+        outlet.write_during(&mut || result = work.take().map(|work| work()), out)?;
+        result.ok_or_else(|| io::Error::other("the thread has ended without a result"))
+    }
+}
+
+/// Runs `encode` on the state as it is now, and `finish` after the clone has been dropped. Both get a stack that suffices for the state. If
+/// `encode` runs later, it gets a pipe to the writer of [`Deferred::compute`].
 pub(crate) fn freeze<T, E, R>(
     state: &T,
-    encode: impl FnOnce(&T) -> Result<E, CodecError> + Send + 'static,
+    encode: impl FnOnce(&mut T, Option<Pipe>) -> Result<E, CodecError> + Send + 'static,
     finish: impl FnOnce(E) -> Result<R, CodecError> + Send + 'static,
 ) -> Deferred<R>
 where
@@ -29,17 +48,18 @@ where
     E: Send + 'static,
     R: Send + 'static,
 {
-    let (state, id) = (state.clone(), TypeId::of::<T>());
+    let (mut state, id) = (state.clone(), TypeId::of::<T>());
     let plan = Plan::choose(id, &|extent| survey(&state, extent));
-    let encode = move || -> Result<Deferred<R>, CodecError> {
-        let encoded = encode(&state)?;
+    let (pipe, outlet) = plan.pipe();
+    let encode = move || -> Result<Step<R>, CodecError> {
+        let encoded = encode(&mut state, pipe)?;
         plan.check(id, &|extent| survey(&state, extent))?;
         Ok(Box::new(move || {
             drop(state);
             finish(encoded)
         }))
     };
-    plan.run(Box::new(encode))
+    Deferred { work: plan.run(Box::new(encode)), outlet }
 }
 
 type Surveyor<'a> = &'a dyn Fn(Extent) -> Result<Survey, CodecError>;
@@ -70,16 +90,23 @@ impl Plan {
         Self::AtOnce
     }
 
-    fn run<R: Send + 'static>(self, encode: Deferred<Deferred<R>>) -> Deferred<R> {
-        let finish: Result<Deferred<R>, _> = match self {
+    fn pipe(self) -> (Option<Pipe>, Option<Outlet>) {
+        matches!(self, Self::Later { .. }).then(pipe).unzip()
+    }
+
+    fn run<R: Send + 'static>(self, encode: Step<Step<R>>) -> Step<R> {
+        match self {
             Self::Small => {
                 let result = encode().and_then(|finish| finish());
-                return Box::new(move || result);
+                Box::new(move || result)
             }
-            Self::AtOnce => with_large_stack(encode),
-            Self::Later { .. } => Ok(Box::new(move || encode()?())),
-        };
-        Box::new(move || with_large_stack(finish?))
+            Self::AtOnce => {
+                let finish = with_large_stack(encode);
+                Box::new(move || with_large_stack(finish?))
+            }
+            // The outlet provides the stack.
+            Self::Later { .. } => Box::new(move || encode()?()),
+        }
     }
 
     /// Fails if the clone may have changed before it was encoded.
@@ -90,14 +117,17 @@ impl Plan {
             None if survey(Extent::Sample)?.hash == sample_hash => return Ok(()),
             None => "it has changed after it was cloned".to_owned(),
         };
-        unfrozen_types().insert(id);
-        Err(CodecError::new(format_args!(
-            "`Clone` doesn't freeze it, because {why}; from now on, commands wait while it is encoded"
-        )))
+        Err(encode_at_once_from_now_on(id, &format!("`Clone` doesn't freeze it, because {why}")))
     }
 }
 
-/// The types of states that have failed [`Plan::check`]. The finding concerns the type, so it holds for every replica in the process.
+/// Returns the error for a state of this type that can't be encoded later.
+pub(crate) fn encode_at_once_from_now_on(id: TypeId, why: &str) -> CodecError {
+    unfrozen_types().insert(id);
+    CodecError::new(format_args!("{why}; from now on, commands wait while it is encoded"))
+}
+
+/// The types of states that can't be encoded later. The finding concerns the type, so it holds for every replica in the process.
 fn unfrozen_types() -> MutexGuard<'static, BTreeSet<TypeId>> {
     static TYPES: Mutex<BTreeSet<TypeId>> = Mutex::new(BTreeSet::new());
     TYPES.lock().unwrap_or_else(PoisonError::into_inner)

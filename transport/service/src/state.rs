@@ -1,5 +1,6 @@
 //! How the state of an application gets into snapshots, and out of them.
 
+use core::any::TypeId;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -8,9 +9,9 @@ use serde::de::DeserializeOwned;
 use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 
-use crate::codec::{CodecError, Draft, Format, Limits, stream_state, with_large_stack};
+use crate::codec::{CodecError, Draft, Format, Limits, Pipe, pipe_state, stream_state, with_large_stack};
 use crate::digest::{Fingerprint, FrozenFingerprint};
-use crate::freezing::{Deferred, freeze};
+use crate::freezing::{Deferred, encode_at_once_from_now_on, freeze};
 
 /// The state of an [`App`](crate::App): how it gets into snapshots, and out of them.
 ///
@@ -106,11 +107,14 @@ pub type Note = (u64, Option<Vec<u8>>);
 impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     /// The caller is a `State` that wraps this one, and older nodes may have to read the result. So it is postcard if possible.
     fn freeze(&self) -> Result<Frozen, StoreError> {
-        let drafts =
-            |state: &T| Ok([Format::Postcard, Format::Cbor].map(|it| it.draft(state, Limits::STATE)));
-        Ok(frozen(freeze(self, drafts, |[postcard, cbor]| {
-            checked::<T>(postcard, Format::Postcard).or_else(|_| checked::<T>(cbor, Format::Cbor))
-        })))
+        let drafts = |state: &mut T, _| {
+            Ok([Format::Postcard, Format::Cbor].map(|it| StateDraft::new(it, state, None)))
+        };
+        let marked = |draft, format: Format| checked(draft, format).map(|bytes| (format.mark(), bytes));
+        let choose = move |[postcard, cbor]: [_; 2]| {
+            marked(postcard, Format::Postcard).or_else(|_| marked(cbor, Format::Cbor))
+        };
+        Ok(frozen(&[], freeze(self, drafts, choose)))
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
@@ -128,18 +132,19 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     }
 
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {
-        let draft = move |state: &T| Ok(format.draft(state, Limits::STATE));
-        Ok(frozen(freeze(self, draft, move |draft| checked::<T>(draft, format))))
+        let draft = move |state: &mut T, pipe| Ok(StateDraft::new(format, state, pipe));
+        Ok(frozen(format.mark(), freeze(self, draft, move |draft| Ok((&[][..], checked(draft, format)?)))))
     }
 
     /// A replica that has restarted holds normalised values, so all replicas hash the state as it reads back, if it does.
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
-        let both = |state: &T| Ok((Fingerprint::of(state)?, Format::Cbor.draft(state, Limits::STATE)));
-        let fingerprint = freeze(self, both, |(live, draft)| match draft.and_then(Draft::read_back::<T>) {
+        let both =
+            |state: &mut T, pipe| Ok((Fingerprint::of(state)?, StateDraft::new(Format::Cbor, state, pipe)));
+        let fingerprint = freeze(self, both, |(live, draft)| match draft.and_then(StateDraft::read_back) {
             Ok((_, restored)) => Fingerprint::of(&restored),
             Err(_) => Ok(live),
         });
-        Ok(Box::new(move || Ok(fingerprint()?)))
+        Ok(Box::new(move || Ok(fingerprint.compute(&mut io::sink())??)))
     }
 }
 
@@ -153,22 +158,54 @@ pub fn from_snapshot<T: DeserializeOwned>(snapshot: &[u8]) -> Option<T> {
     .ok()
 }
 
-/// Fails unless the state reads back, because the log is purged on the strength of it.
-fn checked<T: Serialize + DeserializeOwned>(
-    draft: Result<Draft, CodecError>,
-    format: Format,
-) -> Result<(Format, Vec<u8>), CodecError> {
-    let encoded = draft.and_then(Draft::read_back::<T>);
-    encoded.map(|(bytes, _)| (format, bytes)).map_err(|error| CodecError::new(format.advise(&error)))
+/// The encoding of a state.
+enum StateDraft<T> {
+    Whole(Draft),
+    /// It has gone into a pipe, and reads as this value.
+    Piped(T),
 }
 
-fn frozen(encoded: Deferred<(Format, Vec<u8>)>) -> Frozen {
+impl<T: Serialize + DeserializeOwned + Send + 'static> StateDraft<T> {
+    /// Uses the pipe if there is one, and if the format is CBOR.
+    fn new(format: Format, state: &mut T, pipe: Option<Pipe>) -> Result<Self, CodecError> {
+        match pipe {
+            Some(pipe) if format == Format::Cbor => match pipe_state(state, pipe)? {
+                Some(read) => Ok(Self::Piped(read)),
+                None => {
+                    Err(encode_at_once_from_now_on(TypeId::of::<T>(), "it is written differently each time"))
+                }
+            },
+            _ => format.draft(state, Limits::STATE).map(Self::Whole),
+        }
+    }
+
+    /// Like [`Draft::read_back`]. Returns only the bytes that haven't gone into a pipe.
+    fn read_back(self) -> Result<(Vec<u8>, T), CodecError> {
+        match self {
+            Self::Whole(draft) => draft.read_back(),
+            Self::Piped(read) => Ok((Vec::new(), read)),
+        }
+    }
+}
+
+/// Fails unless the state reads back, because the log is purged on the strength of it.
+fn checked<T: Serialize + DeserializeOwned + Send + 'static>(
+    draft: Result<StateDraft<T>, CodecError>,
+    format: Format,
+) -> Result<Vec<u8>, CodecError> {
+    let encoded = draft.and_then(StateDraft::read_back);
+    encoded.map(|(bytes, _)| bytes).map_err(|error| CodecError::new(format.advise(&error)))
+}
+
+/// Writes a mark that is known in advance, what goes into the pipe, and then the result: a mark that wasn't known, and the other bytes.
+fn frozen(mark: &'static [u8], encoded: Deferred<(&'static [u8], Vec<u8>)>) -> Frozen {
     Box::new(move |out| {
-        let (format, bytes) = encoded().map_err(|error| {
+        out.write_all(mark)?;
+        let (mark, bytes) = encoded.compute(out)?.map_err(|error| {
             let text = format!("the state could not be restored from a snapshot: {error}");
             io::Error::new(io::ErrorKind::InvalidData, text)
         })?;
-        out.write_all(format.mark())?;
+        out.write_all(mark)?;
         out.write_all(&bytes)
     })
 }

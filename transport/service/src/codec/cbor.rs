@@ -21,6 +21,7 @@ use serde::de::DeserializeOwned;
 use super::error::CodecError;
 use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
+use super::pipe::Tee;
 use super::window::Window;
 
 use item::Document;
@@ -40,6 +41,11 @@ pub(super) fn encode(value: &impl Serialize, limits: Limits) -> Result<Vec<u8>, 
 
 pub(super) fn append(value: &impl Serialize, limits: Limits, out: Vec<u8>) -> Result<Vec<u8>, CodecError> {
     write::write(value, Encoded::plain(out), limits.depth).map(|encoded| encoded.bytes)
+}
+
+pub(super) fn encode_into(tee: Tee, value: &impl Serialize, limits: Limits) -> Result<(), CodecError> {
+    write::write(value, Encoded::streamed(tee), limits.depth)?.flush();
+    Ok(())
 }
 
 /// Also says which items are structs, variants or sets.

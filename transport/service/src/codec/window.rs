@@ -9,9 +9,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use super::limits::beside_large_stack;
 use super::order::Histogram;
 
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// How many chunks wait for the decoder.
-const QUEUE: usize = 4;
+pub(super) const QUEUE: usize = 4;
 
 /// The next bytes of a stream: one chunk, or more while a longer string is decoded.
 pub(super) struct Window {
@@ -49,7 +49,8 @@ fn feed(stream: &mut dyn Read, chunks: SyncSender<Vec<u8>>) -> io::Result<()> {
 }
 
 impl Window {
-    fn new(len: u64) -> (SyncSender<Vec<u8>>, Self) {
+    /// `len` is `u64::MAX` if it isn't known.
+    pub(super) fn new(len: u64) -> (SyncSender<Vec<u8>>, Self) {
         let (sender, chunks) = sync_channel(QUEUE);
         (sender, Self { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() })
     }
@@ -76,6 +77,12 @@ impl Window {
     #[inline]
     pub(super) fn remaining(&self) -> usize {
         usize::try_from(self.pending).unwrap_or(usize::MAX).saturating_add(self.buffer.len() - self.start)
+    }
+
+    /// Waits for the end of the stream, and returns the histogram of all of it.
+    pub(super) fn skip_rest(mut self) -> Histogram {
+        self.chunks.iter().for_each(|chunk| self.histogram.add(&chunk));
+        self.histogram
     }
 
     #[cold]

@@ -7,6 +7,7 @@ mod freezing;
 mod generated;
 mod losses;
 mod normalising;
+mod piping;
 mod renames;
 pub(crate) mod shapes;
 mod streaming;

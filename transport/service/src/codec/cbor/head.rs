@@ -8,6 +8,7 @@ use super::tags;
 
 /// What precedes the content of an item, or all of a scalar.
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(PartialEq, Debug))]
 pub(super) enum Head {
     /// The length is `None` if a break ends the items.
     Array(Option<u64>),
@@ -19,6 +20,7 @@ pub(super) enum Head {
 
 /// Strings are still in the input.
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(PartialEq, Debug))]
 pub(super) enum Scalar {
     U64(u64),
     I64(i64),
@@ -34,7 +36,42 @@ pub(super) enum Scalar {
     Packed,
 }
 
+/// The major types of the most common items (RFC 8949, section 3.1).
+const UNSIGNED: u8 = 0;
+pub(super) const BYTES: u8 = 2;
+pub(super) const TEXT: u8 = 3;
+const ARRAY: u8 = 4;
+const MAP: u8 = 5;
+
+/// The major type of the next item, its argument, and the length of both. `None` if it has no argument, or the input ends.
+#[cfg_attr(not(debug_assertions), inline(always))]
+pub(super) fn split(bytes: &[u8]) -> Option<(u8, u64, usize)> {
+    let (initial, rest) = bytes.split_first()?;
+    let (argument, len) = match initial & 0x1f {
+        small @ 0..24 => (small.into(), 1),
+        24 => ((*rest.first()?).into(), 2),
+        25 => (u16::from_be_bytes(*rest.first_chunk()?).into(), 3),
+        26 => (u32::from_be_bytes(*rest.first_chunk()?).into(), 5),
+        27 => (u64::from_be_bytes(*rest.first_chunk()?), 9),
+        _ => return None,
+    };
+    Some((initial >> 5, argument, len))
+}
+
 impl Head {
+    /// A shortcut for the most common items. Returns what [`read`](Self::read) would, and how many bytes that would consume.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(super) fn common(bytes: &[u8]) -> Option<(Self, usize)> {
+        match split(bytes)? {
+            (UNSIGNED, value, len) => Some((Self::Scalar(Scalar::U64(value)), len)),
+            (BYTES, ..) => Some((Self::Scalar(Scalar::Bytes), 0)),
+            (TEXT, ..) => Some((Self::Scalar(Scalar::Text), 0)),
+            (ARRAY, count, len) => Some((Self::Array(Some(count)), len)),
+            (MAP, count, len) => Some((Self::Map(Some(count)), len)),
+            _ => None,
+        }
+    }
+
     pub(super) fn read(input: &mut Decoder<'_>) -> Result<Self, Error> {
         Ok(Self::Scalar(match input.datatype()? {
             Type::Array | Type::ArrayIndef => return input.array().map(Self::Array),
@@ -59,5 +96,23 @@ impl Head {
             },
             other => return Err(Error::message(format_args!("unexpected CBOR item: {other}"))),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortcut_agrees_with_the_decoder_on_every_initial_byte_and_length() {
+        let mut taken = 0;
+        for (initial, len) in (0..=u8::MAX).flat_map(|initial| (1..=9).map(move |len| (initial, len))) {
+            let bytes = &[initial, 0xf1, 2, 3, 4, 5, 6, 7, 8][..len];
+            let Some(common) = Head::common(bytes) else { continue };
+            let mut decoder = Decoder::new(bytes);
+            assert_eq!(common, (Head::read(&mut decoder).unwrap(), decoder.position()), "{bytes:x?}");
+            taken += 1;
+        }
+        assert_eq!(taken, 5 * (24 * 9 + 8 + 7 + 5 + 1));
     }
 }

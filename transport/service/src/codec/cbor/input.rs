@@ -1,4 +1,6 @@
 //! Where the deserializer gets its items: from a slice, or from a stream.
+//!
+//! Inlining the shortcuts saves time only in an optimised build, and costs every program compile time.
 
 use std::borrow::Cow;
 
@@ -7,7 +9,7 @@ use minicbor::data::Type;
 use minicbor::decode::Error;
 use serde::de::Visitor;
 
-use super::head::Head;
+use super::head::{BYTES, Head, TEXT, split};
 use crate::codec::error::CodecError;
 use crate::codec::window::Window;
 
@@ -15,10 +17,6 @@ type Read<T> = Result<T, CodecError>;
 
 /// Enough for every head and scalar that we write. The longest is a 128-bit integer.
 const SCALAR_BYTES: usize = 32;
-
-/// The initial byte of the empty string. Up to [`LAST_SHORT_STRING`], it includes the length (RFC 8949, section 3).
-const EMPTY_STRING: u8 = 0x60;
-const LAST_SHORT_STRING: u8 = 0x77;
 
 /// The fields of a struct, or the variants of an enum.
 pub(super) type Names = &'static [&'static str];
@@ -37,9 +35,7 @@ pub(super) trait Input<'de> {
     fn initial_byte(&mut self) -> Option<u8>;
 
     /// May consume the next item if it is one of these names. That saves validating it as UTF-8.
-    fn known_name(&mut self, _names: Names) -> Option<&'static str> {
-        None
-    }
+    fn known_name(&mut self, names: Names) -> Option<&'static str>;
 
     fn visit_str<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value>;
 
@@ -56,8 +52,11 @@ pub(super) trait Input<'de> {
 }
 
 impl<'de> Input<'de> for Decoder<'de> {
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn head(&mut self) -> Read<Head> {
-        self.next(Head::read)
+        let Some((head, len)) = Head::common(unread(self)) else { return uncommon_head(self) };
+        self.set_position(self.position() + len);
+        Ok(head)
     }
 
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
@@ -68,18 +67,16 @@ impl<'de> Input<'de> for Decoder<'de> {
         Ok(read(&mut self.probe())?)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn initial_byte(&mut self) -> Option<u8> {
         self.input().get(self.position()).copied()
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn known_name(&mut self, names: Names) -> Option<&'static str> {
-        let [initial @ EMPTY_STRING..=LAST_SHORT_STRING, rest @ ..] = self.input().get(self.position()..)?
-        else {
-            return None;
-        };
-        let text = rest.get(..usize::from(initial - EMPTY_STRING))?;
+        let (text, len) = peek_string(unread(self), TEXT)?;
         let name = names.iter().find(|name| name.as_bytes() == text)?;
-        self.set_position(self.position() + 1 + text.len());
+        self.set_position(self.position() + len);
         Some(name)
     }
 
@@ -88,7 +85,7 @@ impl<'de> Input<'de> for Decoder<'de> {
     }
 
     fn visit_bytes<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_bytes(self.bytes()?)
+        visitor.visit_borrowed_bytes(borrow_bytes(self)?)
     }
 
     fn variant_name(&mut self) -> Read<Cow<'de, str>> {
@@ -99,18 +96,47 @@ impl<'de> Input<'de> for Decoder<'de> {
         Ok(self.bytes()?)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn offset(&self) -> Option<usize> {
         Some(self.position())
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn remaining(&self) -> usize {
-        self.input().len().saturating_sub(self.position())
+        unread(self).len()
     }
+}
+
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn unread<'de>(input: &Decoder<'de>) -> &'de [u8] {
+    input.input().get(input.position()..).unwrap_or_default()
+}
+
+/// The content of a whole string of this major type, and its length with its head.
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn peek_string(bytes: &[u8], major: u8) -> Option<(&[u8], usize)> {
+    let (_, len, head) = split(bytes).filter(|(found, ..)| *found == major)?;
+    let content = bytes.get(head..)?.get(..usize::try_from(len).ok()?)?;
+    Some((content, head + content.len()))
+}
+
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn borrow_bytes<'de>(input: &mut Decoder<'de>) -> Read<&'de [u8]> {
+    let Some((content, len)) = peek_string(unread(input), BYTES) else { return Ok(input.bytes()?) };
+    input.set_position(input.position() + len);
+    Ok(content)
+}
+
+#[inline(never)]
+fn uncommon_head(input: &mut Decoder<'_>) -> Read<Head> {
+    input.next(Head::read)
 }
 
 impl<'de> Input<'de> for &mut Window {
     fn head(&mut self) -> Read<Head> {
-        self.next(Head::read)
+        let Some((head, len)) = Head::common(self.ahead(SCALAR_BYTES)) else { return self.next(Head::read) };
+        self.take(len).ok_or_else(Error::end_of_input)?;
+        Ok(head)
     }
 
     fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'_>) -> Result<T, Error>) -> Read<T> {
@@ -125,6 +151,12 @@ impl<'de> Input<'de> for &mut Window {
 
     fn initial_byte(&mut self) -> Option<u8> {
         self.ahead(1).first().copied()
+    }
+
+    fn known_name(&mut self, names: Names) -> Option<&'static str> {
+        let (text, len) = peek_string(self.ahead(SCALAR_BYTES), TEXT)?;
+        let name = names.iter().find(|name| name.as_bytes() == text)?;
+        self.take(len).map(|_| *name)
     }
 
     fn visit_str<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
@@ -152,17 +184,15 @@ impl<'de> Input<'de> for &mut Window {
     }
 }
 
-/// Consumes a whole string. Without its major type, the head is the length as an unsigned integer (RFC 8949, section 3.1).
+/// Consumes a whole string.
 fn string(window: &mut Window) -> Result<Decoder<'_>, Error> {
-    let mut head = [0; 9];
-    head.iter_mut().zip(window.ahead(9)).for_each(|(copy, byte)| *copy = *byte);
-    head[0] &= 0x1f;
-    let mut head = Decoder::new(&head);
-    let len = usize::try_from(head.u64()?).unwrap_or(usize::MAX).saturating_add(head.position());
+    let (_, len, head) = split(window.ahead(SCALAR_BYTES)).ok_or_else(Error::end_of_input)?;
+    let len = usize::try_from(len).unwrap_or(usize::MAX).saturating_add(head);
     window.take(len).map(Decoder::new).ok_or_else(Error::end_of_input)
 }
 
 /// Counts off an item of an array or a map. `left` is `None` if a break will end it.
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn has_next<'de>(input: &mut impl Input<'de>, left: &mut Option<u64>) -> Read<bool> {
     if left.is_none() && input.peek(|input| input.datatype())? == Type::Break {
         input.next(|input| {

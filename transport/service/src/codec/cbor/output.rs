@@ -9,6 +9,7 @@ use minicbor::encode::Write;
 use super::item::{Document, Item};
 use crate::codec::error::CodecError;
 use crate::codec::order::{Histogram, is_unordered};
+use crate::codec::pipe::Tee;
 
 /// What an item is in serde's data model. `owner` is serde's name of the struct or the enum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,15 +53,30 @@ pub(in crate::codec) struct Encoded {
     pub(super) bytes: Vec<u8>,
     /// In the order of their offsets.
     marks: Option<Vec<(usize, Mark)>>,
+    /// If there is one, it takes the bytes whenever their buffer is full.
+    tee: Option<Box<Tee>>,
 }
 
 impl Encoded {
+    #[inline]
     pub(super) fn plain(bytes: Vec<u8>) -> Self {
-        Self { bytes, marks: None }
+        Self { bytes, marks: None, tee: None }
     }
 
     pub(super) fn marked() -> Self {
-        Self { bytes: Vec::new(), marks: Some(Vec::new()) }
+        Self { bytes: Vec::new(), marks: Some(Vec::new()), tee: None }
+    }
+
+    pub(super) fn streamed(tee: Tee) -> Self {
+        Self { bytes: Vec::new(), marks: None, tee: Some(Box::new(tee)) }
+    }
+
+    /// Passes the bytes to the tee, if there is one.
+    #[cold]
+    pub(super) fn flush(&mut self) {
+        if let Some(tee) = &mut self.tee {
+            tee.send(&mut self.bytes);
+        }
     }
 
     pub(super) fn marks(&self) -> &[(usize, Mark)] {
@@ -143,6 +159,9 @@ impl Write for Encoded {
 
     #[inline]
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        if self.bytes.capacity() - self.bytes.len() < bytes.len() {
+            self.flush();
+        }
         self.bytes.extend_from_slice(bytes);
         Ok(())
     }

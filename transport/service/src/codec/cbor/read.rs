@@ -45,6 +45,7 @@ pub(super) struct Doubts {
 }
 
 impl Doubts {
+    #[inline]
     pub(super) fn is_none(&self) -> bool {
         self.ignored.is_empty() && self.sets.is_empty() && !self.has_unknown_variant && !self.is_unseen
     }
@@ -66,9 +67,9 @@ pub(super) fn read_from<'de, T: DeserializeOwned>(
     let (doubts, fields) = Default::default();
     let mut reader = Reader { input, depth: 0, max_depth, doubts, fields, renames };
     let value = T::deserialize(&mut reader)?;
-    match reader.input.remaining() {
-        0 => Ok((value, reader.doubts)),
-        count => Err(CodecError::left_over(count)),
+    match reader.input.initial_byte() {
+        None => Ok((value, reader.doubts)),
+        Some(_) => Err(CodecError::left_over(reader.input.remaining())),
     }
 }
 
@@ -85,7 +86,7 @@ struct Reader<'de, I> {
 impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
-        match self.head()? {
+        match self.input.head()? {
             Head::Array(left) => {
                 let mut items = self.items(left);
                 let value = visitor.visit_seq(&mut items)?;
@@ -98,21 +99,6 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
             }
             Head::Some => self.nested(|reader| visitor.visit_some(reader)),
             Head::Scalar(scalar) => self.scalar(scalar, visitor),
-        }
-    }
-
-    /// The most common items take a shortcut. Inlining it saves time only in an optimised build, and costs every program compile time.
-    #[cfg_attr(not(debug_assertions), inline(always))]
-    fn head(&mut self) -> Read<Head> {
-        match self.datatype()? {
-            Type::U64 => self.input.next(|input| input.u64()).map(|value| Head::Scalar(Scalar::U64(value))),
-            Type::String => Ok(Head::Scalar(Scalar::Text)),
-            Type::Map => self.input.next(|input| input.map()).map(Head::Map),
-            Type::Array => self.input.next(|input| input.array()).map(Head::Array),
-            Type::Bool => {
-                self.input.next(|input| input.bool()).map(|value| Head::Scalar(Scalar::Bool(value)))
-            }
-            _ => self.input.head(),
         }
     }
 
@@ -194,7 +180,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Consumes the head of a variant.
     fn variant(&mut self, expected: Expected) -> Read<Variant<'_, 'de, I>> {
         let has_data = self.datatype()? != Type::String;
-        if has_data && !matches!(self.head()?, Head::Map(Some(1))) {
+        if has_data && !matches!(self.input.head()?, Head::Map(Some(1))) {
             return Err(CodecError::new("expected the name of a variant, or a map with one entry"));
         }
         let (name, is_known) = match self.input.known_name(expected.names) {
@@ -422,6 +408,7 @@ impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         // Different bytes are different keys if they are strings or primitives, whose names have no path.
         if self.fields.names.is_empty()
+            && !self.reader.doubts.is_unseen
             && !is_same::<S::Value, String>()
             && self.left.is_none_or(|left| left > 1)
         {
