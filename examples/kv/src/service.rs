@@ -1,8 +1,12 @@
 //! The replicated state: a map whose values have versions.
 
+mod key;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod::CowMap;
+
+use key::Key;
 
 /// The version of a value: the log index of its write. Versions are never reused, even after a delete.
 pub type Version = u64;
@@ -20,7 +24,7 @@ pub struct Versioned {
 ///
 /// A snapshot begins with a clone. That of a [`CowMap`] takes constant time, whereas a `BTreeMap` would pause the node to copy every key.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct KeyValue(CowMap<Bytes, Versioned>);
+pub struct KeyValue(CowMap<Key, Versioned>);
 
 /// What clients can do.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -115,10 +119,10 @@ impl synod::App for KeyValue {
         }
         match value {
             Some(value) => {
-                self.0.insert(key, Versioned { value, version: index });
+                self.0.insert(key.into(), Versioned { value, version: index });
                 Reply::Stored(index)
             }
-            None => Reply::Deleted(self.0.remove(&key).map(|found| found.version)),
+            None => Reply::Deleted(self.0.remove(&*key).map(|found| found.version)),
         }
     }
 
@@ -150,6 +154,31 @@ mod tests {
         map.apply(put(1), 1000);
         assert_eq!((frozen.get(b"1").unwrap().version, map.get(b"1").unwrap().version), (1, 1000));
         assert!(std::ptr::eq(frozen.get(b"999").unwrap(), map.get(b"999").unwrap()), "it was copied");
+    }
+
+    #[test]
+    fn keys_of_any_length_are_found_and_stored_like_bytes() {
+        use std::collections::BTreeMap;
+        use synod::{Format, State};
+
+        fn snapshot(state: &impl State, format: Format) -> Vec<u8> {
+            let mut bytes = Vec::new();
+            state.freeze_as(format).unwrap()(&mut bytes).unwrap();
+            bytes
+        }
+
+        let (mut map, mut earlier) = (KeyValue::default(), BTreeMap::new());
+        for (version, (len, byte)) in (1..).zip((0..300).flat_map(|len| [(len, 0), (len, 0xff)])) {
+            let (key, value) = (Bytes::from(vec![byte; len]), Bytes::from_static(b"value"));
+            earlier.insert(key.clone(), Versioned { value: value.clone(), version });
+            map.apply(Command::Write { key, value: Some(value), expect: Expect::Anything }, version);
+        }
+        assert!(earlier.iter().all(|(key, value)| map.get(key) == Some(value)));
+        for format in [Format::Postcard, Format::Cbor] {
+            let (stored, mut restored) = (snapshot(&earlier, format), KeyValue::default());
+            restored.restore(&mut stored.as_slice()).unwrap();
+            assert!(restored == map && snapshot(&map, format) == stored, "{format:?}");
+        }
     }
 
     #[test]
