@@ -30,6 +30,8 @@ const MAX_IDLE_TICKS: u32 = 40;
 const QUEUE: usize = 4096;
 /// It takes no requests while this many bytes wait for the socket.
 const MAX_QUEUED_BYTES: usize = 256 << 10;
+/// With fewer, the smaller batches of the node would cost more than the overlap gains.
+const MIN_RESPONSES_PER_STEP: usize = 32;
 /// The most connections to a node that speaks version 1.
 const MAX_OLD_CONNECTIONS: usize = 256;
 
@@ -194,8 +196,8 @@ impl Multiplexer {
         requests: &mut mpsc::Receiver<(Request, Caller)>,
         batch: &mut Vec<(Request, Caller)>,
     ) -> io::Result<()> {
-        while let Poll::Ready(frame) = self.wire.poll_receive(cx)? {
-            self.receive(Frame::decode(&frame)?);
+        if self.receive_some(cx)? {
+            cx.waker().wake_by_ref();
         }
         while self.ticks.poll_tick(cx).is_ready() {
             self.tick()?;
@@ -213,10 +215,26 @@ impl Multiplexer {
                     Poll::Pending => break false,
                 }
             };
-            if self.wire.poll_send(cx)?.is_pending() || !is_full {
+            let sent = self.wire.poll_send(cx);
+            if matches!(sent, Poll::Ready(Err(_))) {
+                // A node that stops answers first.
+                while self.receive_some(cx).is_ok_and(|has_more| has_more) {}
+            }
+            if sent?.is_pending() || !is_full {
                 return Ok(());
             }
         }
+    }
+
+    /// Callers that send a request as soon as they have a response would move in lockstep: the client would idle while the node works on all of
+    /// them, and the other way round. So this answers only half of them, and then lets those callers run and sends their next requests.
+    /// Returns whether more responses may be ready.
+    fn receive_some(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        for _ in 0..(self.waiting.len() / 2).max(MIN_RESPONSES_PER_STEP) {
+            let Poll::Ready(frame) = self.wire.poll_receive(cx)? else { return Ok(false) };
+            self.receive(Frame::decode(&frame)?);
+        }
+        Ok(true)
     }
 
     fn send(&mut self, request: Request, caller: Caller) -> io::Result<()> {
@@ -312,4 +330,64 @@ async fn run_old(
     requests.close();
     running.count().await;
     closed()
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    type Responses = Vec<oneshot::Receiver<Result<Response, Unsent>>>;
+
+    /// A client with 100 requests in flight, and a node that has answered all of them.
+    async fn answered_at_once() -> (Multiplexer, Wire, Responses) {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let greeting = Greeting { max_frame_bytes: 100, ..Greeting::default() };
+        let mut client =
+            Multiplexer::new(Wire::new(Box::new(near), 100), &greeting, WhenIdle::Rest, Arc::default());
+        let (mut node, mut responses) = (Wire::new(Box::new(far), 100), Vec::new());
+        for id in 1..=100 {
+            let (caller, response) = oneshot::channel();
+            client.send(Request::Status, caller).unwrap();
+            node.queue_frame(&Frame::Response { id, response: Response::Done(Bytes::new()) }).unwrap();
+            responses.push(response);
+        }
+        poll_fn(|cx| node.poll_send(cx)).await.unwrap();
+        (client, node, responses)
+    }
+
+    fn count_new(responses: &mut Responses) -> usize {
+        responses
+            .iter_mut()
+            .filter_map(|it| it.try_recv().ok())
+            .filter(|it| matches!(it, Ok(Response::Done(_))))
+            .count()
+    }
+
+    #[tokio::test]
+    async fn callers_get_a_burst_of_responses_in_parts() {
+        let (mut client, _node, mut responses) = answered_at_once().await;
+        let ((_sender, mut requests), mut parts) = (mpsc::channel(1), Vec::new());
+        // It ends only if the task wakes itself.
+        poll_fn(|cx| {
+            client.step(cx, &mut requests, &mut Vec::new()).unwrap();
+            parts.push(count_new(&mut responses));
+            if client.waiting.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        assert_eq!(parts, [50, 32, 18]);
+    }
+
+    #[tokio::test]
+    async fn responses_that_have_arrived_are_delivered_although_a_write_fails() {
+        let (mut client, node, mut responses) = answered_at_once().await;
+        drop(node);
+        let (_sender, mut requests) = mpsc::channel(1);
+        let stepped = poll_fn(|cx| Poll::Ready(client.step(cx, &mut requests, &mut Vec::new()))).await;
+        assert_eq!(
+            (stepped.unwrap_err().kind(), count_new(&mut responses)),
+            (io::ErrorKind::BrokenPipe, 100)
+        );
+    }
 }
