@@ -1,4 +1,4 @@
-//! `cargo count-instructions`: fails if Raft or Multi-Paxos needs more instructions per command than `instructions.txt` records. With `--update`, it records
+//! `cargo count-instructions`: fails if Raft, Multi-Paxos or the layer of typed commands needs more instructions per command than `instructions.txt` records. With `--update`, it records
 //! today's counts instead.
 
 use std::fs;
@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use synod_bench_cores::callgrind::instructions_per_op;
 use synod_bench_cores::counts::Counts;
+use synod_bench_cores::typed::typed_loop;
 use synod_bench_cores::{Calls, closed_loop, ours};
 use synod_paxos::log::MultiPaxos;
 use synod_raft::Raft;
@@ -31,6 +32,7 @@ fn main() -> Result<()> {
             fs::write(RECORDED, count()?.text()).with_context(|| format!("can't write {RECORDED}"))
         }
         // This program runs itself like this, under valgrind.
+        ["run", "typed", callers, commands] => typed_loop(PAYLOAD, callers.parse()?, commands.parse()?),
         ["run", protocol, calls, window, commands] => {
             let calls = if *calls == "batch" { Calls::PerBatch } else { Calls::PerCommand };
             let mut cluster = match *protocol {
@@ -69,6 +71,12 @@ fn count() -> Result<Counts> {
             let name = format!("{protocol}, a call per {calls}, window {window}");
             cases.push((name, instructions_per_op(commands, arguments)?));
         }
+    }
+    for callers in [1, 64] {
+        let arguments = |commands: u64| {
+            ["run", "typed", &callers.to_string(), &commands.to_string()].map(str::to_owned).into()
+        };
+        cases.push((format!("typed commands, window {callers}"), instructions_per_op(4096, arguments)?));
     }
     Ok(Counts { compiler: compiler()?, cases })
 }

@@ -85,7 +85,8 @@ impl Workload {
         let mut preparing = JoinSet::new();
         for number in 0..self.callers {
             let (connection, rng) = (connect().await?, Rng::new(before * self.callers + number));
-            let mut user = User { connection, workload: self, number, rng, puts: 0, last: Default::default() };
+            let mut user =
+                User { connection, workload: self, number, rng, puts: 0, last: Default::default() };
             preparing.spawn(async move { user.put().await.map(|()| user) });
         }
         let users = preparing.join_all().await.into_iter().collect::<Result<_>>()?;
@@ -181,5 +182,6 @@ fn key(number: u64) -> String {
 /// No two values are equal.
 fn new_value() -> Bytes {
     static SERIAL: AtomicU64 = AtomicU64::new(0);
-    SERIAL.fetch_add(1, Ordering::Relaxed).to_le_bytes().repeat(VALUE_BYTES / 8).into()
+    let word = Rng::new(SERIAL.fetch_add(1, Ordering::Relaxed)).next_u64();
+    word.to_le_bytes().repeat(VALUE_BYTES / 8).into()
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use synod_bench_cores::typed::{ByteCount, Command};
 use synod_node::{Consistency, Handle, NodeError, Options, Service};
 use synod_raft::{Config, Raft};
-use synod_service::{Answer, App, Ask, Client, Replica};
+use synod_service::{Answer, Ask, Client, Replica};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::log::Entry;
@@ -36,10 +36,10 @@ pub(crate) async fn typed() -> Result<impl Cluster> {
     // Its snapshots contain a reply for each caller, so they are rarer.
     let options =
         Options { fast_service: true, snapshot_after_commands: 20 * SNAPSHOT_AFTER, ..Options::default() };
-    let nodes = Nodes::start(options, || Replica::new(TypedSum(0))).await?;
-    nodes.leader.propose(Replica::<TypedSum>::migration()).await?;
+    let nodes = Nodes::start(options, || Replica::new(ByteCount(0))).await?;
+    nodes.leader.propose(Replica::<ByteCount>::migration()).await?;
     let local = Local { leader: nodes.leader.clone(), origin: tokio::time::Instant::now() };
-    Ok(Running { caller: Client::<TypedSum>::new(Arc::new(local)), nodes, sum: |replica| replica.app().0 })
+    Ok(Running { caller: Client::<ByteCount>::new(Arc::new(local)), nodes, sum: |replica| replica.app().0 })
 }
 
 struct Nodes<V> {
@@ -137,25 +137,7 @@ impl Caller for Handle<Sum> {
     }
 }
 
-#[derive(Clone, Serialize, Deserialize)]
-struct TypedSum(u64);
-
-#[derive(Serialize, Deserialize)]
-enum Command {
-    Add { payload: Bytes },
-}
-
-impl App for TypedSum {
-    type Command = Command;
-    type Reply = u64;
-
-    fn apply(&mut self, Command::Add { payload }: Command, _index: u64) -> u64 {
-        self.0 += payload.len() as u64;
-        self.0
-    }
-}
-
-impl Caller for Client<TypedSum> {
+impl Caller for Client<ByteCount> {
     async fn call(&self, payload: Bytes) -> Result<()> {
         Client::call(self, &Command::Add { payload }).await?;
         Ok(())
@@ -164,7 +146,7 @@ impl Caller for Client<TypedSum> {
 
 /// Takes a client's commands to the leader, and validates them as a server does.
 struct Local {
-    leader: Handle<Replica<TypedSum>>,
+    leader: Handle<Replica<ByteCount>>,
     origin: tokio::time::Instant,
 }
 
@@ -172,7 +154,7 @@ struct Local {
 impl synod_service::Cluster for Local {
     async fn ask(&self, ask: &Ask) -> Answer {
         let Ask::Call(request) = ask else { return Answer::Refused("only commands are measured".to_owned()) };
-        if let Err(why) = Replica::<TypedSum>::validate(request) {
+        if let Err(why) = Replica::<ByteCount>::validate(request) {
             return Answer::Refused(why);
         }
         let reply = self.leader.propose(request.clone()).await;
