@@ -102,5 +102,5 @@ impl Service for () {
     }
 }
 
-/// A frozen state that writes itself out.
+/// A frozen state that writes itself out. After an error, discard what it has written.
 pub type Frozen = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;

@@ -17,8 +17,8 @@ use cbor::{Origin, Summary};
 pub(crate) use error::CodecError;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
 pub use limits::{MAX_DEPTH, MAX_STATE_DEPTH};
-use order::Histogram;
 pub(crate) use order::is_unordered;
+use pipe::Checksum;
 pub(crate) use pipe::{Outlet, Pipe, pipe};
 use window::with_window;
 
@@ -166,21 +166,20 @@ impl Draft {
 
 /// Encodes a state as CBOR into a pipe, and returns what it reads back as. `None` if it can't be judged, because it is written differently each time.
 ///
-/// The state is only read, but by another thread, and it needn't be `Sync`.
-pub(crate) fn pipe_state<T: Serialize + DeserializeOwned + Send>(
-    state: &mut T,
+/// The decoded copy takes the place of the encoding in memory, chunk by chunk. Decoding while the state is encoded would save no more, and could
+/// deadlock: `Serialize` and `Deserialize` may share a lock, such as that of a string interner.
+pub(crate) fn pipe_state<T: Serialize + DeserializeOwned>(
+    state: &T,
     pipe: Pipe,
 ) -> Result<Option<T>, CodecError> {
-    let (lent, mut read) = (&mut *state, None);
-    let sent = pipe.run(&mut move |tee| cbor::encode_into(tee, lent, Limits::STATE), &mut |window| {
-        read = cbor::stream(window, &[], Limits::STATE);
-    })?;
-    if read.is_some() {
-        return Ok(read);
+    let (sent, mut window) = pipe.send(cbor::encode_in_chunks(state, Limits::STATE)?)?;
+    if let Some(read) = cbor::stream(&mut window, &[], Limits::STATE) {
+        return Ok(Some(read));
     }
+    drop(window);
     // Some states can only be judged as a whole: see `stream_state`.
     let (bytes, read) = Format::Cbor.draft(state, Limits::STATE)?.read_back()?;
-    Ok((Histogram::of(&bytes) == sent).then_some(read))
+    Ok((Checksum::of(&[bytes]) == sent).then_some(read))
 }
 
 /// Decodes a state of `len` bytes, with its [mark](Format::mark), and buffers little more than its longest string.

@@ -4,7 +4,7 @@
 //! once, while no command is applied. That would defeat a `CowMap`, so there is one exception, which a sample of bounded size decides:
 //!
 //! A large state is encoded later if its sample has a type that is cheap to clone, and no lock or atomic. That fails if the sample has
-//! changed by then, or if the rest has a lock. From then on, states of this type are encoded at once.
+//! changed by then, if the rest has a lock, or if it has to be encoded twice and the results differ. From then on, states of this type are encoded at once.
 
 use core::any::TypeId;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ impl<R: Send> Deferred<R> {
 /// `encode` runs later, it gets a pipe to the writer of [`Deferred::compute`].
 pub(crate) fn freeze<T, E, R>(
     state: &T,
-    encode: impl FnOnce(&mut T, Option<Pipe>) -> Result<E, CodecError> + Send + 'static,
+    encode: impl FnOnce(&T, Option<Pipe>) -> Result<E, CodecError> + Send + 'static,
     finish: impl FnOnce(E) -> Result<R, CodecError> + Send + 'static,
 ) -> Deferred<R>
 where
@@ -48,11 +48,11 @@ where
     E: Send + 'static,
     R: Send + 'static,
 {
-    let (mut state, id) = (state.clone(), TypeId::of::<T>());
+    let (state, id) = (state.clone(), TypeId::of::<T>());
     let plan = Plan::choose(id, &|extent| survey(&state, extent));
     let (pipe, outlet) = plan.pipe();
     let encode = move || -> Result<Step<R>, CodecError> {
-        let encoded = encode(&mut state, pipe)?;
+        let encoded = encode(&state, pipe)?;
         plan.check(id, &|extent| survey(&state, extent))?;
         Ok(Box::new(move || {
             drop(state);

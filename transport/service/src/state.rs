@@ -107,10 +107,9 @@ pub type Note = (u64, Option<Vec<u8>>);
 impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     /// The caller is a `State` that wraps this one, and older nodes may have to read the result. So it is postcard if possible.
     fn freeze(&self) -> Result<Frozen, StoreError> {
-        let drafts = |state: &mut T, _| {
-            Ok([Format::Postcard, Format::Cbor].map(|it| StateDraft::new(it, state, None)))
-        };
-        let marked = |draft, format: Format| checked(draft, format).map(|bytes| (format.mark(), bytes));
+        let whole = |format: Format, state: &T| format.draft(state, Limits::STATE).map(StateDraft::Whole);
+        let drafts = move |state: &T, _| Ok([Format::Postcard, Format::Cbor].map(|it| whole(it, state)));
+        let marked = |draft, format: Format| checked::<T>(draft, format).map(|bytes| (format.mark(), bytes));
         let choose = move |[postcard, cbor]: [_; 2]| {
             marked(postcard, Format::Postcard).or_else(|_| marked(cbor, Format::Cbor))
         };
@@ -132,14 +131,14 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     }
 
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {
-        let draft = move |state: &mut T, pipe| Ok(StateDraft::new(format, state, pipe));
+        let draft = move |state: &T, pipe| StateDraft::attempt(format, state, pipe);
         Ok(frozen(format.mark(), freeze(self, draft, move |draft| Ok((&[][..], checked(draft, format)?)))))
     }
 
     /// A replica that has restarted holds normalised values, so all replicas hash the state as it reads back, if it does.
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
         let both =
-            |state: &mut T, pipe| Ok((Fingerprint::of(state)?, StateDraft::new(Format::Cbor, state, pipe)));
+            |state: &T, pipe| Ok((Fingerprint::of(state)?, StateDraft::attempt(Format::Cbor, state, pipe)?));
         let fingerprint = freeze(self, both, |(live, draft)| match draft.and_then(StateDraft::read_back) {
             Ok((_, restored)) => Fingerprint::of(&restored),
             Err(_) => Ok(live),
@@ -166,16 +165,19 @@ enum StateDraft<T> {
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> StateDraft<T> {
-    /// Uses the pipe if there is one, and if the format is CBOR.
-    fn new(format: Format, state: &mut T, pipe: Option<Pipe>) -> Result<Self, CodecError> {
-        match pipe {
-            Some(pipe) if format == Format::Cbor => match pipe_state(state, pipe)? {
-                Some(read) => Ok(Self::Piped(read)),
-                None => {
-                    Err(encode_at_once_from_now_on(TypeId::of::<T>(), "it is written differently each time"))
-                }
-            },
-            _ => format.draft(state, Limits::STATE).map(Self::Whole),
+    /// Uses the pipe if there is one, and if the format is CBOR. The inner error is a fault of the state, which every replica finds. The outer
+    /// one concerns only this attempt.
+    fn attempt(
+        format: Format,
+        state: &T,
+        pipe: Option<Pipe>,
+    ) -> Result<Result<Self, CodecError>, CodecError> {
+        let Some(pipe) = pipe.filter(|_| format == Format::Cbor) else {
+            return Ok(format.draft(state, Limits::STATE).map(Self::Whole));
+        };
+        match pipe_state(state, pipe).transpose() {
+            Some(read) => Ok(read.map(Self::Piped)),
+            None => Err(encode_at_once_from_now_on(TypeId::of::<T>(), "it is written differently each time")),
         }
     }
 

@@ -21,7 +21,6 @@ use serde::de::DeserializeOwned;
 use super::error::CodecError;
 use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
-use super::pipe::Tee;
 use super::window::Window;
 
 use item::Document;
@@ -43,9 +42,8 @@ pub(super) fn append(value: &impl Serialize, limits: Limits, out: Vec<u8>) -> Re
     write::write(value, Encoded::plain(out), limits.depth).map(|encoded| encoded.bytes)
 }
 
-pub(super) fn encode_into(tee: Tee, value: &impl Serialize, limits: Limits) -> Result<(), CodecError> {
-    write::write(value, Encoded::streamed(tee), limits.depth)?.flush();
-    Ok(())
+pub(super) fn encode_in_chunks(value: &impl Serialize, limits: Limits) -> Result<Vec<Vec<u8>>, CodecError> {
+    write::write(value, Encoded::in_chunks(), limits.depth).map(Encoded::into_chunks)
 }
 
 /// Also says which items are structs, variants or sets.

@@ -4,7 +4,7 @@
 //! through a short queue.
 
 use std::io::{self, Read};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 
 use super::limits::beside_large_stack;
 use super::order::Histogram;
@@ -31,7 +31,8 @@ pub(super) fn with_window<T: Send>(
     len: u64,
     decode: impl FnOnce(&mut Window) -> Option<T> + Send,
 ) -> io::Result<Option<T>> {
-    let (sender, mut window) = Window::new(len);
+    let (sender, chunks) = sync_channel(QUEUE);
+    let mut window = Window::new(chunks, len);
     let work = move || decode(&mut window).filter(|_| window.remaining() == 0);
     let (decoded, fed) = beside_large_stack(work, || feed(&mut stream.take(len), sender))?;
     fed.map(|()| decoded)
@@ -49,10 +50,16 @@ fn feed(stream: &mut dyn Read, chunks: SyncSender<Vec<u8>>) -> io::Result<()> {
 }
 
 impl Window {
-    /// `len` is `u64::MAX` if it isn't known.
-    pub(super) fn new(len: u64) -> (SyncSender<Vec<u8>>, Self) {
-        let (sender, chunks) = sync_channel(QUEUE);
-        (sender, Self { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() })
+    fn new(chunks: Receiver<Vec<u8>>, len: u64) -> Self {
+        Self { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() }
+    }
+
+    /// For a stream that is in memory.
+    pub(super) fn over(chunks: Vec<Vec<u8>>) -> Self {
+        let ((sender, receiver), len) = (channel(), chunks.iter().map(|chunk| chunk.len() as u64).sum());
+        // The receiver is still here, so this can't fail.
+        let _ = chunks.into_iter().try_for_each(|chunk| sender.send(chunk));
+        Self::new(receiver, len)
     }
 
     /// At least the next `count` bytes, unless the stream ends before.
@@ -77,12 +84,6 @@ impl Window {
     #[inline]
     pub(super) fn remaining(&self) -> usize {
         usize::try_from(self.pending).unwrap_or(usize::MAX).saturating_add(self.buffer.len() - self.start)
-    }
-
-    /// Waits for the end of the stream, and returns the histogram of all of it.
-    pub(super) fn skip_rest(mut self) -> Histogram {
-        self.chunks.iter().for_each(|chunk| self.histogram.add(&chunk));
-        self.histogram
     }
 
     #[cold]

@@ -1,8 +1,9 @@
-//! A large state with a `CowMap` is written to its snapshot and read back while it is encoded.
+//! A large state with a `CowMap` is written to its snapshot and read back in chunks.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -24,33 +25,13 @@ fn snapshot(state: &impl State) -> io::Result<Vec<u8>> {
 }
 
 #[test]
-fn the_encoder_is_never_far_ahead_of_the_writer_or_the_decoder() {
-    static ENCODED: AtomicUsize = AtomicUsize::new(0);
-    static ENCODED_AT_FIRST_DECODING: AtomicUsize = AtomicUsize::new(usize::MAX);
-
-    #[derive(Clone)]
-    struct Counted;
-
-    impl Serialize for Counted {
-        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-            ENCODED.fetch_add(1, Ordering::SeqCst);
-            to.serialize_unit()
-        }
-    }
-
-    impl<'de> Deserialize<'de> for Counted {
-        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-            ENCODED_AT_FIRST_DECODING.fetch_min(ENCODED.load(Ordering::SeqCst), Ordering::SeqCst);
-            <()>::deserialize(from).map(|()| Self)
-        }
-    }
-
-    /// Notes how many entries were encoded when the first of them were written.
-    struct Writer(Option<usize>);
+fn it_is_written_in_chunks() {
+    /// Notes the longest write.
+    struct Writer(usize);
 
     impl Write for Writer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 = self.0.or((bytes.len() > 300).then(|| ENCODED.load(Ordering::SeqCst)));
+            self.0 = self.0.max(bytes.len());
             Ok(bytes.len())
         }
 
@@ -59,11 +40,33 @@ fn the_encoder_is_never_far_ahead_of_the_writer_or_the_decoder() {
         }
     }
 
-    let (frozen, mut writer) = (large(|_| Counted).freeze_as(Format::Cbor).unwrap(), Writer(None));
-    ENCODED.store(0, Ordering::SeqCst);
-    frozen(&mut writer).unwrap();
-    let ahead = [writer.0.unwrap(), ENCODED_AT_FIRST_DECODING.load(Ordering::SeqCst)];
-    assert!(ahead.iter().all(|entries| *entries < 2000), "{ahead:?} of {KEYS}");
+    let mut writer = Writer(0);
+    large(|at| at).freeze_as(Format::Cbor).unwrap()(&mut writer).unwrap();
+    assert!((60 << 10..=64 << 10).contains(&writer.0), "{}", writer.0);
+}
+
+#[test]
+fn encoding_and_decoding_may_share_a_lock() {
+    static INTERNER: Mutex<()> = Mutex::new(());
+
+    #[derive(Clone)]
+    struct Interned;
+
+    impl Serialize for Interned {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            let _held = INTERNER.try_lock().unwrap();
+            to.serialize_str(&"x".repeat(300))
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Interned {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            let _held = INTERNER.try_lock().unwrap();
+            String::deserialize(from).map(|_| Self)
+        }
+    }
+
+    assert!(snapshot(&large(|_| Interned)).unwrap().len() > 600 * KEYS as usize);
 }
 
 #[test]
@@ -126,6 +129,10 @@ fn a_rare_value_that_is_written_differently_each_time_fails_one_snapshot() {
     let state = large(|at| (at == 5000).then_some(Age(0)));
     assert_says(snapshot(&state), "written differently each time");
     snapshot(&state).unwrap();
+
+    // A hash of the live state would differ from that of the other replicas.
+    let other_type = (state, ());
+    assert_says(other_type.freeze_fingerprint().unwrap()(), "written differently each time");
 }
 
 #[test]

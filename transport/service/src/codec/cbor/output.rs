@@ -9,7 +9,7 @@ use minicbor::encode::Write;
 use super::item::{Document, Item};
 use crate::codec::error::CodecError;
 use crate::codec::order::{Histogram, is_unordered};
-use crate::codec::pipe::Tee;
+use crate::codec::window::CHUNK_BYTES;
 
 /// What an item is in serde's data model. `owner` is serde's name of the struct or the enum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,29 +53,33 @@ pub(in crate::codec) struct Encoded {
     pub(super) bytes: Vec<u8>,
     /// In the order of their offsets.
     marks: Option<Vec<(usize, Mark)>>,
-    /// If there is one, it takes the bytes whenever their buffer is full.
-    tee: Option<Box<Tee>>,
+    /// If the encoding is split, the chunks before `bytes`.
+    chunks: Option<Vec<Vec<u8>>>,
 }
 
 impl Encoded {
     #[inline]
     pub(super) fn plain(bytes: Vec<u8>) -> Self {
-        Self { bytes, marks: None, tee: None }
+        Self { bytes, marks: None, chunks: None }
     }
 
     pub(super) fn marked() -> Self {
-        Self { bytes: Vec::new(), marks: Some(Vec::new()), tee: None }
+        Self { bytes: Vec::new(), marks: Some(Vec::new()), chunks: None }
     }
 
-    pub(super) fn streamed(tee: Tee) -> Self {
-        Self { bytes: Vec::new(), marks: None, tee: Some(Box::new(tee)) }
+    pub(super) fn in_chunks() -> Self {
+        Self { bytes: Vec::with_capacity(CHUNK_BYTES), marks: None, chunks: Some(Vec::new()) }
     }
 
-    /// Passes the bytes to the tee, if there is one.
+    pub(super) fn into_chunks(self) -> Vec<Vec<u8>> {
+        self.chunks.into_iter().flatten().chain([self.bytes]).collect()
+    }
+
+    /// Begins a chunk with room for this many bytes, if the encoding is split.
     #[cold]
-    pub(super) fn flush(&mut self) {
-        if let Some(tee) = &mut self.tee {
-            tee.send(&mut self.bytes);
+    fn next_chunk(&mut self, len: usize) {
+        if let Some(chunks) = &mut self.chunks {
+            chunks.push(core::mem::replace(&mut self.bytes, Vec::with_capacity(len.max(CHUNK_BYTES))));
         }
     }
 
@@ -160,7 +164,7 @@ impl Write for Encoded {
     #[inline]
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         if self.bytes.capacity() - self.bytes.len() < bytes.len() {
-            self.flush();
+            self.next_chunk(bytes.len());
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())

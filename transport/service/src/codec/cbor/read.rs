@@ -67,9 +67,9 @@ pub(super) fn read_from<'de, T: DeserializeOwned>(
     let (doubts, fields) = Default::default();
     let mut reader = Reader { input, depth: 0, max_depth, doubts, fields, renames };
     let value = T::deserialize(&mut reader)?;
-    match reader.input.initial_byte() {
-        None => Ok((value, reader.doubts)),
-        Some(_) => Err(CodecError::left_over(reader.input.remaining())),
+    match reader.input.remaining() {
+        0 => Ok((value, reader.doubts)),
+        count => Err(CodecError::left_over(count)),
     }
 }
 
