@@ -33,15 +33,20 @@ pub fn prometheus(program: &str) -> Result<PathBuf> {
     debian(program, "prometheus", &["prometheus", program])
 }
 
-/// The server of etcd 3.5.
+/// The server of etcd: version 3.5 where apt can download it, and otherwise the one on `PATH`.
 pub fn etcd() -> Result<PathBuf> {
     let root = workspace_root()?.join("target/tools/etcd-3.5");
-    let unpacked = root.join("usr/bin/etcd");
-    if !unpacked.exists() {
+    // It is renamed once it is complete.
+    let partial = root.with_extension("5.partial");
+    if !root.exists() {
         eprintln!("Unpacking Debian's etcd in {}.", root.display());
-        unpack_etcd(&root).with_context(|| Unavailable("cannot download etcd 3.5".to_owned()))?;
+        if let Err(error) = unpack_etcd(&partial) {
+            eprintln!("That has failed: {error:#}");
+            return on_path("etcd").context(Unavailable("cannot download etcd; put it on PATH".to_owned()));
+        }
+        fs::rename(partial, &root)?;
     }
-    Ok(unpacked)
+    Ok(root.join("usr/bin/etcd"))
 }
 
 /// Unpacks the server and the command line of etcd 3.5. Apt gets sources and lists of its own, so the host's stay as they are.

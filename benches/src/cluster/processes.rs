@@ -55,7 +55,7 @@ impl Processes {
         bail!("the servers are still busy after {START_TIMEOUT:?} without requests")
     }
 
-    /// The largest resident set that any of them has had, in bytes. It excludes the kernel's page cache.
+    /// The largest resident set that any of them has had, in bytes. Of the kernel's page cache, it includes only mapped files.
     pub fn peak_memory(&self) -> Result<u64> {
         self.0.iter().try_fold(0, |most, (child, _)| {
             let status =

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use etcd_client::{Txn, TxnOp};
 use synod::transport::rng::Rng;
 use synod_benches::cluster::load::{self, Caller, Length, Sample};
 use synod_benches::cluster::processes::Processes;
@@ -15,9 +14,8 @@ use tokio::task::JoinSet;
 use crate::http;
 
 pub(crate) const VALUE_BYTES: usize = 256;
-/// The keys are first written by this many tasks, and in transactions of this many puts to etcd.
+/// The keys are first written by this many tasks.
 const FILLERS: u64 = 1024;
-const PUTS_PER_TXN: usize = 100;
 /// A prime above every number of keys. Multiplying by it shuffles them.
 const SHUFFLE: u64 = 2_654_435_761;
 
@@ -58,9 +56,13 @@ struct User {
 pub(crate) async fn fill(keys: u64, connect: impl AsyncFn() -> Result<Connection>) -> Result<()> {
     let mut tasks = JoinSet::new();
     for filler in 0..FILLERS {
-        let share = (filler * keys / FILLERS..(filler + 1) * keys / FILLERS).map(|at| at * SHUFFLE % keys);
-        let (mut connection, share) = (connect().await?, Vec::from_iter(share));
-        tasks.spawn(async move { connection.put_all(&share).await });
+        let mut connection = connect().await?;
+        tasks.spawn(async move {
+            for at in filler * keys / FILLERS..(filler + 1) * keys / FILLERS {
+                connection.put(&key(at * SHUFFLE % keys), &new_value()).await?;
+            }
+            Ok(())
+        });
     }
     tasks.join_all().await.into_iter().collect()
 }
@@ -145,20 +147,6 @@ impl Connection {
             Self::Remote(client) => drop(client.put(key, value.clone(), Expect::Anything).await?),
             Self::Http(client) => drop(client.request("PUT", key, value).await?),
             Self::Etcd(client) => drop(Box::pin(client.put(key, value.to_vec(), None)).await?),
-        }
-        Ok(())
-    }
-
-    async fn put_all(&mut self, numbers: &[u64]) -> Result<()> {
-        if let Self::Etcd(client) = self {
-            for numbers in numbers.chunks(PUTS_PER_TXN) {
-                let puts = numbers.iter().map(|number| TxnOp::put(key(*number), new_value(), None));
-                Box::pin(client.txn(Txn::new().and_then(Vec::from_iter(puts)))).await?;
-            }
-            return Ok(());
-        }
-        for number in numbers {
-            self.put(&key(*number), &new_value()).await?;
         }
         Ok(())
     }
