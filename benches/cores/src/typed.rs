@@ -122,7 +122,7 @@ impl Cluster for Batch {
     }
 
     async fn sleep(&self, _: Duration) {
-        pending().await
+        pending::<()>().await;
     }
 }
 
