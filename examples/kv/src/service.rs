@@ -159,7 +159,8 @@ mod tests {
     #[test]
     fn keys_of_any_length_are_found_and_stored_like_bytes() {
         use std::collections::BTreeMap;
-        use synod::{Format, State};
+        use synod::State;
+        use synod::service::Format;
 
         fn snapshot(state: &impl State, format: Format) -> Vec<u8> {
             let mut bytes = Vec::new();
