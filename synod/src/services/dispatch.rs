@@ -52,7 +52,6 @@ impl Rpc for Services {
                 Ok(_) => Ok(self.group.request(query).await),
                 Err(failure) => Err(failure),
             },
-            Request::Query(query) => Ok(self.group.query(Consistency::Linearizable, query).await),
             // Boxed, so that this future stays small.
             Request::Watch { after } => Ok(Box::pin(self.group.watch(&self.feed, after, None)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,

@@ -27,7 +27,7 @@ pub struct SnapshotMeta {
     pub at: Position,
     /// The length in bytes.
     pub len: u64,
-    /// The CRC-32C of the content; see [`crc32c`].
+    /// The CRC-32C of the content; see [`crc32c()`].
     pub checksum: u32,
     /// The members at that point, as the protocol has encoded them, and the entry that made them members. `None` if the members
     /// never change.
