@@ -215,6 +215,10 @@ impl<C: machine::Message> machine::Message for Message<C> {
         }
     }
 
+    fn chunk_mut(&mut self) -> Option<&mut Chunk> {
+        if let Self::Snapshot { chunk, .. } = self { Some(chunk) } else { None }
+    }
+
     fn encode(&self, out: &mut Writer) {
         let (kind, term) = self.head();
         out.u8(kind);

@@ -56,6 +56,11 @@ pub trait Message: Clone + core::fmt::Debug + Send + Sized {
         None
     }
 
+    /// Like [`chunk`](Self::chunk). With it, a driver may send copies of the message for later parts, before the receiver has asked for them.
+    fn chunk_mut(&mut self) -> Option<&mut Chunk> {
+        None
+    }
+
     /// The key of the [`Cell`] that the receiver needs to handle the message, if any. See [`Machine::CELLS`].
     fn cell(&self) -> Option<&Bytes> {
         None

@@ -159,6 +159,10 @@ impl<C: machine::Message> machine::Message for Message<C> {
         }
     }
 
+    fn chunk_mut(&mut self) -> Option<&mut Chunk> {
+        if let Body::Snapshot(chunk) = &mut self.body { Some(chunk) } else { None }
+    }
+
     fn encode(&self, out: &mut Writer) {
         out.u8(self.kind as u8);
         out.u64(Term::from(self.ballot).get());

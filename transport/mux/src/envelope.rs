@@ -58,6 +58,13 @@ impl<M: Message> Message for Envelope<M> {
         self.content()?.chunk()
     }
 
+    fn chunk_mut(&mut self) -> Option<&mut Chunk> {
+        match self {
+            Self::Message(message) | Self::Answer(message) => message.chunk_mut(),
+            Self::Sleep { .. } | Self::WakeUp => None,
+        }
+    }
+
     fn cell(&self) -> Option<&Bytes> {
         self.content()?.cell()
     }

@@ -9,6 +9,7 @@ mod background;
 mod chunk_sizes;
 mod control;
 mod driver;
+mod early_chunks;
 mod error;
 mod gate;
 mod handle;

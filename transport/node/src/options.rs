@@ -36,7 +36,7 @@ pub struct Options {
     /// Default: 16384, the same as for proposals.
     pub max_reads_in_flight: usize,
     /// How many parts of snapshots may wait for the snapshot store, in each direction. Further ones are dropped, and the protocol
-    /// sends them again.
+    /// sends them again. It also limits the parts that are in flight to one peer.
     ///
     /// Default: 16, which is 16 MiB of frames in each direction.
     pub max_chunks: usize,

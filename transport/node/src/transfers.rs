@@ -10,6 +10,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use synod_transport::host::{Host, HostError, encode_chunk};
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Machine, Message, Outgoing};
@@ -22,6 +23,7 @@ use synod_transport::wire::Writer;
 
 use crate::background::Background;
 use crate::chunk_sizes::ChunkSizes;
+use crate::early_chunks::EarlyChunks;
 use crate::error::{NodeError, SnapshotError};
 use crate::gate::Gated;
 use crate::options::{COST_BYTES, Options};
@@ -43,6 +45,7 @@ pub(crate) struct Transfers<T> {
     /// Messages that wait for their chunk, in the order of the jobs that read them.
     requests: VecDeque<Outgoing<T>>,
     sizes: ChunkSizes,
+    pub(crate) early: EarlyChunks,
     /// What the machine has to learn: how many bytes of a snapshot are stored.
     reports: VecDeque<(SnapshotMeta, u64)>,
     /// Whether the service must be restored from the store before it applies anything.
@@ -72,6 +75,7 @@ impl<T: Message> Transfers<T> {
             jobs: VecDeque::new(),
             requests: VecDeque::new(),
             sizes: ChunkSizes::default(),
+            early: EarlyChunks::default(),
             reports: VecDeque::new(),
             freeze: false,
             saving: false,
@@ -157,7 +161,7 @@ impl<T: Message> Transfers<T> {
         send: impl FnOnce(NodeId, Class, Frame),
     ) -> Result<bool, NodeError> {
         self.add_jobs(host, now, options);
-        let Some(work) = &mut self.work else { return Ok(false) };
+        let Some(work) = &mut self.work else { return Ok(self.early.stored()) };
         let mut busy = false;
         if let Poll::Ready(ended) = work.poll(cx) {
             ended?;
@@ -167,7 +171,7 @@ impl<T: Message> Transfers<T> {
                     if let Some((Outgoing { to, message }, part)) = self.requests.pop_front().zip(part) {
                         let pause = part.len() as u64 * 1_000_000_000 / options.max_snapshot_rate;
                         self.sent_until = self.sent_until.max(now).plus(Duration::from_nanos(pause));
-                        self.sizes.sent(to, now);
+                        self.sizes.sent(to, message.chunk().map_or(0, |chunk| chunk.offset), now);
                         let limit = options.max_frame_bytes;
                         send(
                             to,
@@ -195,6 +199,10 @@ impl<T: Message> Transfers<T> {
             }
             busy = true;
         }
+        let is_store_idle = self.work.as_ref().is_some_and(Background::is_here) && self.jobs.is_empty();
+        if is_store_idle && !self.behind && self.is_reported() {
+            busy |= self.early.stored() && host.has_room();
+        }
         Ok(self.start_job(now) || busy)
     }
 
@@ -214,13 +222,30 @@ impl<T: Message> Transfers<T> {
         let limit = if self.work.is_some() { options.max_chunks } else { 0 };
         let room = limit.saturating_sub(self.jobs.len());
         for request in requests.into_iter().take(room) {
-            let Some(chunk) = request.message.chunk() else { continue };
-            if let Some(bytes) = self.sizes.admit(request.to, chunk, now, options.max_frame_bytes) {
-                self.jobs.push_back(Job::Read(chunk.clone(), bytes));
-                self.requests.push_back(request);
-            }
+            self.add_reads(&request, now, options);
         }
         self.jobs.extend(received.into_iter().take(room).map(|(chunk, bytes)| Job::Receive(chunk, bytes)));
+    }
+
+    /// Queues the part that the machine wants to send, unless it is on its way, and the later parts that the link has room for.
+    fn add_reads(&mut self, Outgoing { to, message }: &Outgoing<T>, now: Instant, options: &Options) {
+        let Some(chunk) = message.chunk() else { return };
+        let head = encode_chunk(message, Bytes::new(), usize::MAX, &mut Writer::default()).len();
+        let most = options.max_frame_bytes.saturating_sub(head).max(1);
+        if let Some(bytes) = self.sizes.admit(*to, chunk, now, most) {
+            self.jobs.push_back(Job::Read(chunk.clone(), bytes));
+            self.requests.push_back(Outgoing { to: *to, message: message.clone() });
+        }
+        // Half of the queue stays free for the requests of other peers.
+        while self.jobs.len() < options.max_chunks / 2 {
+            let mut message = message.clone();
+            let Some(later) = message.chunk_mut() else { return };
+            let ahead = self.sizes.ahead(*to, chunk.snapshot.len, now, options.max_chunks);
+            let Some((offset, bytes)) = ahead else { return };
+            later.offset = offset;
+            self.jobs.push_back(Job::Read(later.clone(), bytes));
+            self.requests.push_back(Outgoing { to: *to, message });
+        }
     }
 
     /// Starts the store's next job, unless the store is busy, the service needs it first, or it is too early to send more.

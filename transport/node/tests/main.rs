@@ -6,6 +6,7 @@ mod compat_api;
 mod control;
 mod durability;
 mod ending;
+mod long_links;
 mod lost_entries;
 mod service;
 mod serving;

@@ -47,6 +47,11 @@ impl Hub {
         frames.into_iter().map(read).collect()
     }
 
+    /// Drops all frames in an inbox.
+    pub fn clear(&self, id: u64) {
+        self.with(id, |inbox| inbox.frames.clear());
+    }
+
     /// How many frames are in an inbox.
     pub fn waiting(&self, id: u64) -> usize {
         self.with(id, |inbox| inbox.frames.len())
