@@ -55,6 +55,8 @@ enum Contender {
 struct Case {
     name: &'static str,
     at_leader: bool,
+    /// Whether it has ten times the keys.
+    is_large: bool,
     workload: Workload,
 }
 
@@ -129,6 +131,7 @@ fn cases(keys: u64, rate: u32) -> Vec<Case> {
     let case = |name, at_leader, operation, callers, rate| Case {
         name,
         at_leader,
+        is_large: false,
         workload: Workload { operation, callers, rate, keys },
     };
     let mut cases = Vec::new();
@@ -147,6 +150,7 @@ fn large_cases(keys: u64) -> Vec<Case> {
     let case = |name, operation, callers| Case {
         name,
         at_leader: true,
+        is_large: true,
         workload: Workload { operation, callers, rate: None, keys },
     };
     vec![case("large/puts", Operation::Put, 250), case("large/reads", Operation::Read, 64)]
@@ -155,7 +159,7 @@ fn large_cases(keys: u64) -> Vec<Case> {
 impl Case {
     fn contenders(self) -> Vec<Contender> {
         let mut all = vec![Contender::Remote, Contender::Http, Contender::Etcd];
-        let has_http = self.workload.callers <= http::MAX_CONNECTIONS && !self.name.starts_with("large/");
+        let has_http = self.workload.callers <= http::MAX_CONNECTIONS && !self.is_large;
         all.retain(|it| *it != Contender::Http || has_http);
         all
     }
