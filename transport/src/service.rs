@@ -24,6 +24,12 @@ pub trait Service {
     /// no reads, and calls this again after a pause with the remaining commands, even if none remains. Any other error stops the node.
     fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError>;
 
+    /// Like [`apply`](Self::apply) when no caller waits on this node, as on a follower. So each reply may be empty.
+    #[doc(hidden)]
+    fn apply_unanswered(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        self.apply(commands, replies)
+    }
+
     /// The last command that survives a restart of the process: zero if the service keeps its state in memory. Later commands
     /// are applied again.
     fn applied(&self) -> LogIndex {

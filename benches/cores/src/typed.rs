@@ -65,9 +65,10 @@ pub fn typed_loop(payload: usize, callers: u64, commands: u64) -> Result<()> {
         });
         failure.map_or(Ok(()), Err)?;
         let Turn { entries, replies, .. } = &mut *batch.lock();
-        for replica in &mut replicas {
+        for (replica, leads) in replicas.iter_mut().zip([false, false, true]) {
             replies.clear();
-            replica.apply(entries, replies)?;
+            let apply = if leads { Replica::apply } else { Replica::apply_unanswered };
+            apply(replica, entries, replies)?;
         }
         entries.clear();
     }

@@ -55,6 +55,10 @@ impl Service for AnyService {
         self.service.apply(commands, replies)
     }
 
+    fn apply_unanswered(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        self.service.apply_unanswered(commands, replies)
+    }
+
     fn applied(&self) -> LogIndex {
         self.service.applied()
     }

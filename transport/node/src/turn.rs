@@ -23,6 +23,8 @@ pub(crate) struct Turn<V> {
     /// Committed commands, and then the replies to them.
     pub(crate) commands: Vec<Entry>,
     pub(crate) replies: Vec<Bytes>,
+    /// Whether a caller on this node may wait for one of the replies.
+    pub(crate) has_callers: bool,
     /// The last applied entry, once the commands are applied.
     pub(crate) applied: Position,
     /// The same before the commands.
@@ -46,6 +48,7 @@ impl<V> Turn<V> {
             reads: Vec::new(),
             commands: Vec::new(),
             replies: Vec::new(),
+            has_callers: true,
             applied,
             before: applied,
             is_retry: false,
@@ -121,8 +124,9 @@ impl<V: Service> Turn<V> {
         if !core::mem::take(&mut self.is_retry) && self.commands.is_empty() {
             return Ok(());
         }
+        let apply = if self.has_callers { V::apply } else { V::apply_unanswered };
         let applied =
-            catch_unwind(AssertUnwindSafe(|| self.service.apply(&self.commands, &mut self.replies)));
+            catch_unwind(AssertUnwindSafe(|| apply(&mut self.service, &self.commands, &mut self.replies)));
         let panic = match applied {
             Ok(Err(StoreError::Stalled(cause))) => {
                 self.stall(cause);

@@ -338,15 +338,39 @@ impl<A: App> Replica<A> {
         Ok(())
     }
 
-    fn execute_all(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+    fn apply_all(
+        &mut self,
+        commands: &[Entry],
+        replies: &mut Vec<Bytes>,
+        has_callers: bool,
+    ) -> Result<(), StoreError> {
+        let executed = self.execute_all(commands, replies, has_callers);
+        self.executor.feed.advance(self.last);
+        // A replica that waits for its upgrade keeps no transaction open.
+        if matches!(executed, Err(StoreError::Stalled(_)))
+            && self.executor.is_intact()
+            && self.stored != Some(self.last)
+        {
+            self.commit_changes()?;
+        }
+        executed
+    }
+
+    fn execute_all(
+        &mut self,
+        commands: &[Entry],
+        replies: &mut Vec<Bytes>,
+        has_callers: bool,
+    ) -> Result<(), StoreError> {
         self.executor.recover()?;
         self.app().cannot_apply().map_or(Ok(()), |cause| Err(StoreError::Stalled(cause)))?;
         let mut outcome = Vec::with_capacity(REPLY_BYTES);
-        let mut encoded = BytesMut::with_capacity(commands.len().min(REPLIES_PER_BUFFER) * REPLY_BYTES);
+        let answered = if has_callers { commands.len().min(REPLIES_PER_BUFFER) } else { 0 };
+        let mut encoded = BytesMut::with_capacity(answered * REPLY_BYTES);
         for entry in commands {
             outcome.clear();
             let reply = self.execute(entry, &mut outcome)?;
-            replies.push(reply.encode(self.format, &mut encoded));
+            replies.push(if has_callers { reply.encode(self.format, &mut encoded) } else { Bytes::new() });
             self.last = entry.position.index.get();
         }
         self.commit_changes()
@@ -415,16 +439,11 @@ impl<A: App> Replica<A> {
 
 impl<A: App> Service for Replica<A> {
     fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        let executed = self.execute_all(commands, replies);
-        self.executor.feed.advance(self.last);
-        // A replica that waits for its upgrade keeps no transaction open.
-        if matches!(executed, Err(StoreError::Stalled(_)))
-            && self.executor.is_intact()
-            && self.stored != Some(self.last)
-        {
-            self.commit_changes()?;
-        }
-        executed
+        self.apply_all(commands, replies, true)
+    }
+
+    fn apply_unanswered(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        self.apply_all(commands, replies, false)
     }
 
     fn timing(&self) -> Option<Timing> {

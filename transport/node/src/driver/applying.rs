@@ -80,6 +80,7 @@ where
             return Ok(turn.restore_from.is_some());
         }
         turn.freeze = core::mem::take(&mut self.snapshots.freeze);
+        turn.has_callers = self.proposals.in_flight() > 0;
         if let Some(stall) = &mut self.stall {
             if stall.unapplied.unrestored.is_some() {
                 if core::mem::take(&mut turn.freeze) {
