@@ -67,6 +67,8 @@ struct Transfer {
     max_window: usize,
     /// The sizes change once per round trip: when the peer has stored more than this.
     adapts_after: u64,
+    /// Parts up to here were in flight at a timeout. An answer may belong to the original, so it says nothing about `fastest` (Karn's rule).
+    repeats_until: u64,
 }
 
 impl ChunkSizes {
@@ -121,11 +123,22 @@ impl ChunkSizes {
         Some((offset, transfer.bytes))
     }
 
-    /// The part at this offset was read, and is passed to the network.
-    pub(crate) fn sent(&mut self, to: NodeId, offset: u64, now: Instant) {
-        if let Some(transfer) = self.0.get_mut(&to).filter(|transfer| transfer.part.1 == offset) {
+    /// The part at this offset was read. Returns whether to pass it to the network: a later part is useless once one before it is lost.
+    pub(crate) fn sending(&mut self, to: NodeId, offset: u64, now: Instant) -> bool {
+        let Some(transfer) = self.0.get_mut(&to) else { return true };
+        // A part that was sent ahead keeps the time at which it was queued, so that waiting for the rate limit shrinks the window.
+        if offset == transfer.part.1 && !transfer.is_sent {
             (transfer.at, transfer.is_sent) = (now, true);
         }
+        offset <= transfer.part.1 || transfer.find_ahead(offset).is_some()
+    }
+
+    /// The network's queue had no room for this part, so the parts before it are as many as may be in flight.
+    pub(crate) fn rejected(&mut self, to: NodeId, offset: u64) {
+        let Some(transfer) = self.0.get_mut(&to) else { return };
+        let Some(at) = transfer.find_ahead(offset) else { return };
+        transfer.ahead.truncate(at);
+        (transfer.end, transfer.max_window) = (offset, at + 1);
     }
 }
 
@@ -147,18 +160,23 @@ impl Transfer {
             window: 1,
             max_window: usize::MAX,
             adapts_after: part.1,
+            repeats_until: 0,
         }
+    }
+
+    fn find_ahead(&self, offset: u64) -> Option<usize> {
+        self.ahead.iter().position(|(ahead, _)| *ahead == offset)
     }
 
     /// If the part at this offset is in flight already, returns when it was queued.
     fn take_ahead(&mut self, offset: u64) -> Option<Instant> {
-        let at = self.ahead.iter().position(|(ahead, _)| *ahead == offset)?;
+        let at = self.find_ahead(offset)?;
         self.ahead.drain(..=at).next_back().map(|(_, queued)| queued)
     }
 
     fn timed_out(&mut self) {
         if self.window > 1 {
-            (self.max_window, self.window) = (self.window / 2, 1);
+            (self.max_window, self.window, self.repeats_until) = (self.window / 2, 1, self.end);
         }
     }
 
@@ -177,11 +195,14 @@ impl Transfer {
 
     fn acknowledged(&mut self, took: Duration, most: usize) {
         (self.expired, self.has_assumed_loss, self.adapts_after) = (0, false, self.end);
-        self.fastest = self.fastest.min(took);
+        if self.part.1 >= self.repeats_until {
+            self.fastest = self.fastest.min(took);
+        }
         self.timeout = took.saturating_mul(4).clamp(SHORTEST_TIMEOUT, LONGEST_TIMEOUT);
-        if took - self.fastest <= self.fastest.clamp(QUEUEING, 2 * QUEUEING) {
+        if took.saturating_sub(self.fastest) <= self.fastest.clamp(QUEUEING, 2 * QUEUEING) {
             // Short frames are those of datagrams, whose losses and reordering would each cost a timeout.
-            if self.bytes >= most && most >= FIRST_BYTES && self.fastest >= LONG_ROUND_TRIP {
+            let is_full = self.bytes >= most && self.ahead.len() + 1 >= self.window;
+            if is_full && most >= FIRST_BYTES && self.fastest >= LONG_ROUND_TRIP {
                 self.window += self.window.div_ceil(2);
             }
             self.bytes = self.bytes.saturating_add(self.bytes / 2).min(most);
@@ -197,123 +218,4 @@ impl Transfer {
 }
 
 #[cfg(test)]
-mod tests {
-    use core::ops::Range;
-
-    use synod_transport::store::snapshot::SnapshotMeta;
-
-    use super::*;
-
-    const MOST: usize = 1 << 20;
-
-    fn first_part(len: u64) -> Chunk {
-        Chunk { snapshot: SnapshotMeta { len, ..SnapshotMeta::default() }, offset: 0 }
-    }
-
-    /// The protocol requests a part every 100 ms. Returns when it is sent.
-    fn request(sizes: &mut ChunkSizes, chunk: &Chunk, millis: Range<u64>) -> Vec<u64> {
-        let is_sent = |at: &u64| {
-            let (peer, now) = (NodeId::new(2), Instant::from_millis(*at));
-            sizes.admit(peer, chunk, now, MOST).inspect(|_| sizes.sent(peer, chunk.offset, now)).is_some()
-        };
-        millis.step_by(100).filter(is_sent).collect()
-    }
-
-    /// Sends 30 parts while the protocol repeats its request every 200 ms. Returns the last length, and how many parts were repeated.
-    fn transfer(bytes_per_second: u64, round_trip_ms: u64) -> (usize, usize) {
-        let (mut sizes, mut chunk, mut now, mut last, mut repeated) =
-            (ChunkSizes::default(), first_part(u64::MAX), 0, 0, 0);
-        for _ in 0..30 {
-            let mut admit = |at| sizes.admit(NodeId::new(2), &chunk, Instant::from_millis(at), MOST);
-            last = admit(now).unwrap();
-            let end = now + round_trip_ms + last as u64 * 1000 / bytes_per_second;
-            repeated += (now + 200..end).step_by(200).filter_map(admit).count();
-            (now, chunk.offset) = (end, chunk.offset + last as u64);
-        }
-        (last, repeated)
-    }
-
-    #[test]
-    fn parts_fit_the_link() {
-        assert_eq!(transfer(125_000_000, 0), (MOST, 0));
-        assert_eq!(transfer(125_000_000, 200), (MOST, 0));
-        let (bytes, repeated) = transfer(250_000, 200);
-        assert!((60 << 10..150 << 10).contains(&bytes) && repeated == 0, "{bytes} {repeated}");
-    }
-
-    /// Sends 1 GiB through a link with a queue, and a round trip of this length. Returns the rate, and the most parts that were in flight.
-    fn pipeline(bytes_per_second: u64, round_trip_ms: u64) -> (u64, usize) {
-        let (mut sizes, mut chunk, peer) = (ChunkSizes::default(), first_part(1 << 30), NodeId::new(2));
-        let (mut now, mut idle_from, mut answers, mut most) =
-            (Instant::ZERO, Instant::ZERO, VecDeque::new(), 0);
-        while chunk.offset < chunk.snapshot.len {
-            let asked = sizes.admit(peer, &chunk, now, MOST).map(|bytes| (chunk.offset, bytes));
-            let ahead = core::iter::from_fn(|| sizes.ahead(peer, chunk.snapshot.len, now, 16));
-            for (offset, bytes) in asked.into_iter().chain(ahead) {
-                let on_link = Duration::from_nanos(bytes as u64 * 1_000_000_000 / bytes_per_second);
-                idle_from = idle_from.max(now).plus(on_link);
-                assert_eq!(
-                    offset,
-                    answers.back().map_or(chunk.offset, |(_, end)| *end),
-                    "no gap, and no copy"
-                );
-                answers
-                    .push_back((idle_from.plus(Duration::from_millis(round_trip_ms)), offset + bytes as u64));
-            }
-            most = most.max(answers.len());
-            (now, chunk.offset) = answers.pop_front().unwrap();
-        }
-        (chunk.snapshot.len * 1_000_000_000 / now.as_nanos(), most)
-    }
-
-    #[test]
-    fn several_parts_are_in_flight_only_on_a_fast_link_with_a_long_round_trip() {
-        let (rate, most) = pipeline(125_000_000, 200);
-        assert!(rate >= 62_500_000 && most == 16, "{rate} {most}");
-        let (rate, most) = pipeline(12_500_000, 200);
-        assert!(rate >= 11_500_000 && most <= 9, "{rate} {most}");
-        assert_eq!([pipeline(125_000_000, 1).1, pipeline(250_000, 200).1], [1, 1]);
-    }
-
-    #[test]
-    fn after_a_loss_the_missing_part_is_sent_alone_and_the_window_stays_smaller() {
-        let (mut sizes, mut chunk, peer) = (ChunkSizes::default(), first_part(u64::MAX), NodeId::new(2));
-        // The peer stores all parts in flight or none, and asks for the next one. Returns how many are in flight then.
-        let mut round_trip = |millis: u64, is_lost: bool| {
-            let now = Instant::from_millis(millis);
-            chunk.offset = sizes.0.get(&peer).filter(|_| !is_lost).map_or(chunk.offset, |it| it.end);
-            assert!(sizes.admit(peer, &chunk, now, MOST).is_some());
-            1 + core::iter::from_fn(|| sizes.ahead(peer, u64::MAX, now, 16)).count()
-        };
-        assert_eq!((0..30).map(|round| round_trip(200 * round, false)).max(), Some(16));
-        assert_eq!(round_trip(7000, true), 1);
-        assert_eq!((1..30).map(|round| round_trip(7000 + 200 * round, false)).max(), Some(8));
-    }
-
-    #[test]
-    fn a_lost_part_is_repeated_less_and_less_often() {
-        let sent = request(&mut ChunkSizes::default(), &first_part(u64::MAX), 0..25_000);
-        assert_eq!(sent, [0, 500, 1000, 1500, 2500, 4500, 8500, 16_500, 24_500]);
-    }
-
-    #[test]
-    fn a_prompt_answer_to_a_copy_ends_the_backoff() {
-        let (mut sizes, mut chunk) = (ChunkSizes::default(), first_part(u64::MAX));
-        assert_eq!(request(&mut sizes, &chunk, 0..4600).last(), Some(&4500));
-        chunk.offset += 1;
-        assert_eq!(request(&mut sizes, &chunk, 4600..5200), [4600, 5100]);
-    }
-
-    #[test]
-    fn a_peer_that_answers_just_after_the_timeout_soon_gets_no_copies() {
-        assert_eq!(transfer(125_000_000, 700), (MOST, 4));
-    }
-
-    #[test]
-    fn a_short_part_is_repeated_on_request_unless_it_is_still_waiting_to_be_sent() {
-        let (mut sizes, chunk) = (ChunkSizes::default(), first_part(SHORT_BYTES));
-        assert_eq!(request(&mut sizes, &chunk, 0..300), [0, 100, 200]);
-        let mut admit = |at| sizes.admit(NodeId::new(2), &chunk, Instant::from_millis(at), MOST).is_some();
-        assert!(admit(300) && !admit(400));
-    }
-}
+mod tests;

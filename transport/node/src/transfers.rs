@@ -151,14 +151,14 @@ impl<T: Message> Transfers<T> {
     }
 
     /// Gives the store what the machine has received and requested, and passes on what the store has done. Returns whether
-    /// anything happened.
+    /// anything happened. `send` returns whether the network had room.
     pub(crate) fn run<M: Machine<Message = T>>(
         &mut self,
         host: &mut Host<M, impl LogStore>,
         now: Instant,
         cx: &mut Context<'_>,
         options: &Options,
-        send: impl FnOnce(NodeId, Class, Frame),
+        send: impl FnOnce(NodeId, Class, Frame) -> bool,
     ) -> Result<bool, NodeError> {
         self.add_jobs(host, now, options);
         let Some(work) = &mut self.work else { return Ok(self.early.stored()) };
@@ -168,16 +168,8 @@ impl<T: Message> Transfers<T> {
             busy = true;
             match work.here().and_then(|work| work.outcome.take()) {
                 Some(Outcome::Read(part)) => {
-                    if let Some((Outgoing { to, message }, part)) = self.requests.pop_front().zip(part) {
-                        let pause = part.len() as u64 * 1_000_000_000 / options.max_snapshot_rate;
-                        self.sent_until = self.sent_until.max(now).plus(Duration::from_nanos(pause));
-                        self.sizes.sent(to, message.chunk().map_or(0, |chunk| chunk.offset), now);
-                        let limit = options.max_frame_bytes;
-                        send(
-                            to,
-                            message.class(),
-                            encode_chunk(&message, part, limit, &mut Writer::default()),
-                        );
+                    if let Some((request, part)) = self.requests.pop_front().zip(part) {
+                        self.send_part(&request, part, now, options, send);
                     }
                 }
                 Some(Outcome::Received(snapshot, stored)) if stored == snapshot.len => self.behind = true,
@@ -204,6 +196,26 @@ impl<T: Message> Transfers<T> {
             busy |= self.early.stored() && host.has_room();
         }
         Ok(self.start_job(now) || busy)
+    }
+
+    fn send_part(
+        &mut self,
+        Outgoing { to, message }: &Outgoing<T>,
+        part: Bytes,
+        now: Instant,
+        options: &Options,
+        send: impl FnOnce(NodeId, Class, Frame) -> bool,
+    ) {
+        let offset = message.chunk().map_or(0, |chunk| chunk.offset);
+        if !self.sizes.sending(*to, offset, now) {
+            return;
+        }
+        let pause = part.len() as u64 * 1_000_000_000 / options.max_snapshot_rate;
+        self.sent_until = self.sent_until.max(now).plus(Duration::from_nanos(pause));
+        let frame = encode_chunk(message, part, options.max_frame_bytes, &mut Writer::default());
+        if !send(*to, message.class(), frame) {
+            self.sizes.rejected(*to, offset);
+        }
     }
 
     /// Takes what the machine wants to store and to send. What exceeds the limit is dropped.

@@ -25,11 +25,11 @@ where
     /// The process may be paused at any moment. A frame or a read must not be handled as if it had arrived before a pause, because
     /// leases depend on that. So this reads the clock after taking the frames.
     pub(super) fn take_frames(&mut self, timer: &Timer, cx: &mut Context<'_>) -> Result<bool, NodeError> {
-        if self.frames.is_empty() {
-            if !self.host.has_room() {
-                return Ok(false);
-            }
-            self.frames.extend(self.snapshots.early.release());
+        if !self.host.has_room() {
+            return Ok(false);
+        }
+        if let Some(early) = self.snapshots.early.release() {
+            self.frames.insert(0, early);
         }
         if self.frames.is_empty() {
             match self.network.poll_recv(cx, &mut self.frames, self.options.max_batch) {
@@ -83,7 +83,9 @@ where
         let asked = snapshots.take_caller(cx, &mut requests.snapshots);
         let mut closed = false;
         let busy = snapshots.run(host, now, cx, options, |to, class, frame| {
+            let sent = counters.frames_out;
             closed |= send(network, counters, to, class, frame);
+            counters.frames_out > sent
         })?;
         if closed { Err(Closed.into()) } else { Ok(asked || busy) }
     }
