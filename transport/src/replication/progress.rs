@@ -48,7 +48,7 @@ pub struct Progress {
     /// The last index of each unacknowledged append message.
     in_flight: VecDeque<LogIndex>,
     /// How many messages may be in flight. After a lost message, the peer refuses everything that is on its way, and it must be
-    /// sent again. So the window shrinks to one message then, and grows slowly.
+    /// sent again. So the window shrinks to one message then, and grows slowly, unless the link proves that it carries long messages.
     window: u32,
     /// The acknowledgements since the window has changed.
     calm: u32,
@@ -99,6 +99,7 @@ impl Progress {
         if self.flow != Flow::Stream {
             return Some(config.max_batch_bytes);
         }
+        self.window = self.window.max(self.bytes.long_messages().min(config.max_messages_in_flight));
         self.bytes.room(log, (matched, self.next.previous()), self.window, config)
     }
 
@@ -170,6 +171,7 @@ impl Progress {
     pub fn probe_from(&mut self, next: LogIndex) {
         if self.flow == Flow::Stream {
             (self.window, self.calm) = (1, 0);
+            self.bytes.restart();
         }
         self.next = next;
         self.flow = Flow::Probe { waiting: false };
@@ -389,6 +391,26 @@ mod tests {
         assert!(!peer.may_send());
         peer.heartbeat_interval_passed(at(0));
         assert_eq!((peer.next, peer.may_send()), (at(1000), true));
+    }
+
+    #[test]
+    fn after_a_loss_long_messages_soon_fill_the_window_again_and_short_ones_do_not() {
+        let in_flight_after_20_round_trips = |entry_bytes: u64| {
+            let (mut log, config) = (TermLog::default(), Config::new(crate::ids::NodeId::new(1)));
+            log.push(crate::ids::Term::new(1), 1000);
+            log.add_bytes(1000 * entry_bytes);
+            let mut peer = streaming(1);
+            peer.probe_from(at(2));
+            for _ in 0..20 {
+                let matched = peer.next.previous();
+                peer.acknowledged(matched, config.max_messages_in_flight);
+                while peer.may_send() && peer.room(&log, matched, &config).is_some() {
+                    peer.sent(peer.next);
+                }
+            }
+            peer.in_flight.len()
+        };
+        assert_eq!([128 << 10, 10].map(in_flight_after_20_round_trips), [8, 1]);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! How many bytes of entries may be on their way to a peer.
 //!
 //! Heartbeats have a connection of their own, but they share the link. If entries fill its queues, heartbeats are late, and followers
-//! start an election. So the window grows by half per round trip while heartbeats are answered as fast as ever, and by a quarter once they begin
-//! to queue. It is halved when they take an eighth of the election timeout longer.
+//! start an election. So the window grows by a quarter per round trip while heartbeats are answered as fast as ever, and is halved when they
+//! take an eighth of the election timeout longer.
 
 use super::arrival::Arrival;
 use super::config::Config;
@@ -23,8 +23,6 @@ pub(super) struct Window {
     /// Once the peer has this entry, it has acknowledged a full window.
     grows_at: Option<LogIndex>,
     is_congested: bool,
-    /// Whether the last heartbeat has waited in no queue.
-    is_clear: bool,
     /// Heartbeats from before this time say nothing about the current size.
     halved_at: Instant,
     answers: Arrival,
@@ -33,7 +31,7 @@ pub(super) struct Window {
 impl Default for Window {
     fn default() -> Self {
         let (halved_at, answers) = (Instant::ZERO, Arrival::default());
-        Self { bytes: FIRST_BYTES, grows_at: None, is_congested: false, is_clear: false, halved_at, answers }
+        Self { bytes: FIRST_BYTES, grows_at: None, is_congested: false, halved_at, answers }
     }
 }
 
@@ -62,6 +60,11 @@ impl Window {
         bytes <= self.bytes + TermLog::PRECISION
     }
 
+    /// How many messages of twice the first window fit. The window gets that large only if so many bytes arrive without a loss.
+    pub(super) fn long_messages(&self) -> u32 {
+        u32::try_from(self.bytes / (2 * FIRST_BYTES)).unwrap_or(u32::MAX)
+    }
+
     fn grow(&mut self, log: &TermLog, matched: LogIndex, config: &Config) {
         if self.grows_at.is_some_and(|index| matched < index) {
             return;
@@ -69,7 +72,7 @@ impl Window {
         // A message has at least one entry, so it can be longer than the limit for batches.
         let most = config.max_batch_bytes.saturating_mul(4 * u64::from(config.max_messages_in_flight));
         if self.grows_at.is_some() && !self.is_congested && self.bytes < most.min(u64::MAX / 4) {
-            self.bytes = most.min(self.bytes + self.bytes / if self.is_clear { 2 } else { 4 });
+            self.bytes += self.bytes / 4;
         }
         self.grows_at = Some(log.reach(matched, self.bytes));
     }
@@ -78,13 +81,12 @@ impl Window {
     pub(super) fn heartbeat_answered(&mut self, now: Instant, sent: Instant, config: &Config) {
         let delay = now.since(self.answers.heard(now, sent.as_nanos()));
         self.is_congested = delay > config.election_timeout / 8;
-        self.is_clear = delay <= config.election_timeout / 64;
         if self.is_congested && sent > self.halved_at {
             (self.bytes, self.halved_at, self.grows_at) = ((self.bytes / 2).max(LEAST_BYTES), now, None);
         }
     }
 
-    /// After a timeout, nothing is known about the link.
+    /// After a timeout or a loss, nothing is known about the link.
     pub(super) fn restart(&mut self) {
         (self.bytes, self.grows_at) = (self.bytes.min(FIRST_BYTES), None);
     }
@@ -115,17 +117,6 @@ mod tests {
             *matched = log.reach(*matched, window.bytes);
         }
         window.bytes
-    }
-
-    #[test]
-    fn the_window_grows_faster_while_heartbeats_are_not_delayed_at_all() {
-        let after_five_round_trips = |took: u64| {
-            let (mut window, config) = (Window::default(), Config::new(NodeId::new(1)));
-            window.heartbeat_answered(Instant::from_millis(300), Instant::from_millis(100), &config);
-            window.heartbeat_answered(Instant::from_millis(200 + took), Instant::from_millis(200), &config);
-            send(&mut window, &mut { LogIndex::ZERO }, 5)
-        };
-        assert_eq!([200, 250].map(after_five_round_trips), [FIRST_BYTES * 81 / 16, FIRST_BYTES * 625 / 256]);
     }
 
     #[test]
