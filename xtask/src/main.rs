@@ -2,6 +2,7 @@
 //!
 //! Tasks that only start other programs are modules here. The others are packages that are built on demand ([`tool`]).
 
+mod book;
 mod browser;
 mod ci;
 mod fuzz;
@@ -73,6 +74,8 @@ enum Task {
     /// Run the benchmarks.
     #[command(disable_help_flag = true)]
     Bench(Forward),
+    /// Build the manual in target/book, and check its links.
+    Book,
     /// Test the pages of recorded runs in a browser.
     Browser(browser::Args),
     /// Check the rules of the workspace, such as allowed dependencies and file lengths.
@@ -144,6 +147,7 @@ fn main() -> ExitCode {
         Task::Mutants(args) => mutants::run(&args),
         Task::Ntp(it) => NTP.run(&it.args),
         Task::Bench(it) => BENCH.run(&it.args),
+        Task::Book => book::run(),
         Task::Browser(args) => browser::run(&args),
         Task::Tidy(it) => TIDY.run(&it.args),
         Task::Compat(it) => COMPAT.run(&it.args),

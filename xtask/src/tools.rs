@@ -12,6 +12,9 @@ use crate::workspace_root;
 /// Debian 13 has etcd 3.5.16. Its programs also run on Debian 12, whose etcd is too old for Kubernetes.
 const DEBIAN_13: &str = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main\n";
 
+/// Versions of mdBook differ in their options and in the anchors that they give to headings.
+const MDBOOK_VERSION: &str = "0.5.2";
+
 /// This machine can't run a check. That is no verdict.
 #[derive(Debug)]
 pub struct Unavailable(pub String);
@@ -121,6 +124,29 @@ pub fn kubernetes(program: &str) -> Result<PathBuf> {
             .with_context(|| Unavailable(format!("{program} is not on PATH, and can't be installed")))?;
     }
     Ok(unpacked)
+}
+
+/// `mdbook`: from `PATH` if that has the right version, otherwise from conda-forge, and otherwise built from its source.
+pub fn mdbook() -> Result<PathBuf> {
+    let root = workspace_root()?.join(format!("target/tools/mdbook-{MDBOOK_VERSION}"));
+    let installed = root.join("bin/mdbook");
+    let has_version = |path: &PathBuf| {
+        output(Command::new(path).arg("--version"))
+            .is_ok_and(|it| it.trim() == format!("mdbook v{MDBOOK_VERSION}"))
+    };
+    if let Some(path) = on_path("mdbook").into_iter().chain([installed.clone()]).find(has_version) {
+        return Ok(path);
+    }
+    eprintln!("Installing mdBook in {}.", root.display());
+    if let Err(error) = conda_forge(&root, &[&format!("mdbook={MDBOOK_VERSION}")]) {
+        eprintln!("Building it from its source, which takes several minutes, because {error:#}");
+        let mut install = crate::cargo();
+        install.args(["install", "mdbook", "--locked", "--force", "--version", MDBOOK_VERSION, "--root"]);
+        output(install.arg(&root)).with_context(|| {
+            Unavailable(format!("cannot install mdbook {MDBOOK_VERSION}; put it on PATH"))
+        })?;
+    }
+    Ok(installed)
 }
 
 /// Creates an environment with these packages of conda-forge.
