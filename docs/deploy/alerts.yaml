@@ -1,4 +1,4 @@
-# Prometheus alert rules. Scrape each cluster in a job of its own, whose name begins with "synod".
+# Prometheus alert rules; docs/monitoring.md explains them. Scrape each cluster in a job of its own, whose name begins with "synod".
 # In Kubernetes, clusters in different namespaces may share that name.
 groups:
   - name: synod
