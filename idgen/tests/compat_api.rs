@@ -1,4 +1,4 @@
-//! Programs for the release 9390a1f. Lines that end in `// edited` follow `docs/upgrades.md`.
+//! Programs for the release 9390a1f. Lines that end in `// edited` follow `docs/upgrade-9390a1f.md`.
 #![allow(deprecated, reason = "these are old programs")]
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The flags, routes and names of format version 1. `docs/upgrades.md` lists those that have another meaning now.
+//! The flags, routes and names of format version 1. `docs/upgrade-9390a1f.md` lists those that have another meaning now.
 #![allow(deprecated, reason = "they use each other")]
 
 use std::collections::BTreeSet;

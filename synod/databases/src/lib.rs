@@ -3,3 +3,7 @@
 #[cfg(all(doctest, feature = "servers"))]
 #[doc = include_str!("../../../lease/README.md")]
 struct Readme;
+
+#[cfg(all(doctest, feature = "servers"))]
+#[doc = include_str!("../../../docs/postgres-lock.md")]
+struct Manual;

@@ -1,4 +1,4 @@
-//! The names and descriptions of a node's metrics. `docs/operations.md` lists them.
+//! The names and descriptions of a node's metrics. `docs/metrics.md` lists them.
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 

@@ -1,4 +1,4 @@
-//! The program from the README of release 9390a1f. `Service::apply` has the edit that `docs/upgrades.md` gives; the rest must keep
+//! The program from the README of release 9390a1f. `Service::apply` has the edit that `docs/upgrade-9390a1f.md` gives; the rest must keep
 //! working unchanged.
 #![allow(clippy::unwrap_used, reason = "a test may stop")]
 

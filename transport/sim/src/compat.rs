@@ -1,4 +1,4 @@
-//! Names of release 9390a1f, which forward to the current ones. `docs/upgrades.md` lists what can't be forwarded.
+//! Names of release 9390a1f, which forward to the current ones. `docs/upgrade-9390a1f.md` lists what can't be forwarded.
 #![allow(deprecated, reason = "these items refer to each other")]
 
 use synod_transport::ids::{Incarnation, NodeId};

@@ -96,7 +96,7 @@ fn a_fault_has_a_highest_rate() {
 fn an_offence_names_its_key() {
     let history = linear::parse("1 put k a 0..5\n2 get k 7..9 -\n").unwrap();
     let failure = linear::check(&history).unwrap_err();
-    // The variant needs the edit that `docs/upgrades.md` gives.
+    // The variant needs the edit that `docs/upgrade-9390a1f.md` gives.
     let linear::Failure::NotLinearizable(offence) = failure else { panic!("{failure}") };
     let offence: Offence = *offence;
     assert_eq!(offence.key, "k");

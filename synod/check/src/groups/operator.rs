@@ -1,4 +1,5 @@
-//! An operator who knows only `docs/operations.md` and `docs/groups.md`. It follows the written steps, and sees what the probes and `synodctl` show: whether a node
+//! An operator who knows only `docs/operations.md`, `docs/backups.md` and `docs/operating-groups.md`.
+//! It follows the written steps, and sees what the probes and `synodctl` show: whether a node
 //! is ready or has stopped, and the answers of `Admin` and `Groups`.
 
 use std::time::Duration;

@@ -99,11 +99,9 @@ fn check_metrics(out: &Path, node: SocketAddr) -> Result<()> {
         .stdin(File::open(file)?)
         .output()?;
     ensure!(lint.status.success(), "{}", String::from_utf8_lossy(&lint.stderr));
-    let root = workspace_root()?;
-    let pages = fs::read_to_string(root.join("docs/operations.md"))?
-        + &fs::read_to_string(root.join("synod/src/locks/recipes.md"))?;
+    let page = fs::read_to_string(workspace_root()?.join("docs/metrics.md"))?;
     for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
-        ensure!(pages.contains(&format!("`{name}`")), "{name} isn't documented");
+        ensure!(page.contains(&format!("`{name}`")), "{name} isn't documented");
     }
     Ok(())
 }

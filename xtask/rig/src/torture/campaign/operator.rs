@@ -84,7 +84,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.repeat_until(deadline, |it| it.probe_all("/readyz"))
     }
 
-    /// `docs/operations.md`, "To replace a node".
+    /// `docs/operations.md`, "Replace a node".
     fn replace(&mut self) -> Result<()> {
         let mut hosts = self.site.hosts();
         let first = self.rng.below(hosts.len() as u64);
@@ -118,7 +118,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         })
     }
 
-    /// `docs/operations.md`, "For a new name".
+    /// `docs/operations.md`, "Replace a node under a new name".
     fn rename(&mut self) -> Result<()> {
         let (old, new) =
             (self.any(&self.site.hosts())?, self.site.unused_host().context("no host is unused")?);
@@ -172,7 +172,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         Ok(())
     }
 
-    /// `docs/operations.md`, "Back up", and `synod/ctl/README.md`, "Restore".
+    /// `docs/backups.md`, "Back up" and "Restore".
     fn restore(&mut self) -> Result<()> {
         let hosts = self.site.hosts();
         let first =
@@ -193,7 +193,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.repeat(|it| it.site.synodctl(&["resume-locks", "--after", "0s"])).map(drop)
     }
 
-    /// `docs/groups.md`, "Restore a group".
+    /// `docs/operating-groups.md`, "Restore a group".
     fn restore_group(&mut self) -> Result<()> {
         let name = pick(&self.site.groups(), &mut self.rng).context("there is no group")?.clone();
         self.site.say("restore-group", &name)?;
@@ -215,7 +215,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.repeat(|it| it.site.start_clients())
     }
 
-    /// `docs/groups.md`, "Recover a group".
+    /// `docs/operating-groups.md`, "Recover a group".
     fn recover_groups(&mut self) -> Result<()> {
         while self.site.hosts().len() < NODES_FOR_A_LOSS {
             self.grow()?;
