@@ -15,7 +15,9 @@ use crate::http;
 
 pub(crate) const VALUE_BYTES: usize = 256;
 /// The keys are first written by this many tasks.
-const FILLERS: u64 = 1024;
+const FILLERS: u64 = 500;
+/// While its database grows to a million keys, etcd stalls for longer than its own timeout. Only the fill repeats a put, and it isn't measured.
+const FILL_ATTEMPTS: u32 = 10;
 /// A prime above every number of keys. Multiplying by it shuffles them.
 const SHUFFLE: u64 = 2_654_435_761;
 
@@ -59,7 +61,12 @@ pub(crate) async fn fill(keys: u64, connect: impl AsyncFn() -> Result<Connection
         let mut connection = connect().await?;
         tasks.spawn(async move {
             for at in filler * keys / FILLERS..(filler + 1) * keys / FILLERS {
-                connection.put(&key(at * SHUFFLE % keys), &new_value()).await?;
+                let (key, mut attempts) = (key(at * SHUFFLE % keys), 1);
+                while let Err(error) = connection.put(&key, &new_value()).await {
+                    ensure!(attempts < FILL_ATTEMPTS, "cannot write {key}: {error:#}");
+                    eprintln!("writing {key} again: {error:#}");
+                    attempts += 1;
+                }
             }
             Ok(())
         });
