@@ -48,7 +48,7 @@ pub struct Progress {
     /// The last index of each unacknowledged append message.
     in_flight: VecDeque<LogIndex>,
     /// How many messages may be in flight. After a lost message, the peer refuses everything that is on its way, and it must be
-    /// sent again. So the window shrinks to one message then, and grows slowly, unless the link proves that it carries long messages.
+    /// sent again. So the window shrinks to one message then, and grows slowly.
     window: u32,
     /// The acknowledgements since the window has changed.
     calm: u32,
@@ -99,7 +99,6 @@ impl Progress {
         if self.flow != Flow::Stream {
             return Some(config.max_batch_bytes);
         }
-        self.window = self.window.max(self.bytes.long_messages().min(config.max_messages_in_flight));
         self.bytes.room(log, (matched, self.next.previous()), self.window, config)
     }
 
@@ -171,7 +170,6 @@ impl Progress {
     pub fn probe_from(&mut self, next: LogIndex) {
         if self.flow == Flow::Stream {
             (self.window, self.calm) = (1, 0);
-            self.bytes.restart();
         }
         self.next = next;
         self.flow = Flow::Probe { waiting: false };
@@ -210,12 +208,13 @@ impl Progress {
         let interval = |round: u64| u128::from(round) / config.heartbeat_interval.as_nanos().max(1);
         if config.check_quorum && interval(round) > interval(self.round) {
             let sent = Instant::from_nanos(round);
-            self.bytes.heartbeat_answered(now, sent, config);
-            self.timer.round_trip(now.since(sent), config.heartbeat_interval);
-            // The peer was away, so its losses say nothing about the link.
+            // The peer was away, so its losses say nothing about the link, and it may have come back on another route.
             if now.since(Instant::from_nanos(self.round)) > config.election_timeout {
                 self.window = config.max_messages_in_flight;
+                self.bytes.forget_link();
             }
+            self.bytes.heartbeat_answered(now, sent, config);
+            self.timer.round_trip(now.since(sent), config.heartbeat_interval);
         }
         self.round = self.round.max(round);
     }
@@ -394,14 +393,19 @@ mod tests {
     }
 
     #[test]
-    fn after_a_loss_long_messages_soon_fill_the_window_again_and_short_ones_do_not() {
-        let in_flight_after_20_round_trips = |entry_bytes: u64| {
+    fn a_longer_round_trip_is_congestion_unless_the_peer_was_away() {
+        let in_flight_after_20_round_trips = |away_ms: u64| {
             let (mut log, config) = (TermLog::default(), Config::new(crate::ids::NodeId::new(1)));
             log.push(crate::ids::Term::new(1), 1000);
-            log.add_bytes(1000 * entry_bytes);
-            let mut peer = streaming(1);
-            peer.probe_from(at(2));
-            for _ in 0..20 {
+            log.add_bytes(1000 * (128 << 10));
+            let mut peer = Progress::new(at(1), config.max_messages_in_flight);
+            let answer = |peer: &mut Progress, sent: u64, took: u64| {
+                let round = Instant::from_millis(sent).as_nanos();
+                peer.heartbeat_answered(Instant::from_millis(sent + took), round, &config);
+            };
+            answer(&mut peer, 100, 0);
+            for round_trip in 1..=20 {
+                answer(&mut peer, away_ms + 200 * round_trip, 200);
                 let matched = peer.next.previous();
                 peer.acknowledged(matched, config.max_messages_in_flight);
                 while peer.may_send() && peer.room(&log, matched, &config).is_some() {
@@ -410,7 +414,7 @@ mod tests {
             }
             peer.in_flight.len()
         };
-        assert_eq!([128 << 10, 10].map(in_flight_after_20_round_trips), [8, 1]);
+        assert_eq!([0, 5000].map(in_flight_after_20_round_trips), [1, 8]);
     }
 
     #[test]

@@ -60,11 +60,6 @@ impl Window {
         bytes <= self.bytes + TermLog::PRECISION
     }
 
-    /// How many messages of twice the first window fit. The window gets that large only if so many bytes arrive without a loss.
-    pub(super) fn long_messages(&self) -> u32 {
-        u32::try_from(self.bytes / (2 * FIRST_BYTES)).unwrap_or(u32::MAX)
-    }
-
     fn grow(&mut self, log: &TermLog, matched: LogIndex, config: &Config) {
         if self.grows_at.is_some_and(|index| matched < index) {
             return;
@@ -86,7 +81,13 @@ impl Window {
         }
     }
 
-    /// After a timeout or a loss, nothing is known about the link.
+    /// Starts again with a small window, and without the round trips that later heartbeats would be compared with.
+    pub(super) fn forget_link(&mut self) {
+        self.restart();
+        self.answers = Arrival::default();
+    }
+
+    /// After a timeout, nothing is known about the link.
     pub(super) fn restart(&mut self) {
         (self.bytes, self.grows_at) = (self.bytes.min(FIRST_BYTES), None);
     }
