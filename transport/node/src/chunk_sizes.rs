@@ -63,7 +63,7 @@ struct Transfer {
     end: u64,
     /// How many parts may be in flight.
     window: usize,
-    /// Each loss lowers this for good, because a peer of an earlier release drops a part that arrives while it stores the one before.
+    /// Repeated losses lower this for the rest of a snapshot, because a peer of an earlier release drops a part that arrives while it stores the one before.
     max_window: usize,
     /// The sizes change once per round trip: when the peer has stored more than this.
     adapts_after: u64,
@@ -100,6 +100,8 @@ impl ChunkSizes {
                 (transfer.is_repeated, transfer.part, transfer.at) = (false, part, queued);
                 return None;
             }
+        } else if part.0 != transfer.part.0 {
+            (transfer.max_window, transfer.repeats_until) = (usize::MAX, 0);
         }
         transfer.is_sent = false;
         (transfer.is_repeated, transfer.part, transfer.at) = (part == transfer.part, part, now);
@@ -176,7 +178,11 @@ impl Transfer {
 
     fn timed_out(&mut self) {
         if self.window > 1 {
-            (self.max_window, self.window, self.repeats_until) = (self.window / 2, 1, self.end);
+            // A single timeout may be a connection that was cut.
+            if self.repeats_until > 0 {
+                self.max_window = self.window / 2;
+            }
+            (self.window, self.repeats_until) = (1, self.end);
         }
     }
 

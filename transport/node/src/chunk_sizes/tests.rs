@@ -74,6 +74,7 @@ fn several_parts_are_in_flight_only_on_a_fast_link_with_a_long_round_trip() {
 struct LongLink {
     sizes: ChunkSizes,
     millis: u64,
+    snapshot: Position,
 }
 
 impl LongLink {
@@ -86,7 +87,8 @@ impl LongLink {
     /// After this time, the protocol asks for this offset. Returns how many parts are in flight then, if `limit` may be.
     fn ask(&mut self, millis: u64, offset: u64, limit: usize) -> usize {
         self.millis += millis;
-        let (now, chunk) = (Instant::from_millis(self.millis), Chunk { offset, ..first_part(u64::MAX) });
+        let snapshot = SnapshotMeta { at: self.snapshot, len: u64::MAX, ..SnapshotMeta::default() };
+        let (now, chunk) = (Instant::from_millis(self.millis), Chunk { snapshot, offset });
         self.sizes.admit(Self::PEER, &chunk, now, MOST);
         while limit > 1 && self.sizes.ahead(Self::PEER, u64::MAX, now, limit).is_some() {}
         1 + self.transfer().unwrap().ahead.len()
@@ -99,11 +101,16 @@ impl LongLink {
 }
 
 #[test]
-fn after_a_loss_the_missing_part_is_sent_alone_and_the_window_stays_smaller() {
+fn after_a_loss_the_missing_part_is_sent_alone_and_further_losses_limit_the_window_for_this_snapshot() {
     let mut link = LongLink::default();
     assert_eq!(link.round_trips(30, 16), 16);
-    assert_eq!(link.ask(1000, link.transfer().unwrap().part.1, 16), 1);
-    assert_eq!(link.round_trips(30, 16), 8);
+    for window in [16, 8, 4] {
+        assert_eq!(link.ask(1000, link.transfer().unwrap().part.1, 16), 1);
+        assert_eq!(link.round_trips(30, 16), window);
+    }
+    link.snapshot = Position::new(1, 9);
+    link.ask(200, 0, 16);
+    assert_eq!(link.round_trips(30, 16), 16);
 }
 
 #[test]
@@ -115,7 +122,7 @@ fn late_answers_after_a_timeout_do_not_make_the_round_trip_look_short() {
     for parts in 1..=16 {
         link.ask(2, stored + parts * MOST as u64, 16);
     }
-    assert_eq!((link.round_trips(30, 16), link.transfer().unwrap().bytes), (8, MOST));
+    assert_eq!((link.round_trips(30, 16), link.transfer().unwrap().bytes), (16, MOST));
 }
 
 #[test]
