@@ -75,8 +75,10 @@ impl Embed for Shop {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = Options::default();
     let builder = Node::builder("shop-data", Shop::default());
-    let node =
-        builder.options(|it| it.driver.max_frame_bytes = options.frame_bytes()).start(Start::Found).await?;
+    let node = builder
+        .options(|it| it.driver.max_frame_bytes = options.frame_bytes())
+        .start(Start::Bootstrap)
+        .await?;
     let (server, port) = (Server::start(&node, options).await?, TcpListener::bind("127.0.0.1:2379").await?);
     tokio::spawn(async move { server.serve(port, None).await });
     loop {

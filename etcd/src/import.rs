@@ -79,7 +79,7 @@ impl Endpoint {
 /// # Errors
 /// See [`ImportError`].
 pub async fn import(source: &Endpoint, target: &Endpoint, quiet: Duration) -> Result<Imported, ImportError> {
-    let (source, target) = (Connection::open(source).await?, Connection::open(target).await?);
+    let (source, target) = (EtcdEndpoint::open(source).await?, EtcdEndpoint::open(target).await?);
     let (start, quiet_until) = (source.revision().await?, Instant::now() + quiet.min(TIMEOUT * 60));
     let compacted = source.compacted().await?;
     let mut copy = Copy::begin(target).await?;
@@ -104,12 +104,12 @@ pub async fn import(source: &Endpoint, target: &Endpoint, quiet: Duration) -> Re
     }
 }
 
-struct Connection<'a> {
+struct EtcdEndpoint<'a> {
     url: &'a str,
     client: Client,
 }
 
-impl<'a> Connection<'a> {
+impl<'a> EtcdEndpoint<'a> {
     async fn open(endpoint: &'a Endpoint) -> Result<Self, ImportError> {
         let connected = timeout(TIMEOUT, Client::connect(&endpoint.url, endpoint.tls.as_ref())).await;
         let client = connected.unwrap_or_else(|elapsed| Err(elapsed.into()));
@@ -223,14 +223,14 @@ impl<'a> Connection<'a> {
 
 /// Collects the steps for the target.
 struct Copy<'a> {
-    target: Connection<'a>,
+    target: EtcdEndpoint<'a>,
     step: Import,
     step_bytes: usize,
     imported: Imported,
 }
 
 impl<'a> Copy<'a> {
-    async fn begin(target: Connection<'a>) -> Result<Self, ImportError> {
+    async fn begin(target: EtcdEndpoint<'a>) -> Result<Self, ImportError> {
         let mut copy = Self { target, step: Import::default(), step_bytes: 0, imported: Imported::default() };
         copy.step.session = copy.flush().await?.index;
         Ok(copy)
@@ -238,7 +238,7 @@ impl<'a> Copy<'a> {
 
     /// Copies the versions that are older than the compacted revision, and still current at it. Returns whether that revision has put a
     /// key, which the watch must then deliver.
-    async fn base(&mut self, source: &Connection<'_>, revision: i64) -> Result<bool, ImportError> {
+    async fn base(&mut self, source: &EtcdEndpoint<'_>, revision: i64) -> Result<bool, ImportError> {
         let (mut key, mut has_put) = (ALL_KEYS, false);
         loop {
             let request = RangeRequest {

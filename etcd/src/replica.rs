@@ -86,7 +86,7 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
 
 impl Replica {
     pub(crate) fn new<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Self {
-        let cluster = node.place().cluster.0;
+        let cluster = node.identity().cluster.0;
         Self {
             node: Box::new((node.clone(), node.client().with_timeout(options.request_timeout))),
             options,
@@ -95,7 +95,7 @@ impl Replica {
             cluster_id: u64::try_from((cluster >> 64) ^ (cluster & u128::from(u64::MAX)))
                 .unwrap_or_default()
                 .max(1),
-            member_id: node.place().id.get(),
+            member_id: node.identity().id.get(),
             acknowledged: AtomicU64::new(0),
             pending: Semaphore::new(PENDING_BYTES),
         }

@@ -77,7 +77,8 @@ async fn a_restored_cluster_never_repeats_a_revision_and_ends_old_watches() {
     let builder = |name| {
         Node::builder(directory.path().join(name), Etcd::default()).network(MemoryNetwork::new().host())
     };
-    let (node, backup) = (builder("old").start(Start::Found).await.unwrap(), directory.path().join("backup"));
+    let (node, backup) =
+        (builder("old").start(Start::Bootstrap).await.unwrap(), directory.path().join("backup"));
     let etcd = connect(&node).await;
     etcd.put("saved", "").await;
     node.admin().backup(&backup).await.unwrap();

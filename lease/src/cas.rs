@@ -2,7 +2,7 @@
 //!
 //! This is the protocol beneath `synod::Locks::on`, which most programs should use. There is no grantor. For each operation, a client
 //!
-//! 1. reads a [`Record`], and then its own clock,
+//! 1. reads a [`StoredClaims`], and then its own clock,
 //! 2. calls [`Observer::observe`] and [`Observer::apply`],
 //! 3. writes the record if it has changed, provided that the store still has the same value *and the same epoch*, or else starts again,
 //! 4. calls [`Observer::stored`].
@@ -47,10 +47,14 @@ impl Moment {
     }
 }
 
+#[doc(hidden)]
+#[deprecated(note = "use `StoredClaims`")]
+pub type Record = StoredClaims;
+
 /// The value of one key, with the claims on any number of locks. A missing key is the default record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Record {
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename = "Record"))]
+pub struct StoredClaims {
     table: Table,
     /// The last operation.
     index: u64,
@@ -80,7 +84,7 @@ pub enum CasError {
     NotYet,
 }
 
-impl Record {
+impl StoredClaims {
     /// Who holds what.
     pub fn table(&self) -> &Table {
         &self.table
@@ -161,7 +165,7 @@ pub struct Observer {
 
 impl Observer {
     /// Looks at a record as the store had it, and ends the leases that have been unchanged for their term.
-    pub fn observe(&mut self, record: &mut Record, now: Moment) {
+    pub fn observe(&mut self, record: &mut StoredClaims, now: Moment) {
         if self.epoch.is_none_or(|(epoch, _)| epoch != now.epoch) {
             self.epoch = Some((now.epoch, now.client));
             // A claim that looks unchanged may have been renewed in a lost write.
@@ -188,7 +192,7 @@ impl Observer {
     /// See [`CasError`]. The record is unchanged then.
     pub fn apply(
         &mut self,
-        record: &mut Record,
+        record: &mut StoredClaims,
         operation: &Operation,
         now: Moment,
     ) -> Result<Claim, CasError> {
@@ -213,7 +217,7 @@ impl Observer {
     ///
     /// # Errors
     /// [`Refused::Ended`] if a lost write may have ended the claim. That is impossible only while its lease has been valid all the time.
-    pub fn check(&self, record: &Record, id: Id, now: Moment) -> Result<(), Refused> {
+    pub fn check(&self, record: &StoredClaims, id: Id, now: Moment) -> Result<(), Refused> {
         let is_valid = self.own.get(&id).is_some_and(|holder| !holder.left(now.client).is_zero());
         if record.is_doubtful(id) && !is_valid { Err(Refused::Ended) } else { Ok(()) }
     }
@@ -228,7 +232,7 @@ impl Observer {
         self.own.get(&id).is_none_or(|holder| holder.due_in(now).is_zero())
     }
 
-    fn admit(&self, record: &Record, wanted: &Acquire, now: Moment) -> Result<(), CasError> {
+    fn admit(&self, record: &StoredClaims, wanted: &Acquire, now: Moment) -> Result<(), CasError> {
         let claims = || record.table.claims(&wanted.name).map(|(id, _)| id);
         match record.table.turn(wanted) {
             Err(Refused::Held { .. }) if claims().all(|id| record.seems_over(id, now)) => {

@@ -1,4 +1,4 @@
-//! Two clocks that disagree after a computer was asleep, or after a fault.
+//! Two clocks that disagree after a host was asleep, or after a fault.
 
 use core::time::Duration;
 
@@ -11,13 +11,13 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// A monotonic clock that nobody adjusts, such as `CLOCK_MONOTONIC_RAW` on Linux. It may stop while the computer is asleep.
+    /// A monotonic clock that nobody adjusts, such as `CLOCK_MONOTONIC_RAW` on Linux. It may stop while the host is asleep.
     pub raw: Instant,
     /// A monotonic clock that counts the time asleep, such as `CLOCK_BOOTTIME`. The crate `rustix` reads both.
     pub uptime: Instant,
 }
 
-/// If there is only one clock. On a computer that never sleeps, this is enough.
+/// If there is only one clock. On a host that never sleeps, this is enough.
 impl From<Instant> for Reading {
     fn from(now: Instant) -> Self {
         Self { raw: now, uptime: now }

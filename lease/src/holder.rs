@@ -5,7 +5,7 @@
 //!
 //! - counts from the moment when it *sent* a request, since the grantor can't have received it earlier,
 //! - shortens the term by the difference that clocks may have,
-//! - uses two clocks and trusts the one that has advanced further. Some clocks stop while a computer is asleep, and the grantor doesn't.
+//! - uses two clocks and trusts the one that has advanced further. Some clocks stop while a host is asleep, and the grantor doesn't.
 //!
 //! ```
 //! use std::time::Duration;

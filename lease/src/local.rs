@@ -61,16 +61,16 @@ pub struct Local<S: StateStore> {
     opens: Option<Instant>,
     /// The last operation.
     index: u64,
-    stored: Record,
+    stored: SavedLimits,
     /// What the store may have instead, because the last write has failed. It may not be durable.
-    in_doubt: Option<Record>,
+    in_doubt: Option<SavedLimits>,
     /// Whether the store has the record of the version.
     has_version: bool,
 }
 
 /// What survives a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Record {
+struct SavedLimits {
     /// No operation had this number or a higher one.
     next: u64,
     /// No lease lasts longer.
@@ -95,7 +95,7 @@ pub enum LocalError {
     Store(#[from] StoreError),
     /// The stored record can't be read. It belongs to something else, or to a newer version.
     #[error("the record {RECORD:?} can't be read: {0}")]
-    Record(#[from] WireError),
+    SavedLimits(#[from] WireError),
     /// The stored record has a format that this version doesn't know, because a newer one wrote it. Nothing has changed.
     #[error(
         "the record {RECORD:?} has format version {found}, but this program reads only version {supported}"
@@ -119,7 +119,7 @@ impl<S: StateStore> Local<S> {
     /// If the store fails, or its record can't be read or has a newer format.
     pub fn open(store: S, now: Instant) -> Result<Self, LocalError> {
         let has_version = check_version(&store)?;
-        let stored = Record::read(&store)?;
+        let stored = SavedLimits::read(&store)?;
         let mut local = Self {
             store,
             table: Table::default(),
@@ -203,7 +203,7 @@ impl<S: StateStore> Local<S> {
 
     /// Fails unless the store has what this instance has read or written last.
     fn check_store(&self) -> Result<(), LocalError> {
-        let found = Record::read(&self.store)?;
+        let found = SavedLimits::read(&self.store)?;
         if found != self.stored && Some(found) != self.in_doubt {
             return Err(LocalError::Superseded);
         }
@@ -215,7 +215,7 @@ impl<S: StateStore> Local<S> {
         let index = self.index.saturating_add(1);
         if index >= self.stored.next || longest != self.stored.longest || self.in_doubt.is_some() {
             let next = self.stored.next.max(index.saturating_add(BLOCK));
-            let record = Record { next, longest };
+            let record = SavedLimits { next, longest };
             if !self.has_version {
                 self.store.set(VERSION_RECORD, &VERSION.to_le_bytes())?;
                 self.has_version = true;
@@ -226,12 +226,12 @@ impl<S: StateStore> Local<S> {
         Ok(index)
     }
 
-    fn write(&mut self, record: Record) -> Result<(), StoreError> {
+    fn write(&mut self, record: SavedLimits) -> Result<(), StoreError> {
         let written = self.store.set(RECORD, &record.encode());
         match written {
             Ok(()) => (self.stored, self.in_doubt) = (record, None),
             // A failed write leaves either the earlier value or this one.
-            Err(_) if Record::read(&self.store).is_ok_and(|found| found != record) => {}
+            Err(_) if SavedLimits::read(&self.store).is_ok_and(|found| found != record) => {}
             Err(_) => self.in_doubt = Some(record),
         }
         written
@@ -257,7 +257,7 @@ fn check_version(store: &impl StateStore) -> Result<bool, LocalError> {
     }
 }
 
-impl Record {
+impl SavedLimits {
     fn read(store: &impl StateStore) -> Result<Self, LocalError> {
         Ok(store.get(RECORD)?.map(Self::decode).transpose()?.unwrap_or_default())
     }

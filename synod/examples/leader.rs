@@ -9,7 +9,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use synod::{Held, LockError, Locks, Start};
+use synod::{Held, LockError, LockTable, Locks, Node, Start};
 use tokio::time::sleep;
 
 const ALL: [&str; 3] = ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"];
@@ -20,11 +20,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = number.parse::<usize>().ok().and_then(|number| ALL.get(number.checked_sub(1)?));
     let address = *address.ok_or("there are instances 1, 2 and 3")?;
     // The first instance founds the cluster, and the others join it. The same arguments also restart an instance.
-    let start = if number == "1" { Start::Found } else { Start::join(ALL) };
-    let node = Locks::open(format!("data/leader-{number}")).listen(address).start(start).await?;
+    let start = if number == "1" { Start::Bootstrap } else { Start::join(ALL) };
+    let node = Node::builder(format!("data/leader-{number}"), LockTable::default())
+        .listen(address)
+        .start(start)
+        .await?;
 
     // If an instance crashes, its lock is free after three seconds or so.
-    let locks = node.locks().named(format!("instance {number}")).with_term(Duration::from_secs(3));
+    let locks = node.locks().named(format!("instance {number}")).with_ttl(Duration::from_secs(3));
     tokio::select! {
         result = take_part(&locks) => result?,
         () = watch(&locks) => {}

@@ -1,4 +1,4 @@
-//! Runs a command while no other computer does, like `flock` for a whole cluster.
+//! Runs a command while no other host does, like `flock` for a whole cluster.
 //!
 //! ```sh
 //! cargo run -p synod --features lease --example lock -- serve data/1 127.0.0.1:7001
@@ -26,7 +26,7 @@ use std::error::Error;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use synod::{Locks, Start};
+use synod::{LockTable, Locks, Node, Start};
 
 #[tokio::main]
 async fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -34,8 +34,9 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     match args.as_slice() {
         ["serve", folder, address, others @ ..] => {
-            let start = if others.is_empty() { Start::Found } else { Start::join(others.iter().copied()) };
-            let node = Locks::open(*folder).listen(*address).start(start).await?;
+            let start =
+                if others.is_empty() { Start::Bootstrap } else { Start::join(others.iter().copied()) };
+            let node = Node::builder(*folder, LockTable::default()).listen(*address).start(start).await?;
             println!("grants locks at {address}");
             Ok(node.stopped().await.map_or(ExitCode::SUCCESS, |_| ExitCode::FAILURE))
         }
@@ -44,7 +45,7 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
             if let Some(seconds) = env::var_os("LOCK_TTL_SECONDS") {
                 let seconds = seconds.to_str().and_then(|seconds| seconds.parse().ok());
                 locks = locks
-                    .with_term(Duration::from_secs(seconds.ok_or("LOCK_TTL_SECONDS is no whole number")?));
+                    .with_ttl(Duration::from_secs(seconds.ok_or("LOCK_TTL_SECONDS is no whole number")?));
             }
             if let Some(holder) = locks.holders(name).await?.first() {
                 eprintln!("waiting for {}", holder.name);

@@ -137,8 +137,10 @@ impl State for Counts {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let node =
-        Node::builder("data/words", Counts::default()).listen("127.0.0.1:7005").start(Start::Found).await?;
+    let node = Node::builder("data/words", Counts::default())
+        .listen("127.0.0.1:7005")
+        .start(Start::Bootstrap)
+        .await?;
     for word in std::env::args().skip(1) {
         println!("{word}: {}", node.call(&word).await?);
     }

@@ -5,13 +5,12 @@ pub(crate) mod builder;
 pub(crate) mod compat;
 #[cfg(feature = "config")]
 pub(crate) mod config;
-pub(crate) mod folder;
+pub(crate) mod data_directory;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod groups;
 #[cfg(feature = "http")]
 pub mod http;
-mod locks;
 pub(crate) mod node;
 #[cfg(feature = "process")]
 pub mod process;

@@ -9,10 +9,10 @@ mod hairpin;
 #[cfg(feature = "http")]
 pub(crate) mod health;
 mod joining;
-mod lobby;
 pub(crate) mod progress;
 pub(crate) mod readiness;
 pub(crate) mod repair;
+mod responder;
 mod rivals;
 pub(crate) mod running;
 mod serve;

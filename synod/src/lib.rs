@@ -39,6 +39,9 @@ mod api;
 #[cfg(feature = "raft")]
 pub mod testing;
 
+#[cfg(feature = "raft")]
+#[allow(deprecated, reason = "the names of earlier releases")]
+pub use api::compat::{Folder, Opening, Place};
 #[cfg(feature = "config")]
 pub use api::config::{Config, ConfigError};
 #[cfg(feature = "fuzzing")]
@@ -74,8 +77,7 @@ pub use synod_transport as transport;
 #[cfg(feature = "raft")]
 pub use {
     api::builder::NodeBuilder,
-    api::compat::Opening,
-    api::folder::Folder,
+    api::data_directory::DataDirectory,
     api::node::Node,
     api::remote::{Remote, connect},
     api::{backup, groups},
@@ -90,7 +92,7 @@ pub use {
     services::locks::LockTable,
     services::registers::{ChangeError, RegisterClient},
     storage::directory::Recovered,
-    storage::record::Place,
+    storage::record::NodeIdentity,
     storage::recovery::RecoveryOptions,
     storage::{MemoryStorage, Storage, StoreContext},
     synod_node::{Consistency, Handle, ProposeError, ReadError, Service, Status},

@@ -1,5 +1,6 @@
 //! Locks that are safe even if their holder stalls.
 
+mod compat;
 mod error;
 pub(crate) mod grants;
 pub(crate) mod holders;
@@ -56,7 +57,7 @@ const MAX_LATE_GRANTS: u32 = 3;
 /// # async fn example(locks: synod::Locks) -> Result<(), synod::LockError> {
 /// use std::time::Duration;
 ///
-/// let locks = locks.named("worker 7").with_term(Duration::from_secs(30));
+/// let locks = locks.named("worker 7").with_ttl(Duration::from_secs(30));
 /// let lock = locks.shared().lock("catalogue").await?;
 /// # Ok(()) }
 /// ```
@@ -97,10 +98,10 @@ impl Locks {
         self
     }
 
-    /// Changes how long a crashed holder keeps a lock. Default: 15 seconds, and at least 3 in a cluster. See [Choose a TTL](#choose-a-ttl).
+    /// Sets the TTL, which is how long a crashed holder keeps a lock. Default: 15 seconds, and at least 3 in a cluster. See [Choose a TTL](#choose-a-ttl).
     #[must_use]
-    pub fn with_term(mut self, term: Duration) -> Self {
-        self.wanted.term = term;
+    pub fn with_ttl(mut self, ttl: Duration) -> Self {
+        self.wanted.term = ttl;
         self
     }
 
@@ -114,8 +115,8 @@ impl Locks {
     /// Grants a lock only some time after its last holder has disappeared, so that the holder's last requests can arrive first. You need this only if
     /// the resource can't check [tokens](Held::token).
     #[must_use]
-    pub fn with_rest(mut self, rest: Duration) -> Self {
-        self.wanted.rest = rest;
+    pub fn with_lock_delay(mut self, delay: Duration) -> Self {
+        self.wanted.rest = delay;
         self
     }
 
@@ -124,10 +125,10 @@ impl Locks {
     ///
     /// ```no_run
     /// # let locks = synod::Locks::connect(["127.0.0.1:7001"]);
-    /// let locks = locks.if_stuck(|_lock| std::process::abort());
+    /// let locks = locks.on_overrun(|_lock| std::process::abort());
     /// ```
     #[must_use]
-    pub fn if_stuck(mut self, alarm: impl Fn(&str) + Send + Sync + 'static) -> Self {
+    pub fn on_overrun(mut self, alarm: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.alarm = Arc::new(alarm);
         self
     }
@@ -333,7 +334,7 @@ impl Locks {
                     self.give_back(&wanted.name, claim.id).await;
                 }
                 drop(self);
-                // Somebody may wait for this, and then open the same folder.
+                // Somebody may wait for this, and then open the same directory.
                 let _ = returned.send(());
             }
             Some(Err(error)) => {

@@ -3,6 +3,7 @@
 mod autopilot;
 pub(crate) mod beacon;
 pub(crate) mod changes;
+mod checkpoint;
 pub(crate) mod connected;
 pub(crate) mod database;
 pub(crate) mod erased;
@@ -13,7 +14,6 @@ pub(crate) mod launch;
 pub(crate) mod lifecycle;
 pub(crate) mod metrics;
 mod names;
-mod notes;
 pub(crate) mod peers;
 pub(crate) mod priorities;
 pub(crate) mod probe;

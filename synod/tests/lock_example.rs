@@ -43,7 +43,7 @@ impl Run {
         let folder = tempfile::tempdir().unwrap();
         let address = synod_ports::reserve().unwrap().to_string();
         let node =
-            Locks::open(folder.path().join("data")).listen(&*address).start(Start::Found).await.unwrap();
+            Locks::open(folder.path().join("data")).listen(&*address).start(Start::Bootstrap).await.unwrap();
         // The script writes to a pipe that the wrapper doesn't hold, so the output ends when its last process does.
         let pipe = folder.path().join("output");
         assert!(Command::new("mkfifo").arg(&pipe).status().await.unwrap().success());

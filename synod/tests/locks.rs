@@ -32,7 +32,7 @@ async fn node(folder: &TempDir, address: &str, start: Start) -> LockNode {
 /// Three nodes. The first one leads.
 async fn cluster(folder: &TempDir) -> Vec<LockNode> {
     let seed = free_address().to_string();
-    let mut nodes = vec![node(folder, &seed, Start::Found).await];
+    let mut nodes = vec![node(folder, &seed, Start::Bootstrap).await];
     for _ in 0..2 {
         nodes.push(node(folder, &free_address().to_string(), Start::join([&seed])).await);
     }
@@ -96,7 +96,7 @@ async fn locks_in_a_cluster_survive_its_leader() {
     let other = Locks::connect(nodes.iter().map(|node| node.address().to_string()));
     check_locks(nodes[1].locks(), other.clone()).await;
 
-    let lock = nodes[1].locks().with_term(Duration::from_secs(3)).lock("a").await.unwrap();
+    let lock = nodes[1].locks().with_ttl(Duration::from_secs(3)).lock("a").await.unwrap();
     nodes.remove(0).stop().await;
     // The lease is renewed by the next leader.
     tokio::time::timeout(Duration::from_secs(4), lock.lost()).await.unwrap_err();
@@ -105,7 +105,7 @@ async fn locks_in_a_cluster_survive_its_leader() {
     lock.release().await;
     assert!(other.try_lock("a").await.unwrap().token() > token);
 
-    let refused = other.with_term(Duration::from_secs(1)).try_lock("b").await.unwrap_err();
+    let refused = other.with_ttl(Duration::from_secs(1)).try_lock("b").await.unwrap_err();
     assert_eq!(refused, LockError::Refused(Refused::TooShort { least: Duration::from_millis(1500) }));
 }
 
@@ -144,8 +144,8 @@ fn somebody_notices_work_that_blocks_the_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let (alarm, stuck) = std::sync::mpsc::channel();
-        let locks = Locks::local(folder.path()).unwrap().with_term(Duration::from_millis(100));
-        let locks = locks.if_stuck(move |name| alarm.send(name.to_owned()).unwrap());
+        let locks = Locks::local(folder.path()).unwrap().with_ttl(Duration::from_millis(100));
+        let locks = locks.on_overrun(move |name| alarm.send(name.to_owned()).unwrap());
         let _ids = locks.snowflakes("ids").await.unwrap();
         let done = locks.run("a", |held| async move {
             let name = stuck.recv().unwrap();
@@ -226,7 +226,7 @@ async fn clients_cannot_harm_each_other() {
     type Command = <LockTable as App>::Command;
 
     let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
-    let node = node(&folder, &address, Start::Found).await;
+    let node = node(&folder, &address, Start::Bootstrap).await;
     // If a client could do this, no lease would ever end.
     let forged = Command::Maintain(Upkeep::Lead { grantor: u64::MAX });
     let refused = synod::connect::<LockTable>([&address]).call(&forged).await;
@@ -249,7 +249,7 @@ fn locks_survive_the_runtime_that_used_them_first() {
     let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
     let runtime = || tokio::runtime::Runtime::new().unwrap();
     let service = runtime();
-    let node = service.block_on(node(&folder, &address, Start::Found));
+    let node = service.block_on(node(&folder, &address, Start::Bootstrap));
     let locks = Locks::connect([&address]);
     for name in ["a", "b"] {
         runtime().block_on(async { locks.try_lock(name).await.unwrap().release().await });
@@ -260,7 +260,7 @@ fn locks_survive_the_runtime_that_used_them_first() {
 /// No clone of `Held` outlives its lock, however the holder lets go of it.
 async fn check_that_released_locks_are_not_held(locks: Locks) {
     // No lease ends by itself during this test.
-    let locks = locks.with_term(Duration::from_secs(3600));
+    let locks = locks.with_ttl(Duration::from_secs(3600));
     for way in ["return", "panic", "cancel", "release", "drop", "drop the release"] {
         let (started, held) = oneshot::channel::<Held>();
         let (proceed, proceeds) = oneshot::channel();
@@ -318,7 +318,7 @@ async fn a_released_lock_is_not_held_in_one_process() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_lock_is_not_held_in_a_cluster() {
     let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
-    let node = node(&folder, &address, Start::Found).await;
+    let node = node(&folder, &address, Start::Bootstrap).await;
     check_that_released_locks_are_not_held(Locks::connect([&address])).await;
     node.stop().await;
 }
@@ -328,7 +328,7 @@ async fn a_released_lock_is_not_held_in_a_cluster() {
 async fn a_holder_believes_the_service_that_its_lease_has_ended() {
     let folder = tempfile::tempdir().unwrap();
     let frozen = Reading::from(SystemTime::new().monotonic());
-    let locks = Locks::local(folder.path()).unwrap().with_term(Duration::from_millis(300));
+    let locks = Locks::local(folder.path()).unwrap().with_ttl(Duration::from_millis(300));
     let lock = locks.clone().with_clock(move || frozen).lock("a").await.unwrap();
     let _next = locks.lock("a").await.unwrap();
     assert_eq!(lock.renew().await, Err(LockError::Refused(Refused::Ended)));
@@ -338,7 +338,7 @@ async fn a_holder_believes_the_service_that_its_lease_has_ended() {
 /// Leaves the directory like a process that was killed while it held a lock.
 fn crash(folder: &Path, term: Duration) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let lock = runtime.block_on(Locks::local(folder).unwrap().with_term(term).lock("a")).unwrap();
+    let lock = runtime.block_on(Locks::local(folder).unwrap().with_ttl(term).lock("a")).unwrap();
     drop(runtime);
     drop(lock);
 }
@@ -348,7 +348,7 @@ fn the_first_lock_after_a_crash_has_a_fresh_lease() {
     let (folder, term) = (tempfile::tempdir().unwrap(), Duration::from_secs(2));
     crash(folder.path(), term);
     let begun = std::time::Instant::now();
-    let locks = Locks::local(folder.path()).unwrap().with_term(term);
+    let locks = Locks::local(folder.path()).unwrap().with_ttl(term);
     let run = locks.run("a", |held| async move { held.check(term / 4) });
     assert_eq!(tokio::runtime::Runtime::new().unwrap().block_on(run), Ok(Ok(())));
     assert!(begun.elapsed() >= term * 9 / 10, "the old lease may have been valid");
@@ -358,7 +358,7 @@ fn the_first_lock_after_a_crash_has_a_fresh_lease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_grant_that_arrives_late_has_a_fresh_lease() {
     let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
-    let node = node(&folder, &address, Start::Found).await;
+    let node = node(&folder, &address, Start::Bootstrap).await;
     let first = node.locks().lock("a").await.unwrap();
     let asleep = Arc::new(AtomicU64::new(0));
     let (clock, seconds) = (SystemTime::new(), Arc::clone(&asleep));
@@ -385,11 +385,11 @@ async fn a_waiter_with_a_short_term_keeps_its_place() {
         options.consensus.election_timeout = Duration::from_millis(110);
         options.consensus.heartbeat_interval = Duration::from_millis(10);
     });
-    let node = opening.start(Start::Found).await.unwrap();
+    let node = opening.start(Start::Bootstrap).await.unwrap();
     // A waiter reads its clock once for each request.
     let wait = |term| {
         let (clock, (sent, requests)) = (SystemTime::new(), tokio::sync::watch::channel(0));
-        let locks = node.locks().with_term(Duration::from_millis(term)).with_clock(move || {
+        let locks = node.locks().with_ttl(Duration::from_millis(term)).with_clock(move || {
             sent.send_modify(|requests| *requests += 1);
             clock.monotonic().into()
         });
@@ -516,7 +516,7 @@ mod machine_ids {
     #[test]
     fn a_number_is_not_free_while_its_generator_makes_ids() {
         let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
-        let locks = Locks::local(folder.path()).unwrap().with_term(Duration::from_millis(1500));
+        let locks = Locks::local(folder.path()).unwrap().with_ttl(Duration::from_millis(1500));
         let granted = start(&locks, &runtime).unwrap();
         let (generator, name) = (Arc::clone(granted.generator()), format!("orders/{}", granted.node().get()));
         drop(granted);
@@ -529,7 +529,7 @@ mod machine_ids {
         let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
         let term = GrantOptions::default().window + Duration::from_millis(200);
         crash(folder.path(), term);
-        let locks = Locks::local(folder.path()).unwrap().with_term(term);
+        let locks = Locks::local(folder.path()).unwrap().with_ttl(term);
         let mut granted = start(&locks, &runtime).unwrap();
         granted.generator().try_next().unwrap();
         assert!(granted.left() <= term);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use synod::transport::log::Entry;
 use synod::transport::service::Frozen;
 use synod::transport::store::StoreError;
-use synod::{Consistency, Folder, Node, NodeOptions, Service, StartError};
+use synod::{Consistency, DataDirectory, Node, NodeOptions, Service, StartError};
 
 use crate::support::free_address;
 
@@ -38,7 +38,7 @@ impl Service for Counter {
     }
 }
 
-async fn start(folder: Folder, change: impl FnOnce(&mut NodeOptions)) -> Node<Counter> {
+async fn start(folder: DataDirectory, change: impl FnOnce(&mut NodeOptions)) -> Node<Counter> {
     let mut options = NodeOptions::new(free_address());
     // A leader whose disk stalls for longer steps down, and a busy computer has slow disks.
     options.consensus.election_timeout = std::time::Duration::from_millis(500);
@@ -48,9 +48,9 @@ async fn start(folder: Folder, change: impl FnOnce(&mut NodeOptions)) -> Node<Co
     node
 }
 
-fn founded(path: &Path) -> Folder {
-    let mut folder = Folder::open(path).unwrap();
-    folder.found(free_address()).unwrap();
+fn founded(path: &Path) -> DataDirectory {
+    let mut folder = DataDirectory::open(path).unwrap();
+    folder.bootstrap(free_address()).unwrap();
     folder
 }
 
@@ -72,7 +72,7 @@ async fn a_node_continues_after_a_restart_and_its_log_stays_short() {
     }
     node.stop().await;
     drop(node);
-    let folder = Folder::open(&path).unwrap();
+    let folder = DataDirectory::open(&path).unwrap();
     assert_eq!(folder.incarnation().get(), 2);
     let last = folder.last().unwrap().index.get();
     let node = start(folder, few).await;
@@ -88,7 +88,7 @@ async fn a_recovered_node_has_everything_and_never_uses_an_index_again() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().join("1");
     let node = start(founded(&path), |_| ()).await;
-    let old = node.place();
+    let old = node.identity();
     for _ in 0..5 {
         node.handle().propose("x".into()).await.unwrap();
     }
@@ -96,12 +96,13 @@ async fn a_recovered_node_has_everything_and_never_uses_an_index_again() {
     drop(node);
     let mut ends = Vec::new();
     for _ in 0..2 {
-        let recovered = Folder::open(&path).unwrap().recover(Counter::default(), free_address()).unwrap();
+        let recovered =
+            DataDirectory::open(&path).unwrap().recover(Counter::default(), free_address()).unwrap();
         assert_ne!(recovered.place.cluster, old.cluster);
         assert!(recovered.next > recovered.last.index);
         assert_eq!(recovered.certain, recovered.last.index, "the node was stopped properly");
         ends.push(recovered.next);
-        let node = start(Folder::open(&path).unwrap(), |_| ()).await;
+        let node = start(DataDirectory::open(&path).unwrap(), |_| ()).await;
         assert_eq!(count(&node).await, 5);
         assert!(node.handle().status().commit_index >= recovered.next);
         node.stop().await;
@@ -115,17 +116,17 @@ async fn folders_that_cannot_be_used_say_why() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().join("1");
     let options = || NodeOptions::new(free_address());
-    let new = Node::start(Folder::open(&path).unwrap(), Counter::default(), options()).await;
+    let new = Node::start(DataDirectory::open(&path).unwrap(), Counter::default(), options()).await;
     assert!(matches!(new, Err(StartError::New)), "{new:?}");
     let mut folder = founded(&path);
-    assert!(matches!(folder.found(free_address()), Err(StartError::Taken(_))));
-    assert!(matches!(Folder::open(&path), Err(StartError::Files(_))), "another process uses it");
+    assert!(matches!(folder.bootstrap(free_address()), Err(StartError::Taken(_))));
+    assert!(matches!(DataDirectory::open(&path), Err(StartError::Files(_))), "another process uses it");
     start(folder, |_| ()).await.stop().await;
 
     let aside = data.path().join("aside");
     for lost in ["identity", "log", "snapshot"] {
         std::fs::rename(path.join(lost), &aside).unwrap();
-        let error = match Folder::open(&path) {
+        let error = match DataDirectory::open(&path) {
             Ok(folder) => Node::start(folder, Counter::default(), options()).await.unwrap_err(),
             Err(error) => error,
         };
@@ -137,5 +138,5 @@ async fn folders_that_cannot_be_used_say_why() {
         std::fs::remove_dir_all(path.join(lost)).unwrap();
         std::fs::rename(&aside, path.join(lost)).unwrap();
     }
-    start(Folder::open(&path).unwrap(), |_| ()).await.stop().await;
+    start(DataDirectory::open(&path).unwrap(), |_| ()).await.stop().await;
 }

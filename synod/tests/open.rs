@@ -51,7 +51,7 @@ async fn nodes_of_multi_paxos_do_the_same() {
 async fn join_vote_and_replace(protocol: Protocol) {
     let data = tempfile::tempdir().unwrap();
     let folder = |name: &str| data.path().join(name);
-    let first = start_with(protocol, &folder("1"), Start::Found).await;
+    let first = start_with(protocol, &folder("1"), Start::Bootstrap).await;
     let client = first.client();
     assert_eq!(client.call(&1).await, Ok(1), "a single node works");
 
@@ -86,7 +86,7 @@ async fn join_vote_and_replace(protocol: Protocol) {
     let overview = admin.overview().await.unwrap();
     assert_eq!(overview.leader, 3);
     assert!(overview.members.iter().all(|member| member.votes) && overview.members.len() == 3);
-    assert!(matches!(admin.add(1).await, Err(AdminError::Refused(_))));
+    assert!(matches!(admin.promote(1).await, Err(AdminError::Refused(_))));
     assert!(matches!(admin.replace(3, 3).await, Err(AdminError::Refused(_))));
 
     // The old node 1 comes back, and learns that it is gone.
@@ -103,7 +103,7 @@ fn seeds_of(nodes: &[&SumNode]) -> Start {
 async fn a_node_starts_again_with_the_same_arguments_at_another_address() {
     let data = tempfile::tempdir().unwrap();
     let folder = |name: &str| data.path().join(name);
-    let first = start(&folder("1"), Start::Found).await;
+    let first = start(&folder("1"), Start::Bootstrap).await;
     let second = start(&folder("2"), seeds_of(&[&first])).await;
     voters(&first, &[1, 2]).await;
     assert_eq!(second.client().call(&5).await, Ok(5));
@@ -111,10 +111,10 @@ async fn a_node_starts_again_with_the_same_arguments_at_another_address() {
     second.stop().await;
     first.stop().await;
     drop((first, second));
-    let first = start(&folder("1"), Start::Found).await;
+    let first = start(&folder("1"), Start::Bootstrap).await;
     let second = start(&folder("2"), seeds_of(&[&first])).await;
     assert_eq!(second.client().call(&6).await, Ok(11));
-    assert_eq!((first.place().id.get(), second.place().id.get()), (1, 2));
+    assert_eq!((first.identity().id.get(), second.identity().id.get()), (1, 2));
 }
 
 /// Each copy has its own order, and the application stores it.
@@ -144,7 +144,7 @@ async fn nodes_notice_that_their_states_differ_and_readers_follow_changes() {
             .options(often)
             .start(start)
     };
-    let first = open("1", Start::Found).await.unwrap();
+    let first = open("1", Start::Bootstrap).await.unwrap();
     let second = open("2", Start::join([first.address().to_string()])).await.unwrap();
     let (keys, mut watch) = second.read_and_watch(Consistency::Stale, |map| map.0.len()).await.unwrap();
     assert_eq!(keys, 0);
@@ -182,7 +182,7 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
             .options(quick)
             .start(start)
     };
-    let first = open(0, Start::Found).await.unwrap();
+    let first = open(0, Start::Bootstrap).await.unwrap();
     let join = || Start::join(addresses.clone());
     let mut second = open(1, join()).await.unwrap();
     let third = open(2, join()).await.unwrap();
@@ -203,7 +203,7 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
     second.stop().await;
     drop((first, second, third));
     std::fs::remove_dir_all(data.path().join("0")).unwrap();
-    let first = open(0, Start::Found).await.unwrap();
+    let first = open(0, Start::Bootstrap).await.unwrap();
     let (second, third) = (open(1, join()).await.unwrap(), open(2, join()).await.unwrap());
     assert_eq!(second.client().call(&1).await, Ok(8));
     assert_eq!(third.client().query(&0).await, Ok(8));
@@ -220,7 +220,7 @@ async fn with_an_autopilot_a_spare_node_takes_the_place_of_a_dead_one() {
         };
         Node::open(data.path().join(name), Sum::default()).listen("127.0.0.1:0").options(healing).start(start)
     };
-    let first = open("1", Start::Found).await.unwrap();
+    let first = open("1", Start::Bootstrap).await.unwrap();
     let second = open("2", seeds_of(&[&first])).await.unwrap();
     let third = open("3", seeds_of(&[&first])).await.unwrap();
     voters(&first, &[1, 2, 3]).await;
@@ -238,7 +238,7 @@ async fn with_an_autopilot_a_spare_node_takes_the_place_of_a_dead_one() {
 #[tokio::test]
 async fn a_node_keeps_its_protocol() {
     let data = tempfile::tempdir().unwrap();
-    let node = start_with(Protocol::Raft, data.path(), Start::Found).await;
+    let node = start_with(Protocol::Raft, data.path(), Start::Bootstrap).await;
     assert_eq!(node.client().call(&1).await, Ok(1));
     node.stop().await;
     drop(node);
@@ -255,15 +255,16 @@ async fn an_empty_folder_is_not_an_existing_node() {
         let error = started.unwrap_err();
         assert!(matches!(error, StartError::Missing(_)) && error.to_string().contains("replace"), "{error}");
     }
-    start(data.path(), Start::Found).await.stop().await;
+    start(data.path(), Start::Bootstrap).await.stop().await;
     let node = start(data.path(), Start::Existing).await;
     std::fs::remove_dir_all(data.path().join("log")).unwrap();
     let reason = timeout(Duration::from_secs(60), node.stopped()).await.unwrap();
-    assert_eq!(reason.as_deref(), Some("the data folder is gone"));
+    assert_eq!(reason.as_deref(), Some("the data directory is gone"));
     drop(node);
     std::fs::remove_dir_all(data.path()).unwrap();
-    let wrong = Node::open(data.path(), Sum::default()).listen("nowhere").start(Start::Found).await;
+    let wrong = Node::open(data.path(), Sum::default()).listen("nowhere").start(Start::Bootstrap).await;
     assert!(matches!(wrong, Err(StartError::Address(_))));
-    let everywhere = Node::open(data.path(), Sum::default()).listen("0.0.0.0:0").start(Start::Found).await;
+    let everywhere =
+        Node::open(data.path(), Sum::default()).listen("0.0.0.0:0").start(Start::Bootstrap).await;
     assert!(matches!(everywhere, Err(StartError::Unspecified(_))));
 }

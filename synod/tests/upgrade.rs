@@ -93,7 +93,7 @@ async fn serve<A: App + Default>(data: &str, address: &str, first: &str) {
         options.compare_every = Duration::from_millis(50);
     });
     let node =
-        opening.start(if address == first { Start::Found } else { Start::join([first]) }).await.unwrap();
+        opening.start(if address == first { Start::Bootstrap } else { Start::join([first]) }).await.unwrap();
     let mut changes = node.handle().watch();
     while changes.changed().await.is_ok() {
         assert_eq!(node.diverged().await.unwrap(), None);
@@ -113,7 +113,7 @@ async fn kill(node: &mut Child) {
 
 /// Stores documents as long as somebody counts them. Returns all that were acknowledged.
 async fn load(addresses: Vec<String>, count: watch::Sender<u64>) -> Documents {
-    let (client, mut stored) = (connect::<Old>(addresses).with_patience(PATIENCE), Documents::new());
+    let (client, mut stored) = (connect::<Old>(addresses).with_timeout(PATIENCE), Documents::new());
     while !count.is_closed() {
         let number = stored.len();
         let (key, value) =
@@ -132,7 +132,7 @@ async fn run() {
     let mut nodes = [0, 1, 2].map(|at| start("old", data.path(), &addresses, at));
     let admin = Admin::connect(addresses.clone());
     for id in 1..=3 {
-        admin.add(id).await.unwrap();
+        admin.promote(id).await.unwrap();
     }
     let (sender, mut count) = watch::channel(0);
     let writer = tokio::spawn(load(addresses.clone(), sender));
@@ -164,7 +164,7 @@ async fn run() {
 
     for (at, address) in addresses.iter().enumerate() {
         admin.transfer(Some(id(at))).await.unwrap();
-        let client = connect::<New>([address]).with_patience(PATIENCE);
+        let client = connect::<New>([address]).with_timeout(PATIENCE);
         assert!(client.query(&Command::List).await.unwrap() == stored, "node {} has other documents", id(at));
     }
     for node in &mut nodes {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use etcd_client::{LeaseClient, LeaseKeepAliveStream, LeaseKeeper};
-use synod::{Lock, Locks, Start};
+use synod::{Lock, LockTable, Locks, Node, Start};
 use synod_benches::cluster::etcd::Etcd;
 use synod_benches::cluster::load::{self, Caller, Sample};
 use synod_benches::cluster::processes::{Processes, data_directory, free_addresses};
@@ -52,8 +52,9 @@ enum User {
 async fn main() -> Result<()> {
     let args = Args::parse();
     if let [directory, address, seeds @ ..] = args.node.as_slice() {
-        let start = if seeds.is_empty() { Start::Found } else { Start::join(seeds) };
-        let node = Locks::open(directory).listen(address.as_str()).start(start).await?;
+        let start = if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) };
+        let node =
+            Node::builder(directory, LockTable::default()).listen(address.as_str()).start(start).await?;
         node.stopped().await;
         return Ok(());
     }
@@ -100,7 +101,7 @@ async fn start(directory: &Path) -> Result<(Locks, Processes)> {
         Ok(())
     };
     nodes.until_ready(all_vote).await?;
-    Ok((Locks::connect(addresses).with_term(Duration::from_secs(TTL_SECONDS.into())), nodes))
+    Ok((Locks::connect(addresses).with_ttl(Duration::from_secs(TTL_SECONDS.into())), nodes))
 }
 
 async fn round(

@@ -78,7 +78,7 @@ async fn main() -> Result<()> {
     // All cases take turns, so that a slow minute of the machine hits all of them.
     for callers in callers.iter().copied().cycle().take(count * callers.len()) {
         for (name, leader, client) in &clients {
-            leader.admin().transfer(Some(leader.place().id.get())).await?;
+            leader.admin().transfer(Some(leader.identity().id.get())).await?;
             rounds
                 .entry((callers, name.as_str()))
                 .or_default()
@@ -109,7 +109,7 @@ async fn start(data: &Path, tls: Option<&Tls>) -> Result<[CounterNode; 3]> {
         let builder = Node::builder(data.join(name), Counter::default()).listen("127.0.0.1:0");
         builder.options(|options| options.tls = tls.cloned()).start(start)
     };
-    let first = node("1", Start::Found).await?;
+    let first = node("1", Start::Bootstrap).await?;
     let join = || Start::join([first.address().to_string()]);
     let (second, third) = (node("2", join()).await?, node("3", join()).await?);
     Ok([first, second, third])

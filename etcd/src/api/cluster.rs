@@ -62,7 +62,7 @@ impl Api {
         if self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)? {
             return Err(NOT_A_LEARNER.into());
         }
-        self.admin().add(id).await.map_err(admin_failed)?;
+        self.admin().promote(id).await.map_err(admin_failed)?;
         self.member_list(MemberListRequest { linearizable: true }).await
     }
 

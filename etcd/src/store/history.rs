@@ -12,7 +12,7 @@ pub(crate) type Position = (i64, u64);
 
 /// One version of a key, or its deletion.
 #[derive(Debug)]
-pub(crate) struct Record {
+pub(crate) struct KeyVersion {
     pub(crate) kv: KeyValue,
     pub(crate) sequence: u64,
     /// The record that this one has replaced. It may have been swept.
@@ -23,7 +23,7 @@ pub(crate) struct Record {
 #[derive(Clone)]
 pub(crate) struct History {
     /// Invariant: has every change from the revision `swept` on, and each key's version at that revision.
-    pub(super) records: CowMap<Position, Arc<Record>>,
+    pub(super) records: CowMap<Position, Arc<KeyVersion>>,
     pub(crate) revision: i64,
     /// Requests for earlier revisions are refused. As in etcd, it is -1 before the first compaction.
     pub(crate) compacted: i64,
@@ -31,7 +31,7 @@ pub(crate) struct History {
     pub(crate) swept: i64,
 }
 
-impl Record {
+impl KeyVersion {
     pub(crate) fn position(&self) -> Position {
         (self.kv.mod_revision, self.sequence)
     }
@@ -55,12 +55,12 @@ impl History {
     }
 
     /// The changes from this revision on.
-    pub(crate) fn since(&self, revision: i64) -> impl Iterator<Item = &Record> {
+    pub(crate) fn since(&self, revision: i64) -> impl Iterator<Item = &KeyVersion> {
         self.records.range((revision, 0)..=(self.revision, u64::MAX)).map(|(_, record)| &**record)
     }
 
     /// The key as it was at a revision, given one of its records that is at least as recent.
-    pub(crate) fn at<'a>(&'a self, mut record: &'a Record, revision: i64) -> Option<&'a KeyValue> {
+    pub(crate) fn at<'a>(&'a self, mut record: &'a KeyVersion, revision: i64) -> Option<&'a KeyValue> {
         while record.kv.mod_revision > revision {
             record = self.records.get(&record.previous)?;
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod::CowMap;
 
-use super::history::{History, Position, Record};
+use super::history::{History, KeyVersion, Position};
 use super::key::{Key, SHORT_BYTES};
 use super::range::KeyRange;
 use crate::error::{COMPACTED, FUTURE_REVISION, Refusal};
@@ -27,7 +27,7 @@ const SWEEP_RECORDS: usize = 1024;
 pub(crate) struct Keyspace {
     pub(crate) history: History,
     /// Invariant: each key's last record in `history`, which may be a deletion.
-    latest: CowMap<Key, Arc<Record>>,
+    latest: CowMap<Key, Arc<KeyVersion>>,
     /// Invariant: the lease and the key of each record in `latest` that has a lease.
     attached: CowMap<(i64, Bytes), ()>,
     /// Invariant: the sum of the records' costs.
@@ -75,7 +75,7 @@ impl Keyspace {
         kv.value = Bytes::copy_from_slice(&kv.value);
         self.sequence += 1;
         let previous = before.map(|it| it.position()).unwrap_or_default();
-        self.insert(Record { kv, sequence: self.sequence, previous });
+        self.insert(KeyVersion { kv, sequence: self.sequence, previous });
     }
 
     pub(super) fn delete(&mut self, key: Bytes, revision: i64) {
@@ -83,7 +83,7 @@ impl Keyspace {
         self.history.revision = revision;
     }
 
-    pub(super) fn insert(&mut self, record: Record) {
+    pub(super) fn insert(&mut self, record: KeyVersion) {
         let (lease, record) = (record.kv.lease, Arc::new(record));
         let key = &record.kv.key;
         self.bytes += cost(&record.kv);

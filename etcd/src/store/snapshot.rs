@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::history::Record;
+use super::history::KeyVersion;
 use super::state::State;
 use crate::wire::cluster::Member;
 use crate::wire::kv::KeyValue;
@@ -121,7 +121,7 @@ impl State {
             }
             last = (kv.mod_revision, sequence);
             let (key, previous) = keys.shared_key(&kv.key).unwrap_or_else(|| (kv.key.clone(), (0, 0)));
-            keys.insert(Record { kv: KeyValue { key, ..kv }, sequence, previous });
+            keys.insert(KeyVersion { kv: KeyValue { key, ..kv }, sequence, previous });
         }
         (keys.history.revision, keys.history.compacted, keys.history.swept) =
             (head.revision, head.compacted, head.swept);

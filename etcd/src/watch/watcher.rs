@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::store::history::{History, Record};
+use crate::store::history::{History, KeyVersion};
 use crate::store::range::KeyRange;
 use crate::wire::watch::{Event, EventType, Filter, WatchCreateRequest};
 
@@ -54,7 +54,7 @@ impl Watcher {
         Some(events)
     }
 
-    fn event(&self, history: &History, record: &Record) -> Option<Event> {
+    fn event(&self, history: &History, record: &KeyVersion) -> Option<Event> {
         let (kind, filter) = match record.kv.is_deletion() {
             true => (EventType::Delete, Filter::NoDelete),
             false => (EventType::Put, Filter::NoPut),

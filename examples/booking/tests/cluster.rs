@@ -82,7 +82,7 @@ impl Cluster {
     /// The node that leads this group.
     pub(crate) async fn leader(&self, group: &str) -> usize {
         let id = self.remote().groups().leader(group).await.unwrap();
-        (0..3).find(|at| self.node(*at).place().id.get() == id).unwrap()
+        (0..3).find(|at| self.node(*at).identity().id.get() == id).unwrap()
     }
 
     /// The database files of a node.

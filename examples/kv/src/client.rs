@@ -29,8 +29,8 @@ pub enum ClientError {
 
 impl Client {
     /// Creates a client for the cluster of these nodes, such as `127.0.0.1:7001`.
-    pub fn new<S: Into<String>>(nodes: impl IntoIterator<Item = S>, patience: Duration) -> Self {
-        Self(synod::connect(nodes).with_timeout(patience))
+    pub fn new<S: Into<String>>(nodes: impl IntoIterator<Item = S>, timeout: Duration) -> Self {
+        Self(synod::connect(nodes).with_timeout(timeout))
     }
 
     /// Creates a client on a connection that you have set up, for example with TLS.

@@ -23,6 +23,7 @@ pub struct Flags {
 #[derive(Clone, Debug, Subcommand)]
 pub enum Task {
     /// Start the first node of a new cluster, or start it again.
+    #[command(name = "bootstrap", alias = "found")]
     Found(Config),
     /// Start a node and add it to a cluster, or start it again.
     Join {
@@ -45,7 +46,7 @@ pub enum Task {
 /// The options of one node.
 #[derive(Clone, Debug, Args)]
 pub struct Config {
-    /// The folder for the data of this node.
+    /// The directory for the data of this node.
     #[arg(long, value_name = "FOLDER")]
     pub data: PathBuf,
     /// The address for other nodes and for `synod-kv-client`.

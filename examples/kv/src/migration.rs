@@ -24,7 +24,7 @@ use synod::transport::machine::Message as _;
 use synod::transport::store::StateStore as _;
 use synod::transport::store::snapshot::{SnapshotMeta, SnapshotStore as _};
 use synod::transport::wire::Writer;
-use synod::{Folder, Place};
+use synod::{DataDirectory, NodeIdentity};
 use synod_wal::{Change, FileSnapshotStore, FileStateStore, Wal};
 
 use command::Command;
@@ -77,14 +77,14 @@ pub(crate) fn last(data: &Path) -> Result<Position> {
 /// A member of a cluster whose members were given by flags.
 pub(crate) struct StaticNode<'a> {
     data: &'a Path,
-    place: Place,
+    place: NodeIdentity,
     members: Configuration,
 }
 
 impl<'a> StaticNode<'a> {
     pub(crate) fn new(
         data: &'a Path,
-        Place { cluster, id }: Place,
+        NodeIdentity { cluster, id }: NodeIdentity,
         members: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     ) -> Result<Self> {
         // Without bit 126, this can't look like the id of a cluster with Multi-Paxos.
@@ -93,7 +93,7 @@ impl<'a> StaticNode<'a> {
         let members = members.into_iter().map(|(id, address)| (id, Member::voter(store_id(id), address)));
         Ok(Self {
             data,
-            place: Place { cluster, id },
+            place: NodeIdentity { cluster, id },
             members: Configuration::new(members).context("peers")?,
         })
     }
@@ -110,7 +110,7 @@ impl<'a> StaticNode<'a> {
                 .with_context(|| format!("migrating {data}"))?;
         }
         // The directory isn't open any more after this line.
-        let found = Folder::open(self.data)?.place();
+        let found = DataDirectory::open(self.data)?.identity();
         let Some(found) = found else { return self.bootstrap() };
         ensure!(found.id == self.place.id, "{data} belongs to node {}, not to {}", found.id, self.place.id);
         ensure!(found == self.place, "{data} belongs to another cluster; `synod-kv run` starts it");
@@ -143,7 +143,7 @@ impl<'a> StaticNode<'a> {
         Ok(snapshots.install(first)?)
     }
 
-    /// Writes the record of a [`Folder`] in version 2. `Folder` itself would choose a random store id.
+    /// Writes the record of a [`DataDirectory`] in version 2. `DataDirectory` itself would choose a random store id.
     fn write_identity(&self, incarnation: u64) -> Result<()> {
         let mut out = Writer::default();
         out.u64(store_id(self.place.id).0);

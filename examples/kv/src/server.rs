@@ -13,7 +13,7 @@ use axum::http::uri::Authority;
 use synod::backup::{self, BackupError, Inspection};
 use synod::process::Signals;
 use synod::transport::ids::{ClusterId, NodeId, Position};
-use synod::{Node, Place, Plaintext, Protocol, Replica, Start, StartError, Tls, TlsMode};
+use synod::{Node, NodeIdentity, Plaintext, Protocol, Replica, Start, StartError, Tls, TlsMode};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 
@@ -101,13 +101,13 @@ impl Server {
     /// Like [`run`], with these options.
     pub async fn run(self, task: Task, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         match task {
-            Task::Found(config) => self.run_node(config, Start::Found, stop).await,
+            Task::Found(config) => self.run_node(config, Start::Bootstrap, stop).await,
             Task::Join { nodes, config } => self.run_node(config, Start::Join(nodes), stop).await,
             Task::Run(config) => self.run_node(config, Start::Existing, stop).await,
             Task::Recover(config) => {
                 if migration::is_pending(&config.data)? {
                     // The recovery replaces the cluster and its members anyway.
-                    let place = Place { cluster: ClusterId(0), id: NodeId::new(1) };
+                    let place = NodeIdentity { cluster: ClusterId(0), id: NodeId::new(1) };
                     StaticNode::new(&config.data, place, [(place.id, config.address)])?.prepare()?;
                 }
                 ensure!(config.data.exists(), "{} is missing", config.data.display());
@@ -142,7 +142,7 @@ impl Server {
     ) -> anyhow::Result<()> {
         let this = *old.this().context("this node is not among the peers")?;
         let members = old.peers.iter().map(|peer| (peer.id, peer.address));
-        StaticNode::new(&old.data, Place { cluster: old.cluster, id: old.id }, members)?.prepare()?;
+        StaticNode::new(&old.data, NodeIdentity { cluster: old.cluster, id: old.id }, members)?.prepare()?;
         let config = Config {
             data: old.data,
             address: this.address,
@@ -209,7 +209,7 @@ impl Server {
                 node = start => node?,
                 () = &mut stop => return Ok(None),
             };
-            tracing::info!(node = %node.place().id, http = %address, "serving");
+            tracing::info!(node = %node.identity().id, http = %address, "serving");
             let requests = http::Requests::default();
             publish.send_replace(Some(Arc::new(Api {
                 app: http::counting_router(node.clone(), requests.clone()).merge(monitoring),

@@ -96,7 +96,7 @@ async fn one_node_can_continue_after_all_others_are_lost() {
     let mut client = nodes.client();
     assert_eq!(client.get("k").await.unwrap().unwrap().value, "v");
     nodes.join(0);
-    nodes.admin().add(4).await.unwrap();
+    nodes.admin().promote(4).await.unwrap();
     assert_eq!(nodes.members().await, [(2, true), (4, true)], "no number is used again");
     let later = client.put("k", "w", Expect::Version(version)).await.unwrap();
     assert!(later > 1_000_000_000_000_000, "no index is ever used again: {later}");

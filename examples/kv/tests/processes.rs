@@ -35,8 +35,8 @@ impl Processes {
         for id in 1..=3 {
             it.addresses.push(synod_ports::reserve_many().unwrap().map(|it| it.to_string()));
             it.children.push(None);
-            it.run(id - 1, if id == 1 { "found" } else { "join" });
-            it.admin().add(id as u64).await.unwrap();
+            it.run(id - 1, if id == 1 { "bootstrap" } else { "join" });
+            it.admin().promote(id as u64).await.unwrap();
         }
         it
     }

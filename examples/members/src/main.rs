@@ -23,7 +23,7 @@ struct Args {
     /// The name of the group. Groups with different names ignore each other
     #[arg(long, default_value = "")]
     cluster: String,
-    /// A secret that all members share, of 32 random bytes. Needed between computers
+    /// A secret that all members share, of 32 random bytes. Needed between hosts
     #[arg(long, env = "MEMBERS_KEY", hide_env_values = true)]
     key: Option<String>,
     /// What this member says about itself

@@ -10,14 +10,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["found", data, address] => serve(data, address, Start::Found).await?,
+        ["bootstrap" | "found", data, address] => serve(data, address, Start::Bootstrap).await?,
         ["join", data, address, other] => serve(data, address, Start::join([other])).await?,
         ["push", node, job] => drop(synod::connect::<Queue>([node]).call(&Command::Push(job.into())).await?),
         ["pop", node] => println!("{:?}", synod::connect::<Queue>([node]).call(&Command::Pop).await?),
         ["status", node] => println!("{:#?}", Admin::connect([node]).overview().await?),
         ["wait", node, id] => wait_for_vote(&Admin::connect([node]), id.parse()?).await?,
         ["replace", node, old, new] => Admin::connect([node]).replace(old.parse()?, new.parse()?).await?,
-        _ => return Err("expected found, join, push, pop, status, wait or replace; see the README".into()),
+        _ => {
+            return Err("expected bootstrap, join, push, pop, status, wait or replace; see the README".into());
+        }
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ fn start(data: &Path, addresses: &[String], at: usize) -> Process {
     let folder = data.join(at.to_string());
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod-queue"));
     match at {
-        0 => command.arg("found").arg(folder).arg(&addresses[0]),
+        0 => command.arg("bootstrap").arg(folder).arg(&addresses[0]),
         _ => command.arg("join").arg(folder).args([&addresses[at], &addresses[0]]),
     };
     Process(command.stdin(Stdio::null()).spawn().expect("started"))
@@ -64,11 +64,11 @@ async fn no_job_is_lost_or_done_twice_when_leaders_are_killed() {
     let admin = Admin::connect(addresses.clone());
     for id in 1..=3 {
         // This waits until the node has joined and caught up.
-        admin.add(id).await.expect("a voter");
+        admin.promote(id).await.expect("a voter");
     }
 
     let stop = Arc::new(AtomicBool::new(false));
-    let client = connect::<Queue>(addresses.clone()).with_patience(Duration::from_secs(60));
+    let client = connect::<Queue>(addresses.clone()).with_timeout(Duration::from_secs(60));
     let workers: Vec<_> =
         (0..WORKERS).map(|me| tokio::spawn(work(client.clone(), me, Arc::clone(&stop)))).collect();
     let mut failovers = Vec::new();

@@ -11,7 +11,7 @@ async fn main() -> Result<()> {
     let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["bootstrap", data, address] => serve(data, address, Start::Found).await,
+        ["bootstrap", data, address] => serve(data, address, Start::Bootstrap).await,
         ["join", data, address, seed] => serve(data, address, Start::join([seed])).await,
         ["submit", seed] => submit(&Remote::connect([seed])).await,
         ["watch", seed] => watch(&Remote::connect([seed])).await,
@@ -32,7 +32,7 @@ async fn serve(data: &str, address: &str, start: Start) -> Result<()> {
 }
 
 async fn take_turn(node: &Node<Replica<Scheduler>>) -> Result<()> {
-    let lock = node.locks().with_term(Duration::from_secs(3)).lock("dispatcher").await?;
+    let lock = node.locks().with_ttl(Duration::from_secs(3)).lock("dispatcher").await?;
     dispatch(&node.client(), &node.gossip().context("no gossip")?, &lock).await
 }
 

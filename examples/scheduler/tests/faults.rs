@@ -89,7 +89,7 @@ async fn no_job_is_lost_and_no_stale_dispatcher_assigns_one() {
     let cluster = Remote::connect(addresses.clone());
     let (admin, client) = (cluster.admin(), cluster.client::<Scheduler>().with_timeout(TIMEOUT));
     for id in 1..=3 {
-        admin.add(id).await.unwrap();
+        admin.promote(id).await.unwrap();
     }
     let ((stop, stopped), (sender, mut seen)) = (watch::channel(false), watch::channel(Vec::new()));
     let (submitter, watcher) =

@@ -21,7 +21,7 @@ struct Args {
     /// The number of this node
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3))]
     id: u64,
-    /// The folder for the cart. Remove it to start with an empty one [default: synod-siblings-ID among the temporary files]
+    /// The directory for the cart. Remove it to start with an empty one [default: synod-siblings-ID among the temporary files]
     #[arg(long)]
     data: Option<PathBuf>,
 }

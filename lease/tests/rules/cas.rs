@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_lease::cas::{CasError, Moment, Observer, Record};
+use synod_lease::cas::{CasError, Moment, Observer, StoredClaims};
 use synod_lease::fence::Gate;
 use synod_lease::holder::{Holder, Options, Reading};
 use synod_lease::table::{Acquire, Claim, Id, Mode, Operation, Refused};
@@ -23,7 +23,7 @@ const NOT_YET: Result<Claim, CasError> = Err(CasError::NotYet);
 const ENDED: Result<Claim, CasError> = Err(CasError::Refused(Refused::Ended));
 
 struct Store {
-    record: Record,
+    record: StoredClaims,
     epoch: Duration,
     /// The wall clock at time zero.
     origin: Duration,
@@ -32,15 +32,15 @@ struct Store {
 
 /// A compare-and-swap that is under way.
 struct Swap {
-    old: (Record, Duration),
-    new: Record,
+    old: (StoredClaims, Duration),
+    new: StoredClaims,
     sent: Reading,
     answer: Result<Claim, CasError>,
 }
 
 impl Store {
     fn new() -> Self {
-        Self { record: Record::default(), epoch: Duration::ZERO, origin: 1000 * TERM, millis: 0 }
+        Self { record: StoredClaims::default(), epoch: Duration::ZERO, origin: 1000 * TERM, millis: 0 }
     }
 
     fn at(&mut self, seconds: u64) -> &mut Self {
@@ -53,7 +53,7 @@ impl Store {
         Moment::new(self.epoch, wall, Instant::from_millis(self.millis).into())
     }
 
-    fn restart_with(&mut self, record: &Record) {
+    fn restart_with(&mut self, record: &StoredClaims) {
         (self.record, self.epoch) = (record.clone(), self.now().store);
     }
 
@@ -184,7 +184,7 @@ fn simulation() -> Result<(), String> {
     let (mut grants, mut restarts) = (0, 0);
     for seed in 0..40 {
         let (mut rng, mut store, mut workers) = (Rng::new(seed), Store::new(), <[Worker; 3]>::default());
-        let (mut kept, mut gate, mut last) = (Record::default(), Gate::default(), (0, 0));
+        let (mut kept, mut gate, mut last) = (StoredClaims::default(), Gate::default(), (0, 0));
         for _ in 0..600 {
             store.millis += rng.between(1, 1000);
             match rng.below(100) {

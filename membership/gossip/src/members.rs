@@ -69,7 +69,7 @@ impl Members {
     ///
     /// Returns as soon as another member has answered, and after a second at the latest. The search for others never ends.
     ///
-    /// Without [`MemberOptions::keys`], all addresses must be on this computer.
+    /// Without [`MemberOptions::keys`], all addresses must be on this host.
     ///
     /// # Errors
     /// When the address can't be used.

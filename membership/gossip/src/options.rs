@@ -24,9 +24,9 @@ pub struct MemberOptions {
     pub advertise: Option<SocketAddr>,
     /// The name of the group. Instances with different names ignore each other.
     pub cluster: String,
-    /// Secret keys that all instances share. Needed if any of them is on another computer.
+    /// Secret keys that all instances share. Needed if any of them is on another host.
     pub keys: Option<Keys>,
-    /// Whether instances on other computers are allowed without keys.
+    /// Whether instances on other hosts are allowed without keys.
     pub unauthenticated: Unauthenticated,
     /// What this instance says about itself, at most 512 bytes.
     pub metadata: Bytes,

@@ -10,19 +10,19 @@ use crate::world::{ELECTION_TIMEOUT, HOSTS, LedgerNode, RECOVERY, SCRUB_INTERVAL
 
 /// The node returns under a new id, however it is started, and although it crashes meanwhile.
 pub(crate) async fn damage_at_start(world: &mut World, at: usize) -> Result<(), String> {
-    let before = prepare(world, at).await?.place();
+    let before = prepare(world, at).await?.identity();
     world.crash(at);
     damage(world, at);
     if world.pick(2) == 0 {
         world.host(at).address = world.new_address();
     }
     for _ in 0..=world.pick(3) {
-        let starts = [Start::Found, Start::Existing, Start::Join(world.addresses())];
+        let starts = [Start::Bootstrap, Start::Existing, Start::Join(world.addresses())];
         let start = starts.into_iter().nth(world.pick(3)).unwrap_or(Start::Existing);
         world.start(at, start);
         world.pause(400).await;
     }
-    let after = world.running(at).await?.place();
+    let after = world.running(at).await?.identity();
     if after.cluster != before.cluster || after.id == before.id {
         return Err(format!("host {at} was {before:?}, and is {after:?} after its repair"));
     }
@@ -67,7 +67,7 @@ pub(crate) async fn damage_while_running(world: &mut World, at: usize) -> Result
     let caught_up = world.history.read(node.read(Consistency::Linearizable, |ledger| ledger.0.len())).await;
     caught_up.map_err(|error| format!("host {at} doesn't catch up: {error}"))?;
     if is_needed {
-        let transferred = world.operator.admin().transfer(Some(node.place().id.get())).await;
+        let transferred = world.operator.admin().transfer(Some(node.identity().id.get())).await;
         transferred.map_err(|error| format!("host {at} can't lead: {error}"))?;
         world.crash(other);
     }

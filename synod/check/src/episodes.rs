@@ -124,7 +124,7 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
     if world.has_names {
         bootstrap(world).await;
     } else {
-        world.start(0, Start::Found);
+        world.start(0, Start::Bootstrap);
         (1..HOSTS).for_each(|at| world.join(at));
     }
     let workload = Workload::start(world);
@@ -344,7 +344,7 @@ fn relocate(world: &mut World, at: usize) {
 /// Its lock becomes free, even if the leader crashes too.
 async fn crashed_holder(world: &mut World, leader: usize) -> Result<(), String> {
     let mut host = world.network.host();
-    let locks = Remote::connect_on(host.clone(), world.addresses()).locks().with_term(TTL);
+    let locks = Remote::connect_on(host.clone(), world.addresses()).locks().with_ttl(TTL);
     let first = timeout(RECOVERY, locks.lock(LOCK))
         .await
         .map_err(|_| "the lock is never free")?
@@ -354,7 +354,7 @@ async fn crashed_holder(world: &mut World, leader: usize) -> Result<(), String> 
     if world.pick(2) == 0 {
         world.start(leader, Start::Existing);
     }
-    let locks = world.operator.locks().with_term(TTL);
+    let locks = world.operator.locks().with_ttl(TTL);
     let next = timeout(RECOVERY, locks.lock(LOCK))
         .await
         .map_err(|_| "the lock of a crashed holder is never free")?;

@@ -161,11 +161,11 @@ synod_plant::faults! {
 
     /// Stops a replica, and keeps its stores.
     NeverErase = "never-erase" breaks "nothing is left of a deleted group"
-        edit("services::groups::hosting::keeper::follow_group", "self.unused.insert(key);", "");
+        edit("services::groups::hosting::manager::follow_group", "self.unused.insert(key);", "");
 
     /// Overlooks the stores of groups that were deleted while the node was down.
     KeepOrphans = "keep-orphans" breaks "nothing is left of a deleted group"
-        edit("services::groups::hosting::keeper::new", "factory.stores.keys()", "Vec::<u64>::new()");
+        edit("services::groups::hosting::manager::new", "factory.stores.keys()", "Vec::<u64>::new()");
 
     /// The catalog drops a leaving replica before its group has removed it.
     DropLeavingEarly = "drop-leaving-early" breaks "a group survives the failure of one node"
@@ -185,7 +185,7 @@ synod_plant::faults! {
 
     /// A restored node starts without asking whether a peer runs another cluster.
     IgnoreRivals = "ignore-rivals" breaks "two clusters are never ready"
-        edit("cluster::entry::exclude_rivals", "rivals.exclude(launch, lobby, progress).await", "Ok::<(), StartError>(())");
+        edit("cluster::entry::exclude_rivals", "rivals.exclude(bound, responder, progress).await", "Ok::<(), StartError>(())");
 
     /// Continues with any database.
     ForeignDatabase = "foreign-database" breaks "a foreign database is never served"

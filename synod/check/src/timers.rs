@@ -144,7 +144,7 @@ async fn harm(cluster: &mut Cluster<Alarms>, at: usize, kind: u64) -> Result<&'s
         for at in 0..NODES {
             await_ready(cluster, at).await?;
         }
-        let (admin, id) = (cluster.remote().admin(), cluster.node(at).place().id.get());
+        let (admin, id) = (cluster.remote().admin(), cluster.node(at).identity().id.get());
         while admin.can_stop(&[id]).await.is_err() {
             sleep(ELECTION_TIMEOUT).await;
         }

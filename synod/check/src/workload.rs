@@ -45,7 +45,7 @@ impl Workload {
             tasks.spawn(user().call(remote.client()));
             tasks.spawn(user().call(remote.client()));
             tasks.spawn(user().watch(remote.client()));
-            tasks.spawn(user().hold(remote.locks().with_term(TTL), remote.client()));
+            tasks.spawn(user().hold(remote.locks().with_ttl(TTL), remote.client()));
             tasks.spawn(user().update(remote.registers()));
         }
         for host in &world.hosts {

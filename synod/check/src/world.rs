@@ -201,7 +201,7 @@ impl World {
         let mut expected = Vec::new();
         for at in 0..HOSTS {
             let node = self.running(at).await?;
-            expected.push((node.place().id.get(), node.address(), at < VOTERS));
+            expected.push((node.identity().id.get(), node.address(), at < VOTERS));
         }
         let (admin, deadline) = (self.operator.admin().with_timeout(RECOVERY), Instant::now() + RECOVERY);
         loop {
@@ -213,7 +213,7 @@ impl World {
             {
                 // This changes nothing, and returns once the configuration is committed.
                 admin
-                    .add(overview.leader)
+                    .promote(overview.leader)
                     .await
                     .map_err(|error| format!("the members don't settle: {error}"))?;
                 return Ok(leader);

@@ -69,7 +69,7 @@ pub(crate) async fn members(options: &Options, command: Option<Members>) -> Resu
         ),
         Members::Promote { id } => {
             require(id)?;
-            Progress::during("promoting", admin.add(id)).await?;
+            Progress::during("promoting", admin.promote(id)).await?;
             output::line(&format!("node {id} is a voter"))
         }
         Members::Remove { id, force } => {

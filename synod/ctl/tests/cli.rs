@@ -56,7 +56,7 @@ impl Shell {
 
     /// Starts a cluster, and points the environment at it.
     async fn cluster(&mut self, size: usize) -> Vec<SumNode> {
-        let mut nodes = vec![self.node("1").start(Start::Found).await.unwrap()];
+        let mut nodes = vec![self.node("1").start(Start::Bootstrap).await.unwrap()];
         for id in 2..=size {
             nodes.push(self.node(&id.to_string()).start(join(&nodes[0])).await.unwrap());
         }
@@ -134,7 +134,7 @@ fn cells(table: &str, row: usize) -> Vec<&str> {
 async fn status_names_a_node_whose_snapshots_fail() {
     let mut shell = Shell::new();
     let builder = shell.node("1").options(|it| it.max_snapshot_bytes = 256);
-    let nodes = [builder.start(Start::Found).await.unwrap()];
+    let nodes = [builder.start(Start::Bootstrap).await.unwrap()];
     shell.point_at(&nodes);
     assert!(!shell.ok("status").await.contains("snapshots"));
     nodes[0].registers().set("key", vec![0; 1024]).await.unwrap();
@@ -148,7 +148,7 @@ async fn status_names_a_node_whose_snapshots_fail() {
 #[tokio::test]
 async fn status_names_a_stalled_replica() {
     let mut shell = Shell::new();
-    let nodes = [shell.node("1").start(Start::Found).await.unwrap()];
+    let nodes = [shell.node("1").start(Start::Bootstrap).await.unwrap()];
     shell.point_at(&nodes);
     let mut status = nodes[0].handle().watch();
     tokio::select! {
@@ -162,7 +162,7 @@ async fn status_names_a_stalled_replica() {
 #[tokio::test]
 async fn a_transfer_says_that_a_preferred_leader_will_return() {
     let mut shell = Shell::new();
-    let first = shell.node("1").options(|it| it.leader_priority = 1).start(Start::Found).await.unwrap();
+    let first = shell.node("1").options(|it| it.leader_priority = 1).start(Start::Bootstrap).await.unwrap();
     let nodes = [shell.node("2").start(join(&first)).await.unwrap(), first];
     shell.point_at(&nodes);
     let mut ticks = tokio::time::interval(Duration::from_millis(10));
@@ -244,12 +244,12 @@ async fn members_are_promoted_replaced_and_removed() {
 async fn locks_are_listed_after_a_migration_and_their_text_stays_text() {
     let mut shell = Shell::new();
     let nodes =
-        [shell.node("1").options(|it| it.format = Format::Postcard).start(Start::Found).await.unwrap()];
+        [shell.node("1").options(|it| it.format = Format::Postcard).start(Start::Bootstrap).await.unwrap()];
     shell.point_at(&nodes);
     shell.fails("locks", "format version 3").await;
     shell.ok("migrate").await;
     let (name, owner) = ("a\x1b[2J\nb", "\u{9b}31m\u{202e}\x7fé");
-    let locks = nodes[0].locks().with_term(Duration::from_secs(600));
+    let locks = nodes[0].locks().with_ttl(Duration::from_secs(600));
     let lock = locks.clone().named(owner).shared().lock(name).await.unwrap();
     let names = Vec::from_iter((0..1100).map(|number| format!("z{number}")));
     let _more = futures_util::future::try_join_all(names.iter().map(|name| locks.lock(name))).await.unwrap();
@@ -317,7 +317,7 @@ async fn certificates_from_a_secret_carry_their_roles() {
     let secret = fs::read_to_string(shell.path("secret")).unwrap();
     assert!(!printed.contains(secret.trim()) && shell.mode("secret") == 0o600);
     let tls = Tls::from_secret_file(shell.path("secret")).unwrap();
-    let nodes = [shell.node("1").tls(tls).start(Start::Found).await.unwrap()];
+    let nodes = [shell.node("1").tls(tls).start(Start::Bootstrap).await.unwrap()];
     shell.point_at(&nodes);
     shell.fails("members", "TLS").await;
     assert!(
@@ -357,7 +357,7 @@ async fn a_ca_issues_certificates_and_no_file_is_overwritten() {
     );
     let tls = Tls::from_pem_files(shell.path("node.1.pem"), shell.path("node.1.key"), shell.path("ca.pem"))
         .unwrap();
-    let nodes = [shell.node("1").tls(tls).start(Start::Found).await.unwrap()];
+    let nodes = [shell.node("1").tls(tls).start(Start::Bootstrap).await.unwrap()];
     shell.point_at(&nodes);
     shell.variables.extend(
         [("SYNOD_TLS_CERT", "node.1.pem"), ("SYNOD_TLS_KEY", "node.1.key"), ("SYNOD_TLS_CA", "ca.pem")]
@@ -389,7 +389,7 @@ async fn certificates_without_roles_need_a_default_role() {
     assert!(made.as_ref().unwrap().status.success(), "{made:?}");
     let files = PemFiles::mutual(shell.path("db.pem"), shell.path("db.key"), shell.path("ca.pem"));
     let tls = Tls::from_files(files.default_role(Role::Peer)).unwrap();
-    let nodes = [shell.node("1").tls(tls).start(Start::Found).await.unwrap()];
+    let nodes = [shell.node("1").tls(tls).start(Start::Bootstrap).await.unwrap()];
     shell.point_at(&nodes);
     let backup = "backup saved --cert db.pem --key db.key --ca ca.pem";
     shell.fails(backup, "no role").await;

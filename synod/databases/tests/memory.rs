@@ -81,7 +81,7 @@ async fn the_conformance_suite_finds_each_fault() {
 async fn version_1_is_read_and_any_damage_is_refused() {
     let (store, fixture) = (Memory::default(), include_bytes!("fixtures/version-1.bin"));
     store.state.lock().unwrap().0.insert(KEY, fixture.into());
-    let locks = Locks::on(store.clone()).with_term(LONG).shared();
+    let locks = Locks::on(store.clone()).with_ttl(LONG).shared();
     let holder = locks.holders("a").await.unwrap().remove(0);
     assert_eq!(
         (&*holder.name, holder.token, &*holder.items["zone"]),
@@ -100,7 +100,7 @@ async fn version_1_is_read_and_any_damage_is_refused() {
 
 #[tokio::test]
 async fn a_full_value_refuses_additions_but_not_renewals() {
-    let (locks, mut held) = (Locks::on(Memory::default()).with_term(LONG).shared(), Vec::new());
+    let (locks, mut held) = (Locks::on(Memory::default()).with_ttl(LONG).shared(), Vec::new());
     let refused = 'full: loop {
         held.push(locks.lock("a").await.unwrap());
         for item in 0..MAX_ITEMS / 2 {
@@ -118,7 +118,7 @@ async fn a_full_value_refuses_additions_but_not_renewals() {
 #[tokio::test]
 async fn released_locks_and_deleted_values_leave_no_trace() {
     let store = Memory::default();
-    let locks = Locks::on(store.clone()).with_term(LONG);
+    let locks = Locks::on(store.clone()).with_ttl(LONG);
     for order in 0..1000 {
         let lock = locks.lock(&format!("order/{order}")).await.unwrap();
         lock.save(b"begun").await.unwrap();

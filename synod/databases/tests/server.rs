@@ -43,7 +43,7 @@ impl Kind {
             Self::Postgres => Locks::on(Postgres::connect(&self.url(address)).await.unwrap()),
             Self::Redis => Locks::on(Redis::connect(&self.url(address)).await.unwrap()),
         };
-        locks.with_term(ttl).if_stuck(|_| {})
+        locks.with_ttl(ttl).on_overrun(|_| {})
     }
 }
 

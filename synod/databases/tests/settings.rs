@@ -34,7 +34,7 @@ async fn postgres_needs_only_the_documented_privileges() {
     let manual = include_str!("../../src/locks/store/guarantees.md");
     server.execute(manual.split("```sql").nth(1).unwrap().split("```").next().unwrap(), "").await;
     server.execute("grant select, insert, update on synod_locks, synod_lock_epochs to app", "").await;
-    let locks = synod::Locks::on(Postgres::connect(&url).await.unwrap()).with_term(Duration::from_secs(1));
+    let locks = synod::Locks::on(Postgres::connect(&url).await.unwrap()).with_ttl(Duration::from_secs(1));
     soon(locks.lock("a")).await.unwrap().release().await;
     let without_tls = Postgres::connect(&format!("{url}?sslmode=require")).await.unwrap_err();
     assert!(without_tls.to_string().contains("TLS"), "{without_tls}");
@@ -65,7 +65,7 @@ async fn redis_needs_only_the_documented_commands() {
         .await;
     let store = Redis::connect(&format!("redis://app:secret@{}", server.address)).await.unwrap();
     assert!(!format!("{store:?}").contains("secret"));
-    soon(synod::Locks::on(store).with_term(Duration::from_secs(1)).lock("a")).await.unwrap().release().await;
+    soon(synod::Locks::on(store).with_ttl(Duration::from_secs(1)).lock("a")).await.unwrap().release().await;
     let wrong = Redis::connect(&format!("redis://app:hunter2@{}", server.address)).await.unwrap_err();
     assert!(matches!(&wrong, LockError::Unusable(why) if !why.contains("hunter2")), "{wrong}");
 }

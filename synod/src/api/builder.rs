@@ -201,7 +201,7 @@ impl<A: App> NodeBuilder<A> {
     }
 
     /// Turns the data of a stopped node into a new cluster with this node alone, with its locks and registers. Then start it as usual. Read
-    /// [`Folder::recover`](crate::Folder::recover) first: writes may be lost.
+    /// [`DataDirectory::recover`](crate::DataDirectory::recover) first: writes may be lost.
     ///
     /// # Errors
     /// [`StartError::Missing`], [`StartError::Clock`], and errors of the stores and the application.

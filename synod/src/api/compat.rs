@@ -1,18 +1,97 @@
-//! Entry points of release 9fda05c that [`Node::builder`] has superseded.
+//! Names and entry points of earlier releases, which forward to the current ones.
 
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
+use std::time::Duration;
 
+use synod_membership::configuration::StoreId;
+use synod_node::Service;
 use synod_service::{App, Replica};
 
 use super::builder::NodeBuilder;
+use super::data_directory::DataDirectory;
 use super::node::Node;
-use crate::base::error::StartError;
+use crate::base::error::{OperationError, StartError};
 use crate::base::options::NodeOptions;
+use crate::base::protocol::Protocol;
 use crate::cluster::entry::Start;
+use crate::locks::Locks;
+use crate::services::admin::{Admin, AdminError};
+use crate::services::locks::LockTable;
+use crate::storage::record::NodeIdentity;
+
+#[doc(hidden)]
+#[deprecated(note = "use `NodeIdentity`")]
+pub type Place = NodeIdentity;
+
+#[doc(hidden)]
+#[deprecated(note = "use `DataDirectory`")]
+pub type Folder = DataDirectory;
+
+impl DataDirectory {
+    #[doc(hidden)]
+    #[deprecated(note = "use `identity`")]
+    pub fn place(&self) -> Option<NodeIdentity> {
+        self.identity()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `bootstrap`")]
+    pub fn found(&mut self, address: SocketAddr) -> Result<NodeIdentity, StartError> {
+        self.bootstrap(address)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `bootstrap_with`")]
+    pub fn found_with(
+        &mut self,
+        protocol: Protocol,
+        address: SocketAddr,
+    ) -> Result<NodeIdentity, StartError> {
+        self.bootstrap_with(protocol, address)
+    }
+}
+
+impl<V: Service + Send + 'static> Node<V> {
+    #[doc(hidden)]
+    #[deprecated(note = "use `identity`")]
+    pub fn place(&self) -> NodeIdentity {
+        self.identity()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `add_learner`")]
+    pub async fn invite(&self, store: StoreId, address: SocketAddr) -> Result<NodeIdentity, OperationError> {
+        self.add_learner(store, address).await
+    }
+}
+
+impl Admin {
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_timeout`")]
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        self.with_timeout(patience)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `promote`")]
+    pub async fn add(&self, id: u64) -> Result<(), AdminError> {
+        self.promote(id).await
+    }
+}
+
+impl Locks {
+    /// Like [`Node::builder`] with a [`LockTable`], but only logs the options that would have no effect.
+    #[doc(hidden)]
+    pub fn open(directory: impl Into<PathBuf>) -> Opening<LockTable> {
+        Node::open(directory, LockTable::default())
+    }
+}
 
 /// A [`NodeBuilder`] with the default parts.
+#[doc(hidden)]
 pub struct Opening<A>(NodeBuilder<A>);
 
 impl<A> fmt::Debug for Opening<A> {
@@ -22,7 +101,8 @@ impl<A> fmt::Debug for Opening<A> {
 }
 
 impl<A: App> Node<Replica<A>> {
-    /// Like [`builder`](Self::builder), with the default parts.
+    /// Like [`builder`](Self::builder), but only logs the options that would have no effect.
+    #[doc(hidden)]
     pub fn open(path: impl Into<PathBuf>, app: A) -> Opening<A> {
         let mut builder = Self::builder(path.into(), app);
         builder.spec.is_strict = false;

@@ -10,7 +10,7 @@ use crate::base::message::backup::BackupRequest;
 use crate::base::message::catalog::{CatalogRequest, RestoreRequest};
 use crate::base::message::program::Program;
 use crate::base::message::{
-    Charter, Description, Greeting, MemberStatus, Overview, Refusal, Request, Response, Stage,
+    Description, Greeting, InitialCluster, MemberStatus, Overview, Refusal, Request, Response, Stage,
 };
 use crate::net::rpc::compat;
 use crate::net::rpc::dial::Target;
@@ -72,8 +72,9 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
     ];
     let member = MemberStatus { id: 1, address: ADDRESS, votes: true, matched: 9, name: None };
     let overview = Overview { leader: 1, committed: 9, members: vec![member] };
-    let charter = Charter { cluster: [7; 16], founders: vec![(2, ADDRESS, name.clone())], uses_cbor: true };
-    let stage = Stage::Member { charter: Some(charter), has_led: true };
+    let initial_cluster =
+        InitialCluster { cluster: [7; 16], founders: vec![(2, ADDRESS, name.clone())], uses_cbor: true };
+    let stage = Stage::Member { initial_cluster: Some(initial_cluster), has_led: true };
     let responses = [
         Response::Done(body),
         Response::Refused("no".to_owned()),

@@ -11,7 +11,7 @@ use synod_membership::configuration::{Configuration, StoreId};
 use synod_node::{Handle, Service};
 use synod_transport::ids::{Incarnation, LogIndex, NodeId};
 
-use super::folder::Folder;
+use super::data_directory::DataDirectory;
 use crate::base::error::{OperationError, StartError};
 use crate::base::options::NodeOptions;
 use crate::cluster::readiness::Readiness;
@@ -21,7 +21,7 @@ use crate::net::rpc::NodeStatus;
 use crate::replica::changes::Removal;
 use crate::replica::erased::AnyService;
 use crate::services::admin::Admin;
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 
 /// A running node of a replicated service. It is cheap to clone.
 ///
@@ -29,7 +29,7 @@ use crate::storage::record::Place;
 /// - Use the application: [`call`](Self::call), [`ask`](Self::ask), [`read`](Self::read), [`client`](Self::client)
 /// - Coordinate: [`while_leader`](Self::while_leader), [`locks`](Self::locks), [`registers`](Self::registers)
 /// - Change the members and the leader, from any node: [`admin`](Self::admin)
-/// - The same in single steps, on the leader: [`invite`](Self::invite), [`promote`](Self::promote), [`replace`](Self::replace),
+/// - The same in single steps, on the leader: [`add_learner`](Self::add_learner), [`promote`](Self::promote), [`replace`](Self::replace),
 ///   [`remove`](Self::remove), [`transfer`](Self::transfer)
 /// - Observe: [`status`](Self::status), [`check_ready`](Self::check_ready), [`members`](Self::members), [`progress`](Self::progress)
 /// - End: [`stop`](Self::stop), or drop the node, its clones, clients and handles
@@ -50,12 +50,16 @@ impl<V: Service + Send + 'static> Node<V> {
         Self { handle: running.group.handle.project(AnyService::downcast), running }
     }
 
-    /// Starts a node with the state of its folder, and waits until the service is restored from the latest snapshot. Call it inside a tokio runtime.
+    /// Starts a node with the state of its directory, and waits until the service is restored from the latest snapshot. Call it inside a tokio runtime.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing keeps running then.
-    pub async fn start(folder: Folder, service: V, options: NodeOptions) -> Result<Self, StartError> {
-        startup::bare(folder.into_directory(), AnyService::new(service), options).await.map(Self::new)
+    pub async fn start(
+        directory: DataDirectory,
+        service: V,
+        options: NodeOptions,
+    ) -> Result<Self, StartError> {
+        startup::bare(directory.into_directory(), AnyService::new(service), options).await.map(Self::new)
     }
 
     /// Sends commands and questions to the service.
@@ -64,7 +68,7 @@ impl<V: Service + Send + 'static> Node<V> {
     }
 
     /// Which node this is.
-    pub fn place(&self) -> Place {
+    pub fn identity(&self) -> NodeIdentity {
         self.running.group.place
     }
 
@@ -109,17 +113,24 @@ impl<V: Service + Send + 'static> Node<V> {
         self.running.group.changes.progress()
     }
 
-    /// Adds a new node as a learner, which receives the log but doesn't vote. Give the result to [`Folder::join`] on that node,
-    /// and start it there. `store` is that folder's [`Folder::store`]. If you ask again for the
-    /// same folder, the answer is the same, and the address can be a new one.
+    /// Adds a new node as a learner, which receives the log but doesn't vote. Give the result to [`DataDirectory::join`] on that node,
+    /// and start it there. `store` is that directory's [`DataDirectory::store`]. If you ask again for the
+    /// same directory, the answer is the same, and the address can be a new one.
     ///
     /// # Errors
     /// [`OperationError`].
-    pub async fn invite(&self, store: StoreId, address: SocketAddr) -> Result<Place, OperationError> {
-        Ok(Place { id: self.running.group.changes.invite(store, address).await?, ..self.place() })
+    pub async fn add_learner(
+        &self,
+        store: StoreId,
+        address: SocketAddr,
+    ) -> Result<NodeIdentity, OperationError> {
+        Ok(NodeIdentity {
+            id: self.running.group.changes.add_learner(store, address).await?,
+            ..self.identity()
+        })
     }
 
-    /// Tells the cluster the current address of a node, which has moved. `store` is [`Folder::store`] on that node. If most nodes have
+    /// Tells the cluster the current address of a node, which has moved. `store` is [`DataDirectory::store`] on that node. If most nodes have
     /// moved and there is no leader, tell every node.
     ///
     /// # Errors
@@ -200,7 +211,7 @@ impl<V: Service + Send + 'static> Node<V> {
 impl<V> fmt::Debug for Node<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
-            .field("place", &self.running.group.place)
+            .field("identity", &self.running.group.place)
             .field("handle", &self.handle)
             .finish_non_exhaustive()
     }

@@ -6,7 +6,7 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let (_logging, signals) = (init_logging()?, Signals::catch()?);
-//!     let start = synod::Node::builder("data", ()).start(synod::Start::Found);
+//!     let start = synod::Node::builder("data", ()).start(synod::Start::Bootstrap);
 //!     let Some(node) = signals.until_stop(start).await else { return Ok(()) };
 //!     Ok(signals.run(&node?).await?)
 //! }

@@ -99,7 +99,7 @@ impl<A: App> Simulation<A> {
     /// prints its seed.
     ///
     /// Clients in a simulation wait for an hour of simulated time, so a call always succeeds unless you change that with
-    /// [`Client::with_patience`].
+    /// [`Client::with_timeout`].
     ///
     /// # Panics
     /// If a client or the check panics, if the clients don't end within a minute of simulated time after the last fault, or if two nodes
@@ -113,8 +113,8 @@ impl<A: App> Simulation<A> {
         for seed in self.seeds.clone() {
             let _seed = PrintedOnPanic(seed);
             let mut run = Run::new(seed, self.nodes, self.new);
-            let cluster = || Client::new(Arc::new(Connection(Arc::clone(&run.shared))));
-            let tasks = (0..clients).map(|at| client(cluster().with_patience(Duration::from_secs(3600)), at));
+            let cluster = || Client::new(Arc::new(SimulatedCluster(Arc::clone(&run.shared))));
+            let tasks = (0..clients).map(|at| client(cluster().with_timeout(Duration::from_secs(3600)), at));
             let results = run.until_done(tasks.map(Box::pin).collect());
             check(results, run.newest());
         }
@@ -158,10 +158,10 @@ fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Connection(Arc<Mutex<Shared>>);
+struct SimulatedCluster(Arc<Mutex<Shared>>);
 
 #[async_trait]
-impl Cluster for Connection {
+impl Cluster for SimulatedCluster {
     async fn ask(&self, ask: &Ask) -> Answer {
         let number = {
             let mut shared = lock(&self.0);

@@ -10,20 +10,20 @@ use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::store::StoreError;
 use synod_wal::WalError;
 
-/// Why a node could not start, or its folder could not be used.
+/// Why a node could not start, or its directory could not be used.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The folder or a file in it can't be used. Another process may be using it, or it is damaged.
+    /// The directory or a file in it can't be used. Another process may be using it, or it is damaged.
     #[error(transparent)]
     Files(#[from] WalError),
     /// Reading or writing failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The folder is new, so it belongs to no cluster.
-    #[error("the data folder is new; found a cluster or join one first")]
+    /// The directory is new, so it belongs to no cluster.
+    #[error("the data directory is new; bootstrap a cluster or join one first")]
     New,
-    /// The folder doesn't contain a node, although it should.
+    /// The directory doesn't contain a node, although it should.
     #[error(
         "{0} contains no node; a new node needs `bootstrap`, or a cluster to join. If this node has lost its disk, let it join as a new one and replace the old member"
     )]
@@ -37,12 +37,12 @@ pub enum StartError {
     /// The cluster doesn't accept this node.
     #[error("the cluster doesn't accept this node: {0}")]
     Refused(String),
-    /// The folder belongs to a cluster already.
-    #[error("the data folder already belongs to node {0}")]
+    /// The directory belongs to a cluster already.
+    #[error("the data directory already belongs to node {0}")]
     Taken(NodeId),
     /// The identity is gone, but the log or the snapshot isn't. Nothing was changed.
     #[error(
-        "the folder `identity` or its file `node.state` is missing from the data folder, so it is unknown which node this is; restore it, or replace the member"
+        "the directory `identity` or its file `node.state` is missing from the data directory, so it is unknown which node this is; restore it, or replace the member"
     )]
     IdentityLost,
     /// The snapshot is gone that the log continues from.
@@ -52,7 +52,7 @@ pub enum StartError {
     SnapshotLost,
     /// The log is gone, and with it what this node has promised to the others. It must not continue under its old id.
     #[error(
-        "the log is missing from the folder `log`, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
+        "the log is missing from the directory `log`, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
     )]
     LogLost,
     /// A restore into this data directory was interrupted. Nothing was changed.
@@ -88,7 +88,7 @@ pub enum StartError {
     #[error("{0}")]
     Failed(String),
     /// An earlier run found that this directory is older than what the node has acknowledged, for example because it was restored from a
-    /// backup. The node's vote could make the cluster lose writes. If no majority is left, use [`Folder::recover`](crate::Folder::recover).
+    /// backup. The node's vote could make the cluster lose writes. If no majority is left, use [`DataDirectory::recover`](crate::DataDirectory::recover).
     #[error(
         "this node has lost entries that it had acknowledged, perhaps because its data directory is a restored backup, or a copy of it was started; let it join with an empty directory to replace this member, or recover the cluster if no majority is left"
     )]
@@ -152,9 +152,9 @@ pub enum OperationError {
     /// The change isn't safe, or not yet; see [`OperationError::is_temporary`].
     #[error(transparent)]
     Refused(#[from] ChangeError),
-    /// This node was removed from the cluster, or has lost its disk. To return, it needs an empty folder, and gets a new id.
+    /// This node was removed from the cluster, or has lost its disk. To return, it needs an empty directory, and gets a new id.
     #[error(
-        "node {0} was removed from the cluster; to return, it must join as a new node with an empty folder"
+        "node {0} was removed from the cluster; to return, it must join as a new node with an empty directory"
     )]
     Removed(NodeId),
     /// A node was asked to take its own place.

@@ -237,12 +237,17 @@ pub(crate) enum Stage {
     /// It has no data, and waits for a cluster of these peers. Others reach it at this address.
     Empty { peers: Vec<String>, address: SocketAddr },
     /// It belongs to a cluster, which may not have had a leader yet.
-    Member { charter: Option<Charter>, has_led: bool },
+    Member {
+        // Descriptions travel as CBOR, so the released name of this field is part of the wire format.
+        #[serde(rename = "charter")]
+        initial_cluster: Option<InitialCluster>,
+        has_led: bool,
+    },
 }
 
 /// How a cluster was created from a list of peers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Charter {
+pub(crate) struct InitialCluster {
     /// Its id, big-endian.
     pub(crate) cluster: [u8; 16],
     /// The data directory, address and host name of each founder. Their ids count from 1.

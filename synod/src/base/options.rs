@@ -25,7 +25,7 @@ pub struct NodeOptions {
     pub address: SocketAddr,
     /// The address where others can reach this node, if it isn't `address`. For a host name, see [`NodeBuilder::advertise`](crate::NodeBuilder::advertise).
     pub advertise: Option<SocketAddr>,
-    /// How the nodes agree. Use the same on all nodes, and never change it for a folder that exists. Default Raft.
+    /// How the nodes agree. Use the same on all nodes, and never change it for a directory that exists. Default Raft.
     pub protocol: Protocol,
     /// Settings of the protocol, such as the election timeout. Leave `id`, `seed` and `auto_campaign` alone: the data directory determines the
     /// first two, and a node always starts its own elections.
@@ -33,7 +33,7 @@ pub struct NodeOptions {
     /// Settings of the driver, such as its limits, and when to take a snapshot. On a small file system, the node lowers those that have their
     /// default: see `docs/defaults.md`.
     pub driver: synod_node::Options,
-    /// Whether unencrypted messages may leave this computer.
+    /// Whether unencrypted messages may leave this host.
     pub plaintext: Plaintext,
     /// Mutual TLS for peers and clients: see `docs/security.md`. Default none.
     #[cfg(feature = "tls")]

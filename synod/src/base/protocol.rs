@@ -51,7 +51,7 @@ pub struct UnknownProtocol(pub String);
 
 /// The first bytes of a cluster's id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mark {
+pub(crate) enum ProtocolTag {
     /// Any others.
     Raft,
     /// `PAXO`.
@@ -60,7 +60,7 @@ pub(crate) enum Mark {
     Other([u8; 4]),
 }
 
-impl Mark {
+impl ProtocolTag {
     pub(crate) fn named(name: &str) -> Self {
         match name {
             "raft" => Self::Raft,

@@ -14,13 +14,13 @@ use synod_service::Format;
 use synod_tcp::{parse_address, split_addresses};
 use tokio::time::{Instant, sleep};
 
-use super::lobby::Lobby;
 use super::progress::Progress;
+use super::responder::BootstrapResponder;
 use crate::address::resolve_all;
 use crate::base::error::StartError;
-use crate::net::rpc::{Charter, Description, Probe, Request, Stage, Target};
+use crate::net::rpc::{Description, InitialCluster, Probe, Request, Stage, Target};
 use crate::replica::beacon;
-use crate::replica::launch::Launch;
+use crate::replica::launch::BoundNode;
 
 /// A configuration has room for this many members.
 const MAX_NODES: usize = 64;
@@ -37,9 +37,9 @@ const ROUNDS_TO_START: u32 = 20;
 
 /// How an empty node gets into the cluster.
 pub(super) enum Decision {
-    Found(Charter),
+    Bootstrap(InitialCluster),
     /// It passes the charter on, because a founder may start late. The seeds begin with the list.
-    Join(Option<Charter>, Vec<String>),
+    Join(Option<InitialCluster>, Vec<String>),
 }
 
 /// The peers, in the order that all nodes agree on.
@@ -60,8 +60,8 @@ pub(crate) fn sorted(peers: Vec<String>) -> Result<Vec<String>, StartError> {
 
 /// A node that looks for its peers, and for itself among them.
 pub(super) struct Search<'a> {
-    launch: &'a mut Launch,
-    lobby: &'a Lobby,
+    bound: &'a mut BoundNode,
+    responder: &'a BootstrapResponder,
     progress: &'a Progress,
     store: u64,
     peers: &'a [String],
@@ -80,19 +80,19 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub(crate) fn new(
-        launch: &'a mut Launch,
-        lobby: &'a Lobby,
+        bound: &'a mut BoundNode,
+        responder: &'a BootstrapResponder,
         store: u64,
         peers: &'a [String],
         progress: &'a Progress,
     ) -> Result<Self, StartError> {
         progress.report(&format!("looking for its peers {}", peers.join(", ")));
-        let network = &launch.endpoint.ports().network;
+        let network = &bound.endpoint.ports().network;
         let probe = |peer: &String| Ok(Probe::new(network, Target::parse(peer)?));
         let probes = peers.iter().map(probe).collect::<Result<_, _>>().map_err(StartError::InvalidAddress)?;
         Ok(Self {
-            launch,
-            lobby,
+            bound,
+            responder,
             progress,
             store,
             peers,
@@ -108,20 +108,20 @@ impl<'a> Search<'a> {
 
     /// For a node that has run before, and was listed under `earlier` then.
     pub(crate) async fn relocate(mut self, earlier: Option<String>) -> Result<(), StartError> {
-        if self.launch.is_advertised() {
+        if self.bound.is_advertised() {
             return Ok(());
         }
         // After a move, the list may still name the old place. Nobody would ever reach the node there.
-        let own = self.launch.address;
+        let own = self.bound.address;
         let fits = |name: &String| {
             let is_other_ip = |listed: SocketAddr| !own.ip().is_unspecified() && listed.ip() != own.ip();
             name.ends_with(&format!(":{}", own.port())) && !name.parse().is_ok_and(is_other_ip)
         };
         if let Some(name) = earlier.filter(|name| self.peers.contains(name) && fits(name)) {
-            return self.launch.advertise(name).await;
+            return self.bound.advertise(name).await;
         }
         self.round(false).await;
-        while !self.locate().await? && self.launch.address.ip().is_unspecified() {
+        while !self.locate().await? && self.bound.address.ip().is_unspecified() {
             self.pause(self.why_unlocated()).await;
             self.round(false).await;
         }
@@ -147,15 +147,15 @@ impl<'a> Search<'a> {
             }
             let decision = match self.membership() {
                 None if founders.is_some() && founders == earlier => {
-                    founders.clone().map(|it| self.charter(it)).transpose()?
+                    founders.clone().map(|it| self.initial_cluster(it)).transpose()?
                 }
                 found => found,
             };
             self.doubted = None;
-            if let Some(decision) = decision.filter(|_| self.lobby.decide()) {
+            if let Some(decision) = decision.filter(|_| self.responder.decide()) {
                 return Ok(decision);
             }
-            if let Some(origin) = &self.launch.origin {
+            if let Some(origin) = &self.bound.origin {
                 // Its database has data, so it never confirms that it is empty.
                 let has_no_member = self.answers.iter().all(|it| it.as_ref().is_ok_and(|it| it.id.is_none()));
                 rounds_without_members = if has_no_member { rounds_without_members + 1 } else { 0 };
@@ -164,8 +164,8 @@ impl<'a> Search<'a> {
                 }
             } else if self.own_seat().is_some() {
                 self.check_vote()?;
-                let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.launch.address };
-                self.lobby.confirm(stage, self.launch.name.clone());
+                let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.bound.address };
+                self.responder.confirm(stage, self.bound.name.clone());
                 self.listening.get_or_insert_with(Instant::now);
             }
             earlier = founders;
@@ -176,22 +176,23 @@ impl<'a> Search<'a> {
     }
 
     async fn round(&mut self, is_confirming: bool) {
-        self.lobby.begin_round();
+        self.responder.begin_round();
         self.rounds += 1;
         if self.rounds % ROUNDS_PER_CONNECTION == 0 {
             self.probes.iter_mut().for_each(Probe::disconnect);
         }
         // Members would conclude that a node has no name if it asked them before it has found that in the list.
-        let request = match self.launch.name.clone() {
+        let request = match self.bound.name.clone() {
             None if !is_confirming => Request::DESCRIBE,
             name => Request::Describe { store: self.store, name, is_confirming },
         };
-        let network = &self.launch.endpoint.ports().network;
+        let network = &self.bound.endpoint.ports().network;
         let ask_outsider = async |member: String| {
             let mut probe = Probe::new(network, Target::parse(&member).ok()?);
             Some((member, probe.ask(Request::DESCRIBE).await))
         };
-        let members = self.lobby.members().into_iter().filter(|it| !self.peers.contains(it)).take(MAX_NODES);
+        let members =
+            self.responder.members().into_iter().filter(|it| !self.peers.contains(it)).take(MAX_NODES);
         let (answers, outsiders) = tokio::join!(
             biased;
             join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))),
@@ -207,7 +208,7 @@ impl<'a> Search<'a> {
             answers.any(|(_, it)| it.as_ref().is_ok_and(|it| matches!(it.stage, Stage::Empty { .. })))
         };
         self.listening.is_some_and(|since| since.elapsed() >= beacon::QUIET)
-            && self.lobby.members().iter().all(|member| self.peers.contains(member) || is_gone(member))
+            && self.responder.members().iter().all(|member| self.peers.contains(member) || is_gone(member))
     }
 
     /// Where this node is in the list, if it has reached itself.
@@ -226,7 +227,7 @@ impl<'a> Search<'a> {
 
     /// Whether the records of one name lead to different nodes. Each of them could take itself for the first peer.
     async fn has_shared_name(&self) -> bool {
-        let network = &self.launch.endpoint.ports().network;
+        let network = &self.bound.endpoint.ports().network;
         let request = Request::Describe { store: self.store, name: None, is_confirming: false };
         let is_shared = async |peer: &String| {
             // The next round reports a lookup that fails.
@@ -257,16 +258,16 @@ impl<'a> Search<'a> {
                 .doubt(StartError::Option("the list for `bootstrap` names a node twice"))
                 .map(|()| false);
         }
-        if self.launch.is_advertised() {
+        if self.bound.is_advertised() {
             return Ok(true);
         }
         if let Some(name) = self.own_seat().and_then(|at| self.peers.get(at)) {
             if self.is_taken(name) {
                 return Ok(false);
             }
-            return self.launch.advertise(name.clone()).await.map(|()| true);
+            return self.bound.advertise(name.clone()).await.map(|()| true);
         }
-        let own = self.launch.address;
+        let own = self.bound.address;
         let is_elsewhere = |peer: &String| {
             peer.parse::<SocketAddr>().is_ok() || !peer.ends_with(&format!(":{}", own.port()))
         };
@@ -284,7 +285,7 @@ impl<'a> Search<'a> {
     }
 
     fn check_vote(&self) -> Result<(), StartError> {
-        match self.launch.options.votes {
+        match self.bound.options.votes {
             true => Ok(()),
             false => Err(StartError::Option(
                 "`votes` has no effect on a node in the list for `bootstrap`: all of those vote",
@@ -297,19 +298,22 @@ impl<'a> Search<'a> {
         let members = || {
             let answers = self.answers.iter().chain(self.outsiders.iter().map(|(_, answer)| answer));
             answers.flatten().filter_map(|answer| match &answer.stage {
-                Stage::Member { charter, has_led } => Some((charter.clone(), *has_led)),
+                Stage::Member { initial_cluster, has_led } => Some((initial_cluster.clone(), *has_led)),
                 _ => None,
             })
         };
-        let has_seat = |charter: &Charter| charter.founders.iter().any(|(store, ..)| *store == self.store);
-        let led =
-            members().filter_map(|(charter, has_led)| has_led.then_some(charter)).max_by_key(Option::is_some);
+        let has_seat = |initial_cluster: &InitialCluster| {
+            initial_cluster.founders.iter().any(|(store, ..)| *store == self.store)
+        };
+        let led = members()
+            .filter_map(|(initial_cluster, has_led)| has_led.then_some(initial_cluster))
+            .max_by_key(Option::is_some);
         let seeds = self.peers.iter().chain(self.outsiders.iter().map(|(member, _)| member));
         members()
-            .filter_map(|(charter, _)| charter)
+            .filter_map(|(initial_cluster, _)| initial_cluster)
             .find(has_seat)
-            .map(Decision::Found)
-            .or(led.map(|charter| Decision::Join(charter, seeds.cloned().collect())))
+            .map(Decision::Bootstrap)
+            .or(led.map(|initial_cluster| Decision::Join(initial_cluster, seeds.cloned().collect())))
     }
 
     /// The founders, if this is the first peer and all have confirmed that they are empty.
@@ -325,15 +329,19 @@ impl<'a> Search<'a> {
         self.answers.iter().map(founder).collect::<Option<_>>().filter(|_| self.own_seat() == Some(0))
     }
 
-    fn charter(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
-        let Launch { engine, environment, options, .. } = &*self.launch;
+    fn initial_cluster(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
+        let BoundNode { engine, environment, options, .. } = &*self.bound;
         let cluster = engine.mark.new_cluster(environment)?.0.to_be_bytes();
-        Ok(Decision::Found(Charter { cluster, founders, uses_cbor: options.format == Format::Cbor }))
+        Ok(Decision::Bootstrap(InitialCluster {
+            cluster,
+            founders,
+            uses_cbor: options.format == Format::Cbor,
+        }))
     }
 
     /// Why [`locate`](Self::locate) has returned false.
     fn why_unlocated(&self) -> &'static str {
-        if self.own_seat().is_some() || self.launch.is_advertised() {
+        if self.own_seat().is_some() || self.bound.is_advertised() {
             "can't tell which peer this node is: each name in the list for `bootstrap` must lead to a node of its own"
         } else if self.answers.iter().all(Result::is_ok) {
             "this node isn't in the list for `bootstrap`, so it needs `advertise`, the `host:port` at which the others reach it"
@@ -343,11 +351,11 @@ impl<'a> Search<'a> {
     }
 
     fn why_undecided(&self) -> String {
-        let address = self.launch.address;
+        let address = self.bound.address;
         match self.own_seat() {
             Some(_) => "waiting for a cluster, or for all peers to confirm that they are empty".to_owned(),
-            None if self.launch.options.advertise.is_some()
-                || address != self.launch.endpoint.ports().address =>
+            None if self.bound.options.advertise.is_some()
+                || address != self.bound.endpoint.ports().address =>
             {
                 "no entry in the list for `bootstrap` leads to this node, so it waits for a cluster to join"
                     .to_owned()

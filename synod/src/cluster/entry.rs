@@ -1,4 +1,4 @@
-//! Gives a data directory its place in a cluster: as a founder, as a new learner, or the one that it has.
+//! Decides which cluster a starting node belongs to: a new one, one that it joins as a learner, or the one in its data directory.
 
 use synod_tcp::{parse_address, split_addresses};
 use synod_transport::ids::{ClusterId, NodeId};
@@ -6,23 +6,23 @@ use synod_transport::ids::{ClusterId, NodeId};
 use super::bootstrap::{Decision, Search};
 use super::hairpin::Hairpin;
 use super::joining::Joiner;
-use super::lobby::Lobby;
 use super::progress::Progress;
+use super::responder::BootstrapResponder;
 use super::rivals::Rivals;
 use crate::base::error::StartError;
-use crate::replica::launch::Launch;
+use crate::replica::launch::BoundNode;
 use crate::replica::peers::StoredPeers;
 use crate::storage::directory::Directory;
 use crate::storage::record::Joining;
 
-/// How a node starts, unless it uses [`NodeBuilder::bootstrap`](crate::NodeBuilder::bootstrap). [`Found`](Self::Found) and [`Join`](Self::Join)
-/// also start a node that has run before, so you can use the same arguments every time. A node that was interrupted while it joined finishes that
-/// with any of them.
+/// How a node starts, unless it uses [`NodeBuilder::bootstrap`](crate::NodeBuilder::bootstrap) with a list of peers.
+///
+/// [`Bootstrap`](Self::Bootstrap) and [`Join`](Self::Join) also restart a node that has run before, so you can use the same arguments every time.
+/// A node that was interrupted while it joined finishes joining, whichever value you pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
-    /// Create a cluster with this node as its only member. Do this on a single node, and let all others join it.
-    ///
-    /// If a disk is replaced, this would create a second, empty cluster. Use [`Existing`](Self::Existing) to rule that out.
+    /// The released name of [`Self::Bootstrap`]. It remains the variant, because programs import it and match this enum exhaustively.
+    #[doc(hidden)]
     Found,
     /// Become a member of the cluster to which one of these nodes belongs, such as `10.0.0.1:7000`. Waits until that is possible, until
     /// this node has the data, and for up to four election timeouts until it votes: see [`Node::is_joined`](crate::Node::is_joined).
@@ -33,6 +33,12 @@ pub enum Start {
 }
 
 impl Start {
+    /// Create a cluster with this node as its only member. Do this on a single node, and let all others join it.
+    ///
+    /// If a disk is replaced, this would create a second, empty cluster. Use [`Existing`](Self::Existing) to rule that out.
+    #[allow(non_upper_case_globals, reason = "callers use it like a variant, also in patterns")]
+    pub const Bootstrap: Self = Self::Found;
+
     /// Become a member of the cluster to which one of these nodes belongs.
     pub fn join<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Self {
         Self::Join(nodes.into_iter().map(Into::into).collect())
@@ -69,81 +75,89 @@ pub(super) struct Plan {
 
 /// Returns the joiner if the node hasn't caught up yet. `name` is the `host:port` that it advertises.
 pub(super) async fn enter(
-    launch: &mut Launch,
+    bound: &mut BoundNode,
     directory: Directory,
     name: Option<String>,
     entry: Entry,
     hairpin: &Hairpin,
     progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
-    let lobby = Lobby::open(launch.endpoint.ports(), directory.record.store().0);
+    let responder = BootstrapResponder::open(bound.endpoint.ports(), directory.record.store().0);
     let read =
         move || (directory.record.joining(), directory.record.names(), directory.record.address(), directory);
-    let (stored, names, address, mut directory) = launch.environment.blocking(read).await;
-    launch.last_address = address?;
+    let (stored, names, address, mut directory) = bound.environment.blocking(read).await;
+    bound.last_address = address?;
     if let Some(name) = name {
         progress.report(&format!("waiting for its own name {name} to resolve"));
-        let port = launch.address.port();
-        launch
+        let port = bound.address.port();
+        bound
             .advertise(name.strip_suffix(":0").map_or(name.clone(), |host| format!("{host}:{port}")))
             .await?;
     }
     let peers = match entry {
         Entry::Start(start) => {
             let seeds = if let Start::Join(seeds) = &start { seeds.clone() } else { Vec::new() };
-            let directory = exclude_rivals(launch, &lobby, directory, None, seeds, progress).await?;
-            return begin(launch, directory, start, stored?, progress).await;
+            let directory = exclude_rivals(bound, &responder, directory, None, seeds, progress).await?;
+            return begin(bound, directory, start, stored?, progress).await;
         }
         Entry::Bootstrap(peers) => peers,
     };
-    launch.list.clone_from(&peers);
+    bound.list.clone_from(&peers);
     let (stored, store) = (stored?, directory.record.store().0);
     if directory.record.place.is_some() || stored.is_some() {
-        Search::new(launch, &lobby, store, &peers, progress)?
+        Search::new(bound, &responder, store, &peers, progress)?
             .relocate(names?.remove(&store).flatten())
             .await?;
         let directory =
-            exclude_rivals(launch, &lobby, directory, Some(peers.clone()), Vec::new(), progress).await?;
+            exclude_rivals(bound, &responder, directory, Some(peers.clone()), Vec::new(), progress).await?;
         // A beacon may have added seeds to the list.
         let has_list = |seeds: &&Vec<String>| seeds.starts_with(&peers);
         let seeds = stored.as_ref().map(|it| Some(&it.seeds).filter(has_list).unwrap_or(&peers).clone());
         let start = seeds.clone().map_or(Start::Existing, Start::Join);
-        let (directory, plan, joiner) = begin(launch, directory, start, stored, progress).await?;
+        let (directory, plan, joiner) = begin(bound, directory, start, stored, progress).await?;
         return Ok((directory, Plan { seeds: seeds.unwrap_or(peers), ..plan }, joiner));
     }
-    hairpin.enable(launch.address, launch.endpoint.ports().address);
-    let decision = Search::new(launch, &lobby, store, &peers, progress)?.decide().await?;
+    hairpin.enable(bound.address, bound.endpoint.ports().address);
+    let decision = Search::new(bound, &responder, store, &peers, progress)?.decide().await?;
     hairpin.disable();
-    let charter = match decision {
-        Decision::Found(charter) => charter,
-        Decision::Join(charter, seeds) => {
-            let note =
-                move || charter.map_or(Ok(()), |it| directory.record.set_charter(&it)).map(|()| directory);
-            let directory = launch.environment.blocking(note).await?;
-            return begin(launch, directory, Start::Join(seeds), None, progress).await;
+    let initial_cluster = match decision {
+        Decision::Bootstrap(initial_cluster) => initial_cluster,
+        Decision::Join(initial_cluster, seeds) => {
+            let note = move || {
+                initial_cluster
+                    .map_or(Ok(()), |it| directory.record.set_initial_cluster(&it))
+                    .map(|()| directory)
+            };
+            let directory = bound.environment.blocking(note).await?;
+            return begin(bound, directory, Start::Join(seeds), None, progress).await;
         }
     };
-    launch.check_cluster(ClusterId(u128::from_be_bytes(charter.cluster)))?;
-    tracing::info!("creating a cluster of {} nodes, because all of them were empty", charter.founders.len());
-    let directory =
-        launch.environment.blocking(move || directory.found(&charter).map(|()| directory)).await?;
+    bound.check_cluster(ClusterId(u128::from_be_bytes(initial_cluster.cluster)))?;
+    tracing::info!(
+        "creating a cluster of {} nodes, because all of them were empty",
+        initial_cluster.founders.len()
+    );
+    let directory = bound
+        .environment
+        .blocking(move || directory.bootstrap_with_peers(&initial_cluster).map(|()| directory))
+        .await?;
     let plan = Plan { seeds: peers, wants_vote: false, joining: None, is_founding: true, former: Vec::new() };
     Ok((directory, plan, None))
 }
 
 /// Fails if the node is the only member of its cluster, and a peer runs another one.
 async fn exclude_rivals(
-    launch: &Launch,
-    lobby: &Lobby,
+    bound: &BoundNode,
+    responder: &BootstrapResponder,
     mut directory: Directory,
     list: Option<Vec<String>>,
     seeds: Vec<String>,
     progress: &Progress,
 ) -> Result<Directory, StartError> {
     let read = move || Rivals::of(&mut directory, list, seeds).map(|rivals| (directory, rivals));
-    let (mut directory, rivals) = launch.environment.blocking(read).await?;
+    let (mut directory, rivals) = bound.environment.blocking(read).await?;
     let Some(rivals) = rivals else { return Ok(directory) };
-    let excluded = rivals.exclude(launch, lobby, progress).await;
+    let excluded = rivals.exclude(bound, responder, progress).await;
     // A supervisor starts a refused node again, perhaps just while its rival restarts.
     let store = move || match excluded {
         Ok(()) => directory.record.set_rivals(&[]).map(|()| directory).map_err(StartError::from),
@@ -156,19 +170,19 @@ async fn exclude_rivals(
         }
         Err(error) => Err(error),
     };
-    launch.environment.blocking(store).await
+    bound.environment.blocking(store).await
 }
 
 /// Creates or joins a cluster, unless that has happened.
 async fn begin(
-    launch: &Launch,
+    bound: &BoundNode,
     mut directory: Directory,
     start: Start,
     stored: Option<Joining>,
     progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
-    let Launch { options, environment, address, .. } = launch;
-    let (mark, address, place) = (launch.engine.mark, *address, directory.record.place);
+    let BoundNode { options, environment, address, .. } = bound;
+    let (mark, address, place) = (bound.engine.mark, *address, directory.record.place);
     let may_vote = options.asks_for_vote();
     let has_data = stored.as_ref().map_or(place.is_some(), |joining| joining.has_data);
     let is_joining = stored.is_some() || (place.is_none() && matches!(start, Start::Join(_)));
@@ -183,19 +197,19 @@ async fn begin(
         (_, None) => (Vec::new(), false),
     };
     let joining = is_joining.then(|| Joining { seeds: seeds.clone(), wants_vote, has_data });
-    let network = launch.endpoint.ports().network.clone();
+    let network = bound.endpoint.ports().network.clone();
     let joiner =
         joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, place, progress.clone()));
     if let Some(joiner) = &joiner {
         let is_own = |seed: &String| {
-            parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == launch.name)
+            parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == bound.name)
         };
         if place.is_none() && split_addresses(&seeds).iter().all(is_own) {
             return Err(StartError::Refused("the only node that was given is this one".to_owned()));
         }
-        directory = joiner.join(directory, launch).await?;
+        directory = joiner.join(directory, bound).await?;
     } else if place.is_none() {
-        launch.origin.as_ref().map_or(Ok(()), |origin| origin.require(None))?;
+        bound.origin.as_ref().map_or(Ok(()), |origin| origin.require(None))?;
         directory =
             environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
     }

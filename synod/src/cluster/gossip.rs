@@ -10,12 +10,12 @@ use synod_tcp::{Progress, TcpTransport};
 use crate::base::error::StartError;
 use crate::net::endpoint::Channel;
 use crate::replica::connected::point_to;
-use crate::replica::launch::Launched;
+use crate::replica::launch::StartedReplica;
 use crate::replica::probe::stay_introduced;
 use crate::standalone::members::Members;
 
 /// It probes one peer in each election timeout, and leaves when the node stops.
-pub(crate) async fn start(node: &Launched, metadata: Bytes) -> Result<Members, StartError> {
+pub(crate) async fn start(node: &StartedReplica, metadata: Bytes) -> Result<Members, StartError> {
     let group = Arc::clone(&node.group);
     // Gossip stores nothing, so it has no progress to compare.
     let mut tcp = node.tcp.clone();

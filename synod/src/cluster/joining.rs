@@ -18,11 +18,11 @@ use super::progress::Progress;
 use crate::base::error::StartError;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::net::rpc::{Request, Response, Router, Rpc as _, until_final};
-use crate::replica::group::Group;
-use crate::replica::launch::Launch;
+use crate::replica::group::DefaultReplica;
+use crate::replica::launch::BoundNode;
 use crate::replica::probe;
 use crate::storage::directory::Directory;
-use crate::storage::record::{Joining, Place, SharedRecord};
+use crate::storage::record::{Joining, NodeIdentity, SharedRecord};
 
 /// After this many election timeouts without a leader, a node asks whether it was removed. The others don't always tell it.
 const LONELY_TIMEOUTS: u32 = 5;
@@ -41,7 +41,7 @@ impl Joiner {
     pub(crate) fn new(
         network: Arc<dyn Network>,
         joining: Joining,
-        earlier: Option<Place>,
+        earlier: Option<NodeIdentity>,
         progress: Progress,
     ) -> Self {
         Self {
@@ -55,11 +55,11 @@ impl Joiner {
     pub(crate) async fn join(
         &self,
         mut directory: Directory,
-        launch: &Launch,
+        bound: &BoundNode,
     ) -> Result<Directory, StartError> {
-        let environment = &launch.environment;
+        let environment = &bound.environment;
         self.progress.report(&format!("asking {} to let it join", self.joining.seeds.join(", ")));
-        let request = Request::Join { store: directory.record.store().0, address: launch.address };
+        let request = Request::Join { store: directory.record.store().0, address: bound.address };
         let response = if directory.record.place.is_some() {
             // It may have been promoted already, and then there may be no leader until it runs.
             let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request, || false)).await else {
@@ -68,7 +68,7 @@ impl Joiner {
             response?
         } else {
             // Nothing is stored before a cluster has answered, so that a wrong address has no consequences.
-            self.find(launch).await?;
+            self.find(bound).await?;
             let joining = self.joining.clone();
             let prepare = move || {
                 directory.prepare_join()?;
@@ -79,7 +79,7 @@ impl Joiner {
             // Until the node has an id, it belongs to no cluster. So it follows its seeds into a recovered or restored one.
             loop {
                 match self.insist(&request, || self.cluster.forget_outdated_cluster()).await? {
-                    response if response.is_temporary() => self.find(launch).await?,
+                    response if response.is_temporary() => self.find(bound).await?,
                     response => break response,
                 }
             }
@@ -87,7 +87,7 @@ impl Joiner {
         let Response::Joined { cluster, id } = response else {
             return Err(StartError::Refused(format!("unexpected response: {response}")));
         };
-        let place = Place { cluster: ClusterId(cluster), id: NodeId::new(id) };
+        let place = NodeIdentity { cluster: ClusterId(cluster), id: NodeId::new(id) };
         let stored = environment.blocking(move || directory.set_place(place).map(|()| directory)).await;
         if stored.is_err() {
             self.withdraw(place.id).await;
@@ -106,10 +106,10 @@ impl Joiner {
     }
 
     /// Waits until a cluster answers, and checks that this node fits it.
-    async fn find(&self, launch: &Launch) -> Result<(), StartError> {
+    async fn find(&self, bound: &BoundNode) -> Result<(), StartError> {
         while self.insist(&Request::Status, || self.cluster.forget_outdated_cluster()).await?.is_temporary() {
         }
-        self.cluster.cluster().map_or(Ok(()), |cluster| launch.check_cluster(cluster))
+        self.cluster.cluster().map_or(Ok(()), |cluster| bound.check_cluster(cluster))
     }
 
     /// Repeats a request until its response is final, or `gives_up` returns true.
@@ -138,8 +138,8 @@ impl Joiner {
 }
 
 /// How a running node stays in touch with its cluster.
-pub(super) struct Contact {
-    pub(crate) group: Arc<Group>,
+pub(super) struct JoinTask {
+    pub(crate) group: Arc<DefaultReplica>,
     /// Has the seeds, in case all members that this node knows have moved.
     pub(crate) router: Router,
     pub(crate) wants_vote: bool,
@@ -151,7 +151,7 @@ pub(super) struct Contact {
     pub(super) has_autopilot: bool,
 }
 
-impl Contact {
+impl JoinTask {
     /// Tells the cluster where this node is now, and finishes its join. Returns if the node has stopped, or stops it if it was removed.
     pub(crate) async fn keep(mut self) {
         let group = Arc::clone(&self.group);
@@ -288,7 +288,7 @@ impl Contact {
 }
 
 /// Does what the autopilot suggests, until the node stops.
-pub(crate) async fn follow_advice(group: Arc<Group>) {
+pub(crate) async fn follow_advice(group: Arc<DefaultReplica>) {
     while let Some(done) = group.changes.follow_advice().await {
         match done {
             Ok(()) => tracing::info!("changed the members"),

@@ -8,7 +8,7 @@ use synod_node::{Consistency, ReadError};
 
 use super::running::RunningNode;
 use crate::base::retry::Retry;
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::replica::lifecycle::Gate;
 
 /// How long the read may take.
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Looks at a node without keeping it running.
 pub(crate) struct Readiness {
-    group: Weak<Group>,
+    group: Weak<DefaultReplica>,
     gate: Arc<Gate>,
 }
 
@@ -65,7 +65,7 @@ impl Readiness {
         Err(if has_leader { failure } else { "there is no leader; a quorum may be unreachable".to_owned() })
     }
 
-    pub(crate) fn running(&self) -> Result<Arc<Group>, String> {
+    pub(crate) fn running(&self) -> Result<Arc<DefaultReplica>, String> {
         let group = self.group.upgrade().ok_or("the node has stopped")?;
         let is_stopped = group.status.borrow().stopped;
         match group.failure() {

@@ -21,17 +21,19 @@ use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::lobby::Lobby;
 use super::progress::Progress;
+use super::responder::BootstrapResponder;
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
-use crate::net::rpc::{Charter, MemberStatus, Overview, Request, Response, Router, Rpc as _, Stage, Target};
+use crate::net::rpc::{
+    InitialCluster, MemberStatus, Overview, Request, Response, Router, Rpc as _, Stage, Target,
+};
 use crate::replica::introduction::store_verdict;
-use crate::replica::launch::Launch;
+use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, is_restoring};
-use crate::storage::record::{JOINING, Joining, Record};
+use crate::storage::record::{JOINING, Joining, NodeRecord};
 use crate::storage::{Location, MAX_INCIDENTS};
 
 /// The pause between two attempts to reach the cluster.
@@ -46,14 +48,14 @@ pub(super) struct Repair {
     damage: StartError,
     location: Location,
     /// The records that are intact.
-    record: Record,
+    record: NodeRecord,
     peers: StoredPeers,
 }
 
 /// A cluster that works without this node.
 struct Source {
     overview: Overview,
-    charter: Option<Charter>,
+    initial_cluster: Option<InitialCluster>,
 }
 
 enum Found {
@@ -81,7 +83,7 @@ impl Repair {
         ) {
             return Err(damage);
         }
-        let record = Record::load(location.salvage()?, None, environment)?;
+        let record = NodeRecord::load(location.salvage()?, None, environment)?;
         let own = record.place.map(|place| StoredPeers {
             cluster: place.cluster.0,
             store: record.store().0,
@@ -101,12 +103,16 @@ impl Repair {
     }
 
     /// Returns an empty directory that is about to join.
-    pub(super) async fn run(mut self, launch: &Launch, progress: &Progress) -> Result<Directory, StartError> {
+    pub(super) async fn run(
+        mut self,
+        bound: &BoundNode,
+        progress: &Progress,
+    ) -> Result<Directory, StartError> {
         let cluster = ClusterId(self.peers.cluster);
-        launch.engine.mark.check(cluster)?;
+        bound.engine.mark.check(cluster)?;
         tracing::error!("{}; repairing this node from its peers", self.damage);
-        let _lobby = Lobby::open(launch.endpoint.ports(), self.peers.store);
-        let network = Arc::clone(&launch.endpoint.ports().network);
+        let _lobby = BootstrapResponder::open(bound.endpoint.ports(), self.peers.store);
+        let network = Arc::clone(&bound.endpoint.ports().network);
         let router = Router::new(network, self.peers.others.clone(), Some(cluster));
         let mut warn_at = Instant::now() + WARNING_DELAY;
         progress.report(&format!(
@@ -114,12 +120,12 @@ impl Repair {
             self.damage
         ));
         let source = loop {
-            let attempt = find_source(&router, &self.peers, &self.location, &launch.environment);
+            let attempt = find_source(&router, &self.peers, &self.location, &bound.environment);
             match timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(no_quorum("no response"))) {
                 Ok(Found::Source(source)) => break source,
                 Ok(Found::Original(at)) => {
                     let refuse = move || store_verdict(&mut self.record, Superseded::Running(at));
-                    return Err(launch.environment.blocking(refuse).await?);
+                    return Err(bound.environment.blocking(refuse).await?);
                 }
                 Err(why) => {
                     let step = format!(
@@ -139,8 +145,8 @@ impl Repair {
             tracing::error!("this node isn't repaired, because it was removed from the cluster");
             return Err(self.damage);
         }
-        let environment = launch.environment.clone();
-        launch.environment.blocking(move || self.set_aside(source, environment)).await
+        let environment = bound.environment.clone();
+        bound.environment.blocking(move || self.set_aside(source, environment)).await
     }
 
     fn set_aside(self, source: Source, environment: Environment) -> Result<Directory, StartError> {
@@ -166,7 +172,9 @@ impl Repair {
         let mut directory = Directory::open(location.into_storage(), environment)?;
         let store = directory.record.store().0;
         directory.record.set_names([(store, name)].into())?;
-        source.charter.map_or(Ok(()), |charter| directory.record.set_charter(&charter))?;
+        source
+            .initial_cluster
+            .map_or(Ok(()), |initial_cluster| directory.record.set_initial_cluster(&initial_cluster))?;
         Ok(directory)
     }
 }
@@ -191,7 +199,7 @@ async fn find_source(
         return Ok(Found::Original(original));
     }
     let leader = overview.members.iter().find(|it| it.id == overview.leader);
-    let charter =
+    let initial_cluster =
         match router.request_to(&target(leader.ok_or("the leader is leaving")?), Request::DESCRIBE).await {
             Response::Description(leader) if leader.connected.contains(&own.store) => {
                 return Err(
@@ -199,7 +207,7 @@ async fn find_source(
                 );
             }
             Response::Description(leader) => match leader.stage {
-                Stage::Member { charter, .. } => charter,
+                Stage::Member { initial_cluster, .. } => initial_cluster,
                 _ => return Err(no_quorum("the leader is restarting")),
             },
             Response::Unsupported(_) => None,
@@ -207,7 +215,7 @@ async fn find_source(
         };
     let location = location.clone();
     match environment.blocking(move || location.incidents()).await {
-        Ok(..MAX_INCIDENTS) => Ok(Found::Source(Source { overview, charter })),
+        Ok(..MAX_INCIDENTS) => Ok(Found::Source(Source { overview, initial_cluster })),
         Ok(count) => Err(format!("`damaged` in the data directory holds {count} incidents; delete them")),
         Err(error) => Err(format!("cannot list `damaged` in the data directory: {error}")),
     }

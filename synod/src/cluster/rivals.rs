@@ -1,7 +1,7 @@
 //! Keeps a node that is the only member of its cluster from starting next to another cluster. `synod/spec/BootstrapRestore.tla` specifies it.
 //!
 //! A restore or a recovery makes such a node, which needs nobody's vote. So one backup on three hosts would give three clusters. The node first
-//! announces in its [`Lobby`] that it is about to start, and then probes its peers. Of two such nodes, at least one therefore sees the other.
+//! announces in its [`BootstrapResponder`] that it is about to start, and then probes its peers. Of two such nodes, at least one therefore sees the other.
 //! A peer that refuses the connection doesn't run, and will see this node when it starts. A second round finds a peer that has joined another
 //! cluster during the first one.
 
@@ -13,11 +13,11 @@ use synod_tcp::split_addresses;
 use synod_transport::ids::ClusterId;
 use tokio::time::{Instant, sleep};
 
-use super::lobby::Lobby;
 use super::progress::Progress;
+use super::responder::BootstrapResponder;
 use crate::base::error::StartError;
 use crate::net::rpc::{Contender, Probe, Request, Response, Target};
-use crate::replica::launch::Launch;
+use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::storage::directory::Directory;
 
@@ -64,7 +64,9 @@ impl Rivals {
         let is_alone = latest.is_some_and(|(_, it)| it.ids().ids() == [place.id]);
         let record = &directory.record;
         // A cluster that has shrunk to one node may still list its former hosts, whatever they run now.
-        if !is_alone || record.charter()?.is_some_and(|charter| charter.founders.len() > 1) {
+        if !is_alone
+            || record.initial_cluster()?.is_some_and(|initial_cluster| initial_cluster.founders.len() > 1)
+        {
             return Ok(None);
         }
         let is_first = StoredPeers::load(record)?.is_none();
@@ -90,19 +92,18 @@ impl Rivals {
     /// Returns once the node may start. Once the lobby is dropped, it must close connections or answer as a member.
     pub(super) async fn exclude(
         &self,
-        launch: &Launch,
-        lobby: &Lobby,
+        bound: &BoundNode,
+        responder: &BootstrapResponder,
         progress: &Progress,
     ) -> Result<(), StartError> {
-        lobby.contend(self.rank.0);
+        responder.contend(self.rank.0);
         progress.report("making sure that no peer runs another cluster");
-        let is_own =
-            |peer: &String| Some(peer) == launch.name.as_ref() || *peer == launch.address.to_string();
+        let is_own = |peer: &String| Some(peer) == bound.name.as_ref() || *peer == bound.address.to_string();
         let peers: Vec<_> = self.peers.iter().filter(|peer| !is_own(peer)).collect();
         let (begun, mut warn_at) = (Instant::now(), Instant::now() + WARNING_DELAY);
         let mut is_confirming = false;
         loop {
-            let found = join_all(peers.iter().map(|peer| self.probe(launch, peer))).await;
+            let found = join_all(peers.iter().map(|peer| self.probe(bound, peer))).await;
             let mut obstacles = Vec::new();
             for (&peer, found) in peers.iter().zip(found) {
                 obstacles.push(match found {
@@ -131,11 +132,11 @@ impl Rivals {
         }
     }
 
-    async fn probe(&self, launch: &Launch, peer: &str) -> Found {
+    async fn probe(&self, bound: &BoundNode, peer: &str) -> Found {
         use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotConnected, UnexpectedEof};
         // A malformed seed leads to no node.
         let Ok(target) = Target::parse(peer) else { return Found::Nothing };
-        let mut probe = Probe::new(&launch.endpoint.ports().network, target).expecting(self.clusters.clone());
+        let mut probe = Probe::new(&bound.endpoint.ports().network, target).expecting(self.clusters.clone());
         match probe.request(Request::DESCRIBE).await {
             Ok(Response::Description(it)) => match it.contender.map(|contender| (contender, it.store)) {
                 Some(rank) if rank < self.rank => Found::Rival,

@@ -6,13 +6,13 @@ use futures_util::future::BoxFuture;
 use synod_tcp::Network;
 
 use crate::net::rpc::Link;
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::replica::lifecycle::Lifecycle;
 
 /// A [`Node`](crate::Node) without its type parameter. The node stops when all clones and clients are dropped.
 #[derive(Clone)]
 pub(crate) struct RunningNode {
-    pub(crate) group: Arc<Group>,
+    pub(crate) group: Arc<DefaultReplica>,
     pub(crate) link: Link,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) network: Arc<dyn Network>,

@@ -8,14 +8,14 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
 use crate::net::rpc::{Link, Request, Response, Router, Rpc, Server, Target, serve};
-use crate::replica::group::Group;
-use crate::replica::launch::Launched;
+use crate::replica::group::DefaultReplica;
+use crate::replica::launch::StartedReplica;
 use crate::replica::lifecycle::{Gate, Lifecycle};
 use crate::services::permissions::authorize;
 
 /// Begins to answer remote callers with this handler, and returns the link for local ones.
-pub(crate) fn open(node: &Launched, handler: Arc<dyn Rpc>) -> Link {
-    let Launched { group, lifecycle, options, ports, .. } = node;
+pub(crate) fn open(node: &StartedReplica, handler: Arc<dyn Rpc>) -> Link {
+    let StartedReplica { group, lifecycle, options, ports, .. } = node;
     let (gate, roster) = (Arc::clone(&lifecycle.gate), Arc::clone(group));
     let server = Server {
         handler: Arc::new(Gated { handler: Arc::clone(&handler), group: Arc::clone(group), gate }),
@@ -34,7 +34,7 @@ pub(crate) fn open(node: &Launched, handler: Arc<dyn Rpc>) -> Link {
 /// Lets a node that stops answer the open requests first.
 struct Gated {
     handler: Arc<dyn Rpc>,
-    group: Arc<Group>,
+    group: Arc<DefaultReplica>,
     gate: Arc<Gate>,
 }
 
@@ -69,7 +69,7 @@ impl Rpc for Gated {
 /// The cluster of a node in this process. All requests that it forwards share one connection, so they travel in batches.
 struct Local {
     handler: Arc<dyn Rpc>,
-    group: Arc<Group>,
+    group: Arc<DefaultReplica>,
     router: Router,
     lifecycle: Arc<Lifecycle>,
 }

@@ -19,7 +19,7 @@ use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::options::NodeOptions;
 use crate::base::protocol::Protocol;
-use crate::replica::launch::{Engine, Launch};
+use crate::replica::launch::{BoundNode, Engine};
 use crate::replica::space;
 use crate::services::backup::error::BackupError;
 use crate::services::backup::restore::run_restore;
@@ -122,8 +122,8 @@ impl NodeSpec {
         let found = environment.blocking(move || find(storage, must_exist, seeds, &inner)).await?;
         let engine = engine.unwrap_or_else(|| Engine::of(options.protocol));
         let hairpin = Hairpin::new(network);
-        let launch = Launch::bind(hairpin.clone(), engine, options, environment).await?;
-        Box::pin(Startup { launch, found, app, skipped, extras, hairpin, progress }.run(name, entry)).await
+        let bound = BoundNode::bind(hairpin.clone(), engine, options, environment).await?;
+        Box::pin(Startup { bound, found, app, skipped, extras, hairpin, progress }.run(name, entry)).await
     }
 
     /// Checks the options, and resolves the address to listen on. Returns the node's host name, if it has one.

@@ -13,7 +13,7 @@ use synod_tcp::Tcp;
 use super::app::AnyApp;
 use super::entry::{Entry, Plan, enter};
 use super::hairpin::Hairpin;
-use super::joining::{Contact, follow_advice};
+use super::joining::{JoinTask, follow_advice};
 use super::progress::Progress;
 use super::repair::Repair;
 use super::running::RunningNode;
@@ -27,8 +27,8 @@ use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Rpc, until_final};
 use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
-use crate::replica::group::Group;
-use crate::replica::launch::{Engine, Launch, Launched};
+use crate::replica::group::DefaultReplica;
+use crate::replica::launch::{BoundNode, Engine, StartedReplica};
 use crate::replica::probe;
 use crate::replica::requests::Serve as _;
 use crate::services::backup::restore::take_address;
@@ -88,7 +88,7 @@ pub(super) enum Found {
 
 /// The start of a node with an application.
 pub(super) struct Startup {
-    pub(crate) launch: Launch,
+    pub(crate) bound: BoundNode,
     pub(crate) found: Found,
     pub(super) app: AnyApp,
     /// The entries whose commands aren't executed.
@@ -100,35 +100,35 @@ pub(super) struct Startup {
 
 impl Startup {
     pub(crate) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
-        let Self { mut launch, found, app, skipped, extras, hairpin, progress } = self;
+        let Self { mut bound, found, app, skipped, extras, hairpin, progress } = self;
         let (app_type, builtins) = (app.app_type, extras.builtins());
         let entered = async {
             let directory = match found {
                 Found::Intact(directory) => directory,
-                Found::Damaged(repair) => repair.run(&launch, &progress).await?,
+                Found::Damaged(repair) => repair.run(&bound, &progress).await?,
             };
             progress.report("opening its application");
             // After a repair, which sets the database aside.
             let open = move || app.open(&directory, builtins, skipped).map(|replica| (replica, directory));
-            let (replica, directory) = launch.environment.blocking(open).await?;
+            let (replica, directory) = bound.environment.blocking(open).await?;
             if directory.record.place.is_none() {
-                launch.origin = replica.origin()?;
+                bound.origin = replica.origin()?;
             }
-            Ok((replica, enter(&mut launch, directory, name, entry, &hairpin, &progress).await?))
+            Ok((replica, enter(&mut bound, directory, name, entry, &hairpin, &progress).await?))
         };
         let (replica, (directory, plan, joiner)) = match entered.await {
             Ok(entered) => entered,
             Err(error) => {
-                launch.endpoint.close().await;
+                bound.endpoint.close().await;
                 return Err(error);
             }
         };
         let place = directory.record.place;
         progress.report("restoring its state from the snapshot and the log");
-        let started = match claim_and_run(launch, directory, replica).await {
-            Ok((launched, feed)) => {
-                hairpin.enable(launched.group.address, launched.ports.address);
-                or_stop(&launched, complete(&launched, app_type, feed, plan, extras, &progress)).await
+        let started = match claim_and_run(bound, directory, replica).await {
+            Ok((replica, feed)) => {
+                hairpin.enable(replica.group.address, replica.ports.address);
+                or_stop(&replica, complete(&replica, app_type, feed, plan, extras, &progress)).await
             }
             Err(error) => Err(error),
         };
@@ -143,15 +143,15 @@ impl Startup {
 
 /// After an error, the directory is unlocked and the address is free.
 async fn claim_and_run(
-    launch: Launch,
+    bound: BoundNode,
     mut directory: Directory,
     replica: Unchecked,
-) -> Result<(Launched, Feed), StartError> {
+) -> Result<(StartedReplica, Feed), StartError> {
     let claim = move || replica.claim_for(&mut directory, false).map(|claimed| (claimed, directory));
-    match launch.environment.blocking(claim).await {
-        Ok(((replica, feed), directory)) => Ok((launch.run(directory, replica).await?, feed)),
+    match bound.environment.blocking(claim).await {
+        Ok(((replica, feed), directory)) => Ok((bound.run(directory, replica).await?, feed)),
         Err(error) => {
-            launch.endpoint.close().await;
+            bound.endpoint.close().await;
             Err(error)
         }
     }
@@ -170,8 +170,8 @@ pub(crate) fn bare(
         directory.record.place.ok_or(StartError::New)?;
         let engine = Engine::of(options.protocol);
         let hairpin = Hairpin::new(Arc::new(Tcp::default()));
-        let launch = Launch::bind(hairpin.clone(), engine, options, Environment::default()).await?;
-        let node = launch.run(directory, service).await?;
+        let bound = BoundNode::bind(hairpin.clone(), engine, options, Environment::default()).await?;
+        let node = bound.run(directory, service).await?;
         hairpin.enable(node.group.address, node.ports.address);
         let started = async {
             restored(&node).await?;
@@ -182,14 +182,14 @@ pub(crate) fn bare(
 }
 
 async fn complete(
-    node: &Launched,
+    node: &StartedReplica,
     app_type: AppType,
     feed: Feed,
     plan: Plan,
     extras: Extras,
     progress: &Progress,
 ) -> Result<RunningNode, StartError> {
-    let Launched { group, lifecycle, options, environment, .. } = node;
+    let StartedReplica { group, lifecycle, options, environment, .. } = node;
     restored(node).await?;
     adopt_format(node).await?;
     let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
@@ -250,8 +250,8 @@ async fn complete(
 }
 
 /// Switches a new cluster to format version 3, if the options ask for that.
-async fn adopt_format(node: &Launched) -> Result<(), StartError> {
-    let Launched { group, options, .. } = node;
+async fn adopt_format(node: &StartedReplica) -> Result<(), StartError> {
+    let StartedReplica { group, options, .. } = node;
     // The first snapshot can list several members, and only one of them will lead.
     if node.is_unused && options.format == Format::Cbor && group.members().iter().count() == 1 {
         let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
@@ -265,7 +265,7 @@ fn program(app: AppType, kinds: &Kinds) -> Program {
 }
 
 async fn host_groups(
-    node: &Launched,
+    node: &StartedReplica,
     hosting: Hosting,
     log: &Arc<SharedLog>,
     plan: &Plan,
@@ -278,7 +278,7 @@ async fn host_groups(
     hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
 }
 
-fn is_alone(node: &Launched) -> bool {
+fn is_alone(node: &StartedReplica) -> bool {
     let members = node.group.members();
     members.ids().len() == 1 && members.votes(node.group.place.id)
 }
@@ -286,15 +286,15 @@ fn is_alone(node: &Launched) -> bool {
 /// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
 /// `unhosted` is the catalog of a node that has no kinds of groups.
 async fn settle(
-    node: &Launched,
+    node: &StartedReplica,
     cluster: &dyn Rpc,
     plan: Plan,
     unhosted: Option<Arc<Mirror>>,
     progress: &Progress,
 ) -> Result<(), StartError> {
-    let Launched { group, lifecycle, options, .. } = node;
+    let StartedReplica { group, lifecycle, options, .. } = node;
     let (id, members) = (group.place.id, group.members());
-    let contact = |wants_vote, unfinished| Contact {
+    let contact = |wants_vote, unfinished| JoinTask {
         group: Arc::clone(group),
         router: node.router(plan.seeds.clone()),
         wants_vote,
@@ -346,7 +346,7 @@ async fn settle(
 }
 
 /// Says what a new member waits for, and warns if that takes long.
-async fn explain_catch_up(group: &Group, is_founding: bool, progress: &Progress) -> Infallible {
+async fn explain_catch_up(group: &DefaultReplica, is_founding: bool, progress: &Progress) -> Infallible {
     let own = group.changes.names.of(group.store).unwrap_or_else(|| group.address.to_string());
     let step = if is_founding { "waiting for the first leader" } else { "catching up with the leader" };
     let step = format!(
@@ -360,8 +360,13 @@ async fn explain_catch_up(group: &Group, is_founding: bool, progress: &Progress)
 }
 
 /// Begins to answer requests.
-async fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>, program: Program) -> RunningNode {
-    let Launched { group, lifecycle, ports, .. } = node;
+async fn expose(
+    node: &StartedReplica,
+    handler: Arc<dyn Rpc>,
+    seeds: Vec<String>,
+    program: Program,
+) -> RunningNode {
+    let StartedReplica { group, lifecycle, ports, .. } = node;
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));
     }
@@ -382,7 +387,7 @@ async fn expose(node: &Launched, handler: Arc<dyn Rpc>, seeds: Vec<String>, prog
 }
 
 /// The driver restores the service from the latest snapshot before it runs any read.
-async fn restored(node: &Launched) -> Result<(), StartError> {
+async fn restored(node: &StartedReplica) -> Result<(), StartError> {
     match node.group.handle.read(Consistency::Stale, |_| ()).await {
         Ok(()) | Err(ReadError::Stalled(_)) => Ok(()),
         Err(_) => Err(StartError::Failed(stop(node).await)),
@@ -390,7 +395,10 @@ async fn restored(node: &Launched) -> Result<(), StartError> {
 }
 
 /// Retries until there is a success. The error is the reason why the node has stopped. A stall stops it, because nobody could look at it yet.
-async fn until<F: Future<Output = bool>>(node: &Launched, attempt: impl Fn() -> F) -> Result<(), String> {
+async fn until<F: Future<Output = bool>>(
+    node: &StartedReplica,
+    attempt: impl Fn() -> F,
+) -> Result<(), String> {
     let mut retry = Retry::forever();
     while !attempt().await {
         let Status { stopped, stalled, .. } = node.group.handle.status();
@@ -404,7 +412,7 @@ async fn until<F: Future<Output = bool>>(node: &Launched, attempt: impl Fn() -> 
 }
 
 async fn or_stop<T>(
-    node: &Launched,
+    node: &StartedReplica,
     start: impl Future<Output = Result<T, StartError>>,
 ) -> Result<T, StartError> {
     let started = start.await;
@@ -415,7 +423,7 @@ async fn or_stop<T>(
 }
 
 /// Stops everything, and returns why the node has failed.
-async fn stop(node: &Launched) -> String {
+async fn stop(node: &StartedReplica) -> String {
     node.group.handle.stop().await;
     node.lifecycle.stopped().await;
     node.group.failure().unwrap_or_default()

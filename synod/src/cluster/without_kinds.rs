@@ -6,8 +6,8 @@ use tokio::time::timeout;
 
 use crate::base::error::StartError;
 use crate::base::retry::Retry;
-use crate::replica::group::Group;
-use crate::replica::launch::Launched;
+use crate::replica::group::DefaultReplica;
+use crate::replica::launch::StartedReplica;
 use crate::services::groups::mirror::Mirror;
 
 /// For how many election timeouts a node that has hosted groups before waits for the current catalog.
@@ -16,7 +16,7 @@ const CATALOG_TIMEOUTS: u32 = 4;
 const HAS_GROUPS: &str = "the cluster has groups; add their kinds with `group_kind`";
 
 /// Only the first start of a recovered or restored node can take over its groups.
-pub(super) fn check_recovered(node: &Launched, catalog: &Mirror) -> Result<(), StartError> {
+pub(super) fn check_recovered(node: &StartedReplica, catalog: &Mirror) -> Result<(), StartError> {
     match catalog.read(|it| !it.groups.is_empty() && it.cluster != node.group.place.cluster.0) {
         true => {
             Err(StartError::Option("the recovered cluster has groups; add their kinds with `group_kind`"))
@@ -26,7 +26,7 @@ pub(super) fn check_recovered(node: &Launched, catalog: &Mirror) -> Result<(), S
 }
 
 /// Fails if the node can know now that there are groups. Otherwise the node stops once it finds out.
-pub(super) async fn check(node: &Launched, catalog: Arc<Mirror>) -> Result<(), StartError> {
+pub(super) async fn check(node: &StartedReplica, catalog: Arc<Mirror>) -> Result<(), StartError> {
     let (group, monitor) = (Arc::clone(&node.group), node.upkeep.monitor.clone());
     let has_hosted = node.environment.blocking(move || monitor.has_hosted_groups()).await;
     if has_hosted || catalog.read(|it| !it.groups.is_empty()) {
@@ -54,7 +54,7 @@ pub(super) async fn check(node: &Launched, catalog: Arc<Mirror>) -> Result<(), S
 }
 
 /// After a restart, the catalog goes through its past again, so this waits for a linearizable read.
-async fn has_groups(group: &Group, catalog: &Mirror) -> bool {
+async fn has_groups(group: &DefaultReplica, catalog: &Mirror) -> bool {
     let mut retry = Retry::forever();
     while group.catch_up().await.is_err() {
         retry.pause().await;

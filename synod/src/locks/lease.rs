@@ -142,18 +142,18 @@ impl Lease {
     }
 
     async fn wait(&self, is_met: impl Fn(&Shared, Reading) -> bool) {
-        let place = Place::new(self);
+        let place = Waiter::new(self);
         poll_fn(|cx| place.poll(cx, &is_met)).await;
     }
 }
 
 /// The place of a task that waits. If it stops waiting, nobody wakes it.
-struct Place<'a> {
+struct Waiter<'a> {
     lease: &'a Lease,
     number: u64,
 }
 
-impl<'a> Place<'a> {
+impl<'a> Waiter<'a> {
     fn new(lease: &'a Lease) -> Self {
         let (mut shared, _) = lease.look();
         shared.waited += 1;
@@ -170,7 +170,7 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.lease.look().0.waiting.remove(&self.number);
     }

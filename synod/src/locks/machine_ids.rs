@@ -118,7 +118,7 @@ pub(super) async fn claim_number<L: Layout>(
     wanted: Position<L>,
 ) -> Result<(Lock, Grant<L>), LockError> {
     // The ceiling keeps ids unique after the lease has ended, so keeping the lock until then is no fault.
-    let mut locks = locks.clone().if_stuck(|_| {});
+    let mut locks = locks.clone().on_overrun(|_| {});
     // With a longer window, only the lease separates the ids from those of a lost cluster.
     locks.is_exempt = wanted <= Position::at(System.wall() + MAX_WINDOW);
     // Processes that start together begin at different numbers.

@@ -16,15 +16,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use synod_service::internal::Connection as Session;
+use synod_service::internal::ClientSession as Session;
 use synod_service::{Answer, Ask, Cluster, WatchError};
 use synod_transport::time::Instant;
 
 use super::security::Caller;
 use crate::base::environment::Environment;
 pub(crate) use crate::base::message::{
-    Beacon, Charter, Contender, Description, MemberStatus, NodeStatus, Overview, Refusal, Request, Response,
-    Stage,
+    Beacon, Contender, Description, InitialCluster, MemberStatus, NodeStatus, Overview, Refusal, Request,
+    Response, Stage,
 };
 use crate::base::retry::Retry;
 pub(crate) use dial::Target;

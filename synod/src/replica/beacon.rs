@@ -13,7 +13,7 @@ use synod_tcp::Network;
 use synod_transport::ids::NodeId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::group::Group;
+use super::group::DefaultReplica;
 use crate::base::error::StartError;
 use crate::net::rpc::{Beacon, Probe, Request, Target};
 use crate::storage::record::SharedRecord;
@@ -26,7 +26,7 @@ const MAX_SILENT: u32 = 8;
 pub(crate) const QUIET: Duration = Duration::from_millis(600);
 
 /// Sends beacons to the peers that may be empty. `list` is this node's own for `bootstrap`.
-pub(super) async fn send(group: Arc<Group>, network: Arc<dyn Network>, list: Vec<String>) {
+pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, list: Vec<String>) {
     let (mut probes, mut ticks) = (BTreeMap::<String, (Probe, u32)>::new(), interval(INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
@@ -52,7 +52,7 @@ pub(super) async fn send(group: Arc<Group>, network: Arc<dyn Network>, list: Vec
 }
 
 /// Who gets a beacon, and all nodes of the cluster with this one first.
-fn receivers(group: &Group, list: &[String]) -> (Vec<String>, Vec<String>) {
+fn receivers(group: &DefaultReplica, list: &[String]) -> (Vec<String>, Vec<String>) {
     let (members, own) = (group.members(), group.place.id);
     let advertised = |it: &Member| group.changes.advertised(it);
     let others = || members.iter().filter(|(id, _)| *id != own);
@@ -65,7 +65,7 @@ fn receivers(group: &Group, list: &[String]) -> (Vec<String>, Vec<String>) {
         return (peers, all);
     }
     // Idle connections outlive a host that has lost power, so a sole founder gets beacons even while it seems to be connected.
-    let founder = match group.charter.as_ref().map(|it| it.founders.as_slice()) {
+    let founder = match group.initial_cluster.as_ref().map(|it| it.founders.as_slice()) {
         Some([(_, address, name)]) => Some(name.clone().unwrap_or_else(|| address.to_string())),
         _ => None,
     };
@@ -77,8 +77,8 @@ fn receivers(group: &Group, list: &[String]) -> (Vec<String>, Vec<String>) {
 
 /// Stops a node that has created a cluster from a list of only itself, and is still alone in it, if a beacon shows that there was a cluster
 /// already. That happens if the members were down or cut off while the node listened.
-pub(super) async fn stop_if_second(group: Arc<Group>, record: SharedRecord) {
-    let founders = group.charter.as_ref().map(|charter| charter.founders.as_slice());
+pub(super) async fn stop_if_second(group: Arc<DefaultReplica>, record: SharedRecord) {
+    let founders = group.initial_cluster.as_ref().map(|initial_cluster| initial_cluster.founders.as_slice());
     if !matches!(founders, Some([(store, ..)]) if *store == group.store.0) {
         return;
     }

@@ -116,14 +116,14 @@ impl Changes {
 
     /// Keeps a transport up to date with the members' names, until the node stops.
     pub(super) async fn follow_names(&self, peers: &Peers) {
-        let mut book = self.names.book();
+        let mut host_names = self.names.host_names();
         loop {
             let version = self.version();
             self.names.apply(&self.members(), peers);
             tokio::select! {
                 biased;
                 changed = self.changed(version) => if changed.is_none() { return },
-                _ = book.changed() => {}
+                _ = host_names.changed() => {}
             }
         }
     }
@@ -132,7 +132,11 @@ impl Changes {
         self.view.borrow().matched.clone()
     }
 
-    pub(crate) async fn invite(&self, store: StoreId, address: SocketAddr) -> Result<NodeId, OperationError> {
+    pub(crate) async fn add_learner(
+        &self,
+        store: StoreId,
+        address: SocketAddr,
+    ) -> Result<NodeId, OperationError> {
         loop {
             let members = self.members();
             if let Some((id, _)) = members.iter().find(|(_, member)| member.store == store) {

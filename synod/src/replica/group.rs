@@ -23,16 +23,17 @@ use crate::base::error::OperationError;
 use crate::base::message::SnapshotReport;
 use crate::base::message::program::{Candidacy, NodeDetails};
 use crate::net::rpc::{
-    Beacon, Charter, Description, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
+    Beacon, Description, InitialCluster, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage,
+    Target,
 };
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 
 /// The node stops when this and all clones of its handle are dropped.
-pub(crate) struct Group {
+pub(crate) struct DefaultReplica {
     pub(crate) handle: Handle<AnyService>,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) changes: Changes,
-    pub(crate) place: Place,
+    pub(crate) place: NodeIdentity,
     pub(crate) incarnation: Incarnation,
     pub(crate) store: StoreId,
     /// Where others reach this node.
@@ -49,7 +50,7 @@ pub(crate) struct Group {
     /// Why one has stopped until the node restarts.
     pub(crate) other_failure: watch::Sender<Option<String>>,
     /// If the cluster was created from a list of peers.
-    pub(crate) charter: Option<Charter>,
+    pub(crate) initial_cluster: Option<InitialCluster>,
     #[cfg(feature = "process")]
     pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
@@ -63,7 +64,7 @@ pub(crate) struct Group {
     pub(crate) reason: Arc<OnceLock<String>>,
 }
 
-impl Group {
+impl DefaultReplica {
     /// The term in which this node leads, if it does.
     pub(crate) fn leading_term(status: &Status) -> Option<u64> {
         (status.leader == Some(status.id) && !status.stopped).then_some(status.term.get())
@@ -215,8 +216,10 @@ impl Group {
         names.learn(caller, [(caller, name)].into(), &self.members());
         self.versions.met(&self.members(), caller);
         let has_led = self.status.borrow().commit_index.get() > 0;
-        let (names, stage) =
-            (names.book().borrow().clone(), Stage::Member { charter: self.charter.clone(), has_led });
+        let (names, stage) = (
+            names.host_names().borrow().clone(),
+            Stage::Member { initial_cluster: self.initial_cluster.clone(), has_led },
+        );
         let is_connected = |(id, _): &(NodeId, &Member)| self.changes.peers.reached(*id).is_some();
         let connected =
             self.members().iter().filter(is_connected).map(|(_, member)| member.store.0).collect();
@@ -243,7 +246,7 @@ impl Group {
             }
             Request::Join { store, address } => {
                 let joined = |id: NodeId| Response::Joined { cluster: self.place.cluster.0, id: id.get() };
-                changes.invite(StoreId(store), address).await.map(joined)
+                changes.add_learner(StoreId(store), address).await.map(joined)
             }
             Request::Move { id, store, address } => {
                 changes.relocate(NodeId::new(id), StoreId(store), address).await.map(done)
@@ -277,7 +280,7 @@ impl Group {
     }
 }
 
-impl Serve for Group {
+impl Serve for DefaultReplica {
     fn handle(&self) -> &Handle<AnyService> {
         &self.handle
     }
@@ -291,7 +294,7 @@ impl Serve for Group {
 }
 
 #[async_trait]
-impl Rpc for Group {
+impl Rpc for DefaultReplica {
     async fn request(&self, request: Request) -> Response {
         match request {
             // A bare service has sessions of its own, if any.

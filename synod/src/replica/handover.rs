@@ -10,14 +10,14 @@ use synod_transport::ids::NodeId;
 use synod_transport::time::Instant;
 use tokio::time::{sleep, timeout};
 
-use super::group::Group;
+use super::group::DefaultReplica;
 use crate::net::rpc::{Request, Response, Router};
 
 /// After how many election timeouts a node warns that its lists name no member.
 const UNMATCHED_TIMEOUTS: u32 = 60;
 
 /// `has_lists` says whether this node's options name preferred nodes or zones.
-pub(super) async fn run(group: Arc<Group>, router: Router, has_lists: bool) {
+pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, has_lists: bool) {
     let (priorities, node) = (&group.changes.priorities, group.place.id);
     let limit = group.election_timeout.saturating_mul(UNMATCHED_TIMEOUTS);
     if priorities.own == 0 && has_lists && timeout(limit, priorities.discovered.notified()).await.is_err() {
@@ -33,7 +33,7 @@ pub(super) async fn run(group: Arc<Group>, router: Router, has_lists: bool) {
             priorities.discovered.notified().await;
             continue;
         }
-        let term = Group::leading_term(&group.status.borrow());
+        let term = DefaultReplica::leading_term(&group.status.borrow());
         tenure = term.map(|term| tenure.filter(|(known, _)| *known == term).unwrap_or((term, begun)));
         let applied = group.status.borrow().applied_index.get();
         let connected = poll(&group, &router, std::mem::replace(&mut expected, applied)).await;
@@ -45,7 +45,7 @@ pub(super) async fn run(group: Arc<Group>, router: Router, has_lists: bool) {
 }
 
 /// Returns the nodes that have answered, and are connected to every member that this node is connected to.
-async fn poll(group: &Group, router: &Router, expected: u64) -> BTreeSet<NodeId> {
+async fn poll(group: &DefaultReplica, router: &Router, expected: u64) -> BTreeSet<NodeId> {
     let (changes, members) = (&group.changes, group.members());
     let priorities = &changes.priorities;
     let others: Vec<_> =
@@ -70,7 +70,7 @@ async fn poll(group: &Group, router: &Router, expected: u64) -> BTreeSet<NodeId>
     answers.await.into_iter().flatten().collect()
 }
 
-async fn hand_over(group: &Group, term: u64, elected_at: Instant, connected: &BTreeSet<NodeId>) {
+async fn hand_over(group: &DefaultReplica, term: u64, elected_at: Instant, connected: &BTreeSet<NodeId>) {
     let (changes, node) = (&group.changes, group.place.id);
     if group.require_leader() != Ok(term) || group.members().is_joint() {
         return;

@@ -3,13 +3,13 @@
 use synod_tcp::Superseded;
 use synod_transport::store::StoreError;
 
-use super::group::Group;
+use super::group::DefaultReplica;
 use crate::base::error::StartError;
 use crate::storage::copies::Lineage;
-use crate::storage::record::{Record, SharedRecord};
+use crate::storage::record::{NodeRecord, SharedRecord};
 
 /// The protocol must not run yet, and nobody may have heard of this node's address.
-pub(super) async fn introduce(group: &Group, record: &SharedRecord) -> Result<(), StartError> {
+pub(super) async fn introduce(group: &DefaultReplica, record: &SharedRecord) -> Result<(), StartError> {
     let (members, peers, address) = (group.members(), &group.changes.peers, group.address);
     group.changes.names.apply(&members, peers);
     let lineage = record.with(|record| Lineage::load(&record.identity)).await?;
@@ -25,7 +25,7 @@ pub(super) async fn introduce(group: &Group, record: &SharedRecord) -> Result<()
 }
 
 /// Makes all later starts fail, because the peers that know better may be down then. Returns the error to report.
-pub(crate) fn store_verdict(record: &mut Record, verdict: Superseded) -> Result<StartError, StoreError> {
+pub(crate) fn store_verdict(record: &mut NodeRecord, verdict: Superseded) -> Result<StartError, StoreError> {
     match verdict {
         Superseded::Running(original) => {
             Lineage::store_original(&mut record.identity, original).map(|()| StartError::Copy(original))

@@ -21,7 +21,7 @@ use super::autopilot::Autopilot;
 use super::changes::Changes;
 use super::connected::Connected;
 use super::erased::AnyService;
-use super::group::Group;
+use super::group::DefaultReplica;
 use super::lifecycle::Lifecycle;
 use super::metrics::{self, meter::ProtocolMeter};
 use super::names::Names;
@@ -33,21 +33,21 @@ use super::upkeep::compaction::{Maintained, Stored};
 use super::upkeep::garbage::Policy;
 use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
-use super::{beacon, handover, introduction, notes, peers, probe, trace_file};
+use super::{beacon, checkpoint, handover, introduction, peers, probe, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::options::{NodeOptions, leader};
-use crate::base::protocol::{Mark, Protocol};
+use crate::base::protocol::{Protocol, ProtocolTag};
 use crate::base::retry::Retry;
 use crate::net::endpoint::{Channel, Endpoint, Ports};
-use crate::net::rpc::{Charter, Router};
+use crate::net::rpc::{InitialCluster, Router};
 use crate::net::security::Security;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, Parts};
 use crate::storage::meter::LogMeter;
 use crate::storage::owner::Origin;
-use crate::storage::record::{Book, Place, SharedRecord};
+use crate::storage::record::{HostNames, NodeIdentity, SharedRecord};
 use crate::storage::{Monitor, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
@@ -56,13 +56,13 @@ const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// A protocol, whatever its type.
 #[derive(Clone, Copy)]
 pub(crate) struct Engine {
-    pub(crate) mark: Mark,
-    drive: fn(&Launch, Setup) -> Result<Assembled, RestoreError>,
+    pub(crate) mark: ProtocolTag,
+    drive: fn(&BoundNode, Setup) -> Result<Assembled, RestoreError>,
 }
 
 impl Engine {
     pub(crate) fn new<L: ReplicatedLog<History> + Send + 'static>(name: &str) -> Self {
-        Self { mark: Mark::named(name), drive: Launch::drive::<L> }
+        Self { mark: ProtocolTag::named(name), drive: BoundNode::drive::<L> }
     }
 
     pub(crate) fn of(protocol: Protocol) -> Self {
@@ -75,7 +75,7 @@ impl Engine {
 }
 
 /// A node that listens, and is about to run.
-pub(crate) struct Launch {
+pub(crate) struct BoundNode {
     pub(crate) endpoint: Endpoint,
     /// Where others reach it.
     pub(crate) address: SocketAddr,
@@ -93,8 +93,8 @@ pub(crate) struct Launch {
 }
 
 /// A protocol that runs. Nobody answers requests yet.
-pub(crate) struct Launched {
-    pub(crate) group: Arc<Group>,
+pub(crate) struct StartedReplica {
+    pub(crate) group: Arc<DefaultReplica>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) record: SharedRecord,
     pub(crate) is_unused: bool,
@@ -105,7 +105,7 @@ pub(crate) struct Launched {
     pub(crate) environment: Environment,
 }
 
-impl Launch {
+impl BoundNode {
     /// Whether the node was told how others reach it.
     pub(crate) fn is_advertised(&self) -> bool {
         self.name.is_some() || self.options.advertise.is_some()
@@ -176,7 +176,7 @@ impl Launch {
         mut self,
         directory: Directory,
         service: AnyService,
-    ) -> Result<Launched, StartError> {
+    ) -> Result<StartedReplica, StartError> {
         let introduced =
             async { self.assemble(directory, service).await?.introduce(&self.environment).await };
         match introduced.await {
@@ -199,23 +199,29 @@ impl Launch {
             let trace = path.map(|path| {
                 trace_file::create(&path, incarnation).map_err(|error| StartError::Trace(path, error))
             });
-            let peers =
-                (parts.record.names()?, parts.record.charter()?, Lineage::load(&parts.record.identity)?);
+            let peers = (
+                parts.record.names()?,
+                parts.record.initial_cluster()?,
+                Lineage::load(&parts.record.identity)?,
+            );
             Ok((parts, trace.transpose()?, peers))
         };
-        let (parts, trace, (names, charter, lineage)) = self.environment.blocking(open).await?;
+        let (parts, trace, (names, initial_cluster, lineage)) = self.environment.blocking(open).await?;
         parts.monitor.volume.fit(&mut self.options);
         let tcp = self.tcp_options(place, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
-        Ok((self.engine.drive)(self, Setup { place, parts, names, charter, tcp, network, service, trace })?)
+        Ok((self.engine.drive)(
+            self,
+            Setup { place, parts, names, initial_cluster, tcp, network, service, trace },
+        )?)
     }
 
     fn drive<L: ReplicatedLog<History> + Send + 'static>(
         &self,
         setup: Setup,
     ) -> Result<Assembled, RestoreError> {
-        let Setup { place, parts, names, charter, tcp, network, service, trace } = setup;
+        let Setup { place, parts, names, initial_cluster, tcp, network, service, trace } = setup;
         let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
         let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
         let seed = store.0 ^ incarnation.get();
@@ -251,7 +257,7 @@ impl Launch {
         let (status, guard, priorities) = (handle.watch(), OnceLock::new(), self.priorities(place));
         let (reason, policy) = (Arc::clone(&stored.reason), Policy::new(&options.driver, &options.consensus));
         let replica = Maintained { handle: handle.clone(), stored };
-        let group = Group {
+        let group = DefaultReplica {
             changes: Changes { id: place.id, control, view, status, peers, names, priorities, guard },
             status: handle.watch(),
             handle,
@@ -265,7 +271,7 @@ impl Launch {
             unready: watch::Sender::new(None),
             other_stall: watch::Sender::new(None),
             other_failure: watch::Sender::new(None),
-            charter,
+            initial_cluster,
             #[cfg(feature = "process")]
             security: Security::of(options),
             space: Space::default(),
@@ -281,7 +287,7 @@ impl Launch {
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, monitor })
     }
 
-    fn priorities(&self, place: Place) -> Priorities {
+    fn priorities(&self, place: NodeIdentity) -> Priorities {
         let options = &self.options;
         let own = leader::priority(
             options.leader_priority,
@@ -293,7 +299,7 @@ impl Launch {
 
     fn tcp_options(
         &self,
-        place: Place,
+        place: NodeIdentity,
         (store, incarnation): (StoreId, Incarnation),
         lineage: &Lineage,
     ) -> TcpOptions {
@@ -314,12 +320,12 @@ impl Launch {
     }
 
     /// Starts the one task that outlives all others of the node.
-    fn supervise(self, assembled: Assembled) -> Launched {
+    fn supervise(self, assembled: Assembled) -> StartedReplica {
         let Self { endpoint, list, options, environment, .. } = self;
         let Assembled { group, driver, threads, record, is_unused, tcp, monitor } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
-        let notes = notes::keep(
+        let checkpoint = checkpoint::keep(
             record.clone(),
             (group.status.clone(), Arc::clone(&group.other_writes)),
             group.handle.status().applied_index,
@@ -343,7 +349,7 @@ impl Launch {
         lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network), list));
         lifecycle.spawn(beacon::stop_if_second(Arc::clone(&group), record.clone()));
         let upkeep = Upkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
-        let launched = Launched {
+        let started = StartedReplica {
             group,
             lifecycle,
             record: record.clone(),
@@ -354,11 +360,11 @@ impl Launch {
             options,
             environment: environment.clone(),
         };
-        launched.upkeep.spawn(&launched.lifecycle, launched.router(Vec::new()));
-        launched.follow_preference();
-        let (driver, notes) = (tokio::spawn(driver), tokio::spawn(notes));
+        started.upkeep.spawn(&started.lifecycle, started.router(Vec::new()));
+        started.follow_preference();
+        let (driver, checkpoint) = (tokio::spawn(driver), tokio::spawn(checkpoint));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
-            for task in [driver, notes] {
+            for task in [driver, checkpoint] {
                 if task.await.is_err_and(|error| error.is_panic()) {
                     tracing::error!("a task of the node has panicked");
                 }
@@ -372,11 +378,11 @@ impl Launch {
             drop(supervisor);
         });
         tokio::spawn(supervise);
-        launched
+        started
     }
 }
 
-impl Launched {
+impl StartedReplica {
     /// Reaches the other members, and these seeds.
     pub(crate) fn router(&self, seeds: Vec<String>) -> Router {
         Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.place.cluster))
@@ -389,7 +395,7 @@ impl Launched {
 }
 
 struct Assembled {
-    group: Group,
+    group: DefaultReplica,
     driver: BoxFuture<'static, ()>,
     threads: Vec<JoinHandle<()>>,
     record: SharedRecord,
@@ -412,10 +418,10 @@ impl Assembled {
 
 /// What a protocol runs on.
 struct Setup {
-    place: Place,
+    place: NodeIdentity,
     parts: Parts,
-    names: Book,
-    charter: Option<Charter>,
+    names: HostNames,
+    initial_cluster: Option<InitialCluster>,
     tcp: TcpOptions,
     network: TcpTransport,
     service: AnyService,

@@ -13,25 +13,25 @@ use metrics::{Label, counter, gauge};
 use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::sleep;
 
-use super::group::Group;
+use super::group::DefaultReplica;
 use crate::base::metrics::{
     APPLIED_INDEX, COMMIT_INDEX, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, SNAPSHOT_BYTES,
     SNAPSHOTS, SNAPSHOTS_FAILING, STALLED, TERM, describe,
 };
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// For what costs more, and changes slowly.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The labels of one node.
-pub(crate) fn labels(place: Place) -> Vec<Label> {
+pub(crate) fn labels(place: NodeIdentity) -> Vec<Label> {
     let label = |key, value: String| Label::new(key, Arc::<str>::from(value));
     vec![label("cluster_id", format!("{:x}", place.cluster.0)), label("node", place.id.get().to_string())]
 }
 
 /// Sets the gauges until it is dropped.
-pub(super) async fn sample(group: Arc<Group>) {
+pub(super) async fn sample(group: Arc<DefaultReplica>) {
     let mut gauges = Gauges { labels: labels(group.place), followers: Vec::new() };
     let fast = async {
         loop {
@@ -64,9 +64,9 @@ struct Gauges {
 }
 
 impl Gauges {
-    fn set(&mut self, group: &Group) {
+    fn set(&mut self, group: &DefaultReplica) {
         let status = group.status.borrow().clone();
-        let is_leader = Group::leading_term(&status).is_some();
+        let is_leader = DefaultReplica::leading_term(&status).is_some();
         for (name, value) in [
             (HAS_LEADER, f64::from(status.leader.is_some() && !status.stopped)),
             (IS_LEADER, f64::from(is_leader)),

@@ -10,42 +10,45 @@ use synod_tcp::{Peers, parse_address};
 use synod_transport::ids::NodeId;
 use tokio::sync::watch;
 
-use crate::storage::record::Book;
+use crate::storage::record::HostNames;
 
 #[derive(Clone)]
 pub(crate) struct Names {
     own: StoreId,
-    book: watch::Sender<Book>,
+    host_names: watch::Sender<HostNames>,
 }
 
 impl Names {
-    pub(crate) fn new(own: StoreId, name: Option<String>, mut book: Book) -> Self {
-        book.insert(own.0, name);
-        Self { own, book: watch::Sender::new(book) }
+    pub(crate) fn new(own: StoreId, name: Option<String>, mut host_names: HostNames) -> Self {
+        host_names.insert(own.0, name);
+        Self { own, host_names: watch::Sender::new(host_names) }
     }
 
-    pub(super) fn book(&self) -> watch::Receiver<Book> {
-        self.book.subscribe()
+    pub(super) fn host_names(&self) -> watch::Receiver<HostNames> {
+        self.host_names.subscribe()
     }
 
     /// A node may be listed by its IP address, which doesn't count.
     pub(crate) fn of(&self, store: StoreId) -> Option<String> {
-        self.book.borrow().get(&store.0)?.clone().filter(|name| name.parse::<SocketAddr>().is_err())
+        self.host_names.borrow().get(&store.0)?.clone().filter(|name| name.parse::<SocketAddr>().is_err())
     }
 
     /// Learns what the node with this data directory knows. It has the last word only about itself.
-    pub(super) fn learn(&self, from: u64, told: Book, members: &Configuration) {
+    pub(super) fn learn(&self, from: u64, told: HostNames, members: &Configuration) {
         let is_member = |store: u64| members.iter().any(|(_, member)| member.store.0 == store);
         let is_valid = |name: &Option<String>| name.as_deref().is_none_or(|name| parse_address(name).is_ok());
-        self.book.send_if_modified(|book| {
-            let before = book.clone();
+        self.host_names.send_if_modified(|host_names| {
+            let before = host_names.clone();
             for (store, name) in told {
-                if store != self.own.0 && (store == from || !book.contains_key(&store)) && is_valid(&name) {
-                    book.insert(store, name);
+                if store != self.own.0
+                    && (store == from || !host_names.contains_key(&store))
+                    && is_valid(&name)
+                {
+                    host_names.insert(store, name);
                 }
             }
-            book.retain(|store, _| *store == self.own.0 || is_member(*store));
-            *book != before
+            host_names.retain(|store, _| *store == self.own.0 || is_member(*store));
+            *host_names != before
         });
     }
 
@@ -60,7 +63,7 @@ impl Names {
 
     /// Whether a member or a peer has said what this node advertises.
     pub(crate) fn knows(&self, store: StoreId) -> bool {
-        self.book.borrow().contains_key(&store.0)
+        self.host_names.borrow().contains_key(&store.0)
     }
 
     /// Older members that have advertised the same `host:port`. That node must have lost their data, because it has joined again.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use synod_transport::store::StoreError;
 use tokio::time::sleep;
 
-use super::group::Group;
-use crate::storage::record::{Record, SharedRecord};
+use super::group::DefaultReplica;
+use crate::storage::record::{NodeRecord, SharedRecord};
 
 /// The name of the record.
 pub(crate) const PEERS: &str = "peers";
@@ -31,23 +31,23 @@ pub(crate) struct StoredPeers {
 
 impl StoredPeers {
     /// `None` also if they are from before a recovery.
-    pub(crate) fn load(record: &Record) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn load(record: &NodeRecord) -> Result<Option<Self>, StoreError> {
         Ok(record
             .identity
             .get(PEERS)?
             .filter(|it: &Self| record.place.is_none_or(|own| own.cluster.0 == it.cluster)))
     }
 
-    pub(crate) fn save(&self, record: &mut Record) -> Result<(), StoreError> {
+    pub(crate) fn save(&self, record: &mut NodeRecord) -> Result<(), StoreError> {
         record.set(PEERS, Some(self))
     }
 }
 
 /// Stores the peers and their names whenever they change.
-pub(crate) async fn store(group: Arc<Group>, record: SharedRecord) {
-    let (mut book, place, store) = (group.changes.names.book(), group.place, group.store.0);
+pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
+    let (mut host_names, place, store) = (group.changes.names.host_names(), group.place, group.store.0);
     loop {
-        let names = book.borrow_and_update().clone();
+        let names = host_names.borrow_and_update().clone();
         let (version, members) = (group.changes.version(), group.members());
         let others: Vec<_> = group.others().iter().map(ToString::to_string).collect();
         let is_only_voter =
@@ -71,7 +71,7 @@ pub(crate) async fn store(group: Arc<Group>, record: SharedRecord) {
         tokio::select! {
             biased;
             changed = group.changes.changed(version) => if changed.is_none() { return },
-            _ = book.changed() => {}
+            _ = host_names.changed() => {}
         }
     }
 }

@@ -10,7 +10,7 @@ use synod_tcp::Peers;
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::group::Group;
+use super::group::DefaultReplica;
 use crate::base::environment::wall_time;
 use crate::net::rpc::{Request, Response, Router};
 
@@ -26,7 +26,7 @@ const UP: &str = "synod_peer_up";
 
 /// Exchanges names with all members. A node that has just joined lacks their names, and their addresses may not lead to them. So it also
 /// asks its seeds, and the members that those have named.
-pub(crate) async fn round(group: &Group, router: &Router) {
+pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
     let mut targets = group.others();
     if targets.is_empty() || group.members().iter().any(|(_, it)| !group.changes.names.knows(it.store)) {
         let further: Vec<_> = router.all().into_iter().filter(|it| !targets.contains(it)).collect();
@@ -64,7 +64,7 @@ pub(crate) async fn round(group: &Group, router: &Router) {
 }
 
 /// Repeats that from time to time, and whenever the members change.
-pub(crate) async fn keep(group: Arc<Group>, router: Arc<Router>) {
+pub(crate) async fn keep(group: Arc<DefaultReplica>, router: Arc<Router>) {
     loop {
         let version = group.changes.version();
         round(&group, &router).await;
@@ -94,7 +94,7 @@ pub(crate) async fn stay_introduced(peers: Peers, period: Duration) {
 const CHANGES_PER_PAUSE: u32 = 16;
 
 /// Logs who leads.
-pub(super) async fn log_leaders(group: Arc<Group>) {
+pub(super) async fn log_leaders(group: Arc<DefaultReplica>) {
     let (mut known, own, mut status) = (None, group.place.id, group.status.clone());
     for turn in (0..CHANGES_PER_PAUSE).cycle() {
         let current = status.borrow_and_update().clone();
@@ -110,7 +110,7 @@ pub(super) async fn log_leaders(group: Arc<Group>) {
 }
 
 /// Warns of peers to which there is no connection.
-pub(super) async fn watch_peers(group: Arc<Group>) {
+pub(super) async fn watch_peers(group: Arc<DefaultReplica>) {
     let mut due = Watched { own: group.place.id, peers: BTreeMap::new() };
     loop {
         sleep(group.election_timeout).await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::group::Group;
+use super::group::DefaultReplica;
 use super::lifecycle::Lifecycle;
 use crate::base::environment::Environment;
 use crate::base::options::DiskOptions;
@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(250);
 
 /// What these tasks share.
 pub(crate) struct Upkeep {
-    group: Arc<Group>,
+    group: Arc<DefaultReplica>,
     pub(crate) monitor: Monitor,
     options: DiskOptions,
     environment: Environment,
@@ -48,7 +48,7 @@ pub(crate) struct ReplicaSet {
 
 impl Upkeep {
     pub(super) fn new(
-        group: Arc<Group>,
+        group: Arc<DefaultReplica>,
         monitor: Monitor,
         options: DiskOptions,
         environment: Environment,

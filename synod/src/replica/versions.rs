@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::changes::Changes;
 use crate::base::message::program::{MemberVersion, Program};
 use crate::net::rpc::{Request, Response, Router, Target};
-use crate::storage::record::{Record, SharedRecord};
+use crate::storage::record::{NodeRecord, SharedRecord};
 
 /// The name of the record. Its value is CBOR.
 const RECORD: &str = "versions";
@@ -248,13 +248,13 @@ impl Announcement {
     }
 }
 
-fn load(record: &Record) -> Result<Announcements, StoreError> {
+fn load(record: &NodeRecord) -> Result<Announcements, StoreError> {
     let stored = record.identity.get::<Vec<u8>>(RECORD)?.map(|bytes| minicbor_serde::from_slice(&bytes));
     let unreadable = |error| StoreError::Fatal(format!("the record `{RECORD}` can't be read: {error}"));
     stored.transpose().map(Option::unwrap_or_default).map_err(unreadable)
 }
 
-fn save(record: &mut Record, known: &Announcements) -> Result<(), StoreError> {
+fn save(record: &mut NodeRecord, known: &Announcements) -> Result<(), StoreError> {
     let bytes = minicbor_serde::to_vec(known).map_err(|error| StoreError::Fatal(error.to_string()))?;
     record.set(RECORD, Some(&bytes))
 }

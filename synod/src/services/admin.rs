@@ -49,12 +49,6 @@ impl Admin {
         self
     }
 
-    /// The same as [`with_timeout`](Self::with_timeout).
-    #[must_use]
-    pub fn with_patience(self, patience: Duration) -> Self {
-        self.with_timeout(patience)
-    }
-
     /// Lets [`remove`](Self::remove) and [`replace`](Self::replace) skip the drain and the safety check. **Groups that need the node lose their
     /// quorum or their data.**
     #[must_use]
@@ -114,7 +108,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError`].
-    pub async fn add(&self, id: u64) -> Result<(), AdminError> {
+    pub async fn promote(&self, id: u64) -> Result<(), AdminError> {
         self.until_done(&Request::Promote { id }).await.map(drop)
     }
 

@@ -21,7 +21,7 @@ use crate::base::message::program::NodeDetails;
 use crate::base::metrics::SNAPSHOTS_FAILING;
 use crate::net::rpc::{Request, Response, Rpc};
 use crate::replica::erased::migration;
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::replica::metrics::labels;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve as _};
 use crate::replica::versions::Needs;
@@ -32,7 +32,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
 
 pub(crate) struct Services {
-    pub(crate) group: Arc<Group>,
+    pub(crate) group: Arc<DefaultReplica>,
     pub(crate) log: Arc<SharedLog>,
     pub(crate) locks: LockServer,
     pub(crate) backups: BackupServer,
@@ -188,7 +188,7 @@ pub(crate) async fn count_failing_snapshots(services: Arc<Services>) {
 
 /// Tells watches whether this node is cut off from the quorum. Only a linearizable read proves that it isn't: a learner never suspects its
 /// leader, and that may have been deposed. A node that nobody has watched doesn't check.
-pub(crate) async fn guard_watches(group: Arc<Group>, feed: Feed) {
+pub(crate) async fn guard_watches(group: Arc<DefaultReplica>, feed: Feed) {
     let (period, mut contact) = (group.election_timeout, Instant::now());
     loop {
         let applied = group.status.borrow().applied_index;
@@ -201,7 +201,7 @@ pub(crate) async fn guard_watches(group: Arc<Group>, feed: Feed) {
     }
 }
 
-async fn reaches_quorum(group: &Group) -> bool {
+async fn reaches_quorum(group: &DefaultReplica) -> bool {
     let period = group.election_timeout;
     let mut read = std::pin::pin!(group.handle.read(Consistency::Recent(period / 4), |_| ()));
     if let Ok(read) = timeout(period, &mut read).await {

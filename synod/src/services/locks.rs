@@ -35,12 +35,12 @@ impl Locks {
         Self::through(&Link::new(Arc::new(router), Environment::default()))
     }
 
-    /// Grants locks to the tasks of this process, without a cluster. The folder contains a few bytes. After a crash, the first lock has to
+    /// Grants locks to the tasks of this process, without a cluster. The directory contains a few bytes. After a crash, the first lock has to
     /// wait until the leases of the crashed process are over.
     ///
     /// # Errors
-    /// If the folder can't be used, for example because another process uses it, or a newer version wrote it. For several processes, use a
-    /// cluster, or [`File::lock`](std::fs::File::lock) on a single computer.
+    /// If the directory can't be used, for example because another process uses it, or a newer version wrote it. For several processes, use a
+    /// cluster, or [`File::lock`](std::fs::File::lock) on a single host.
     pub fn local(folder: impl AsRef<Path>) -> Result<Self, LocalError> {
         Ok(Self::new(Arc::new(InProcess::open(folder.as_ref())?), Environment::default()))
     }

@@ -26,8 +26,8 @@ use crate::base::error::OperationError;
 use crate::base::metrics::{UNDER_REPLICATED, WITHOUT_QUORUM};
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::changes::{Guard, Removal};
-use crate::replica::group::Group;
-use crate::replica::launch::Launched;
+use crate::replica::group::DefaultReplica;
+use crate::replica::launch::StartedReplica;
 use census::{Census, Doubt};
 use inventory::{Inventory, LocalInventory};
 use survey::Survey;
@@ -44,7 +44,7 @@ pub(crate) struct Surveyor {
     pub(crate) local: Arc<LocalInventory>,
     /// Held while replicas are placed or a node is removed, so that no replica goes to a node that has just passed the check.
     pub(crate) placing: Arc<Mutex<()>>,
-    group: Arc<Group>,
+    group: Arc<DefaultReplica>,
     catalog: Arc<Mirror>,
     router: Router,
     environment: Environment,
@@ -63,7 +63,7 @@ struct Sources {
 
 impl Surveyor {
     /// From now on, it guards every removal. `former` are the node's ids before a repair.
-    pub(crate) fn install(node: &Launched, catalog: Arc<Mirror>, former: &[NodeId]) -> Arc<Self> {
+    pub(crate) fn install(node: &StartedReplica, catalog: Arc<Mirror>, former: &[NodeId]) -> Arc<Self> {
         let group = Arc::clone(&node.group);
         let former = former.iter().map(|id| id.get()).collect();
         let surveyor = Arc::new(Self {

@@ -14,18 +14,18 @@ use super::locks::table::{LockCommand, LockReply, LockTable};
 use super::registers::operation::{Change, MAX_BYTES, Operation, Outcome};
 use crate::net::rpc::Response;
 use crate::replica::erased::{AnyReplica, AppType, migration};
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::replica::requests::Serve as _;
 
 /// Each method's error is the response for the caller.
 pub(crate) struct SharedLog {
-    pub(crate) group: Arc<Group>,
+    pub(crate) group: Arc<DefaultReplica>,
     pub(crate) app: AppType,
     is_migrated: AtomicBool,
 }
 
 impl SharedLog {
-    pub(crate) fn new(group: Arc<Group>, app: AppType) -> Self {
+    pub(crate) fn new(group: Arc<DefaultReplica>, app: AppType) -> Self {
         Self { group, app, is_migrated: AtomicBool::new(false) }
     }
 
@@ -92,7 +92,7 @@ impl SharedLog {
 
     /// Whether the cluster was created for format version 3, and may not have switched to it yet.
     pub(super) fn awaits_migration(&self) -> bool {
-        self.group.charter.as_ref().is_some_and(|it| it.uses_cbor)
+        self.group.initial_cluster.as_ref().is_some_and(|it| it.uses_cbor)
             && !self.is_migrated.load(Ordering::Relaxed)
     }
 

@@ -39,7 +39,7 @@ use crate::services::registers::{ChangeError, RegisterClient};
 use crate::storage::Threads;
 use disk::OnDisk;
 pub use error::{NodesError, RegistersError};
-use folder::Folder;
+use folder::DataDirectory;
 use local::Local;
 use peers::member;
 
@@ -52,8 +52,8 @@ const OVERHEAD: usize = 256;
 /// All nodes must start with the same list of addresses: that of the nodes that founded the cluster. Others can [`join`](Self::join) later.
 ///
 /// If a node loses its disk, it forgets its promises. Every node that has met it before refuses it from then on. After the first refusal it stops,
-/// and never starts from that folder again, so [replace](Self::replace_node) it. To move a node, stop it and then copy its folder. A copy of a running
-/// node's folder is [refused](RegistersError::Copy). So is a backup, but only by nodes that have met a later state, so never restore one.
+/// and never starts from that directory again, so [replace](Self::replace_node) it. To move a node, stop it and then copy its directory. A copy of a running
+/// node's directory is [refused](RegistersError::Copy). So is a backup, but only by nodes that have met a later state, so never restore one.
 ///
 /// ```no_run
 /// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
@@ -69,7 +69,7 @@ pub struct Registers {
     local: Arc<Local>,
     client: RegisterClient,
     address: SocketAddr,
-    /// The id of this node, and that of its folder.
+    /// The id of this node, and that of its directory.
     own: (NodeId, u64),
     peers: Peers,
     /// Closed once everything has stopped.
@@ -80,7 +80,7 @@ impl Registers {
     /// Starts a node, and waits until it reaches a majority. `number` says which address in the list is its own, counting from 1. Call this inside a
     /// tokio runtime.
     ///
-    /// With an empty folder, this founds the cluster. So if a majority of the listed nodes lose their disks, they found a second, empty one. That
+    /// With an empty directory, this founds the cluster. So if a majority of the listed nodes lose their disks, they found a second, empty one. That
     /// matters most if the list has a single node. To rule it out, use [`join`](Self::join) for all later starts.
     ///
     /// All addresses must be on this host, unless [`open_with`](Self::open_with) sets up TLS. Host names are resolved again whenever a connection fails.
@@ -121,7 +121,7 @@ impl Registers {
     /// Starts a node that isn't one of the founders. It needs a `number` above those of all earlier nodes, and listens at `address`. `nodes` is the
     /// list that the founders were opened with, even if some of them are gone. Start the node in the same way after a restart.
     ///
-    /// A founder can also restart in this way, with its own number. It then fails with [`RegistersError::Lost`] if its folder is empty.
+    /// A founder can also restart in this way, with its own number. It then fails with [`RegistersError::Lost`] if its directory is empty.
     ///
     /// This returns at once. Until another node calls [`add_node`](Self::add_node) or [`replace_node`](Self::replace_node), all calls on this one
     /// fail with [`ChangeError::NotMember`].
@@ -206,7 +206,7 @@ impl Registers {
         let task = tokio::spawn(async move {
             let mut following = std::pin::pin!(following);
             let lost = tokio::select! {
-                // The driver logs errors, and the next command fails. The other task may still be writing to the folder.
+                // The driver logs errors, and the next command fails. The other task may still be writing to the directory.
                 _ = driver.run() => following.await,
                 lost = &mut following => lost,
                 never = warning => match never {},
@@ -318,7 +318,7 @@ impl Registers {
         self.address
     }
 
-    /// Stops the node. Afterwards, its folder can be opened again.
+    /// Stops the node. Afterwards, its directory can be opened again.
     pub async fn stop(&self) {
         self.node.stop().await;
         // Nothing is ever sent: this ends when the other side is dropped.
@@ -334,7 +334,7 @@ struct Opened {
     id: NodeId,
     own: SocketAddr,
     founders: Configuration,
-    folder: Folder,
+    folder: DataDirectory,
     store: RedbStore,
     syncing: JoinHandle<()>,
     tcp: TcpOptions,
@@ -351,7 +351,7 @@ impl Opened {
         Box::pin(async move {
             let (count, founders) = (nodes.len(), founders(nodes).await?);
             let opened = tokio::task::spawn_blocking(move || {
-                open_store(Folder::open(&folder, id, count, may_create)?)
+                open_store(DataDirectory::open(&folder, id, count, may_create)?)
             });
             let (folder, store, syncing) = opened.await.map_err(io::Error::other)??;
 
@@ -425,7 +425,9 @@ fn cluster_id(nodes: &[String]) -> ClusterId {
 }
 
 /// Also returns the store's thread, which ends when the store is dropped.
-fn open_store(mut folder: Folder) -> Result<(Folder, RedbStore, JoinHandle<()>), RegistersError> {
+fn open_store(
+    mut folder: DataDirectory,
+) -> Result<(DataDirectory, RedbStore, JoinHandle<()>), RegistersError> {
     let mut thread = None;
     let spawn = |work| thread = Some(std::thread::spawn(work));
     let store = RedbStore::open(folder.database(), &synod_redb::Options::default(), spawn)?;

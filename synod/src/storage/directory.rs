@@ -28,13 +28,13 @@ use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
 use super::owner::{Expected, Owner};
-use super::record::{Place, Record};
+use super::record::{NodeIdentity, NodeRecord};
 use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
-use crate::base::protocol::Mark;
-use crate::net::rpc::Charter;
+use crate::base::protocol::ProtocolTag;
+use crate::net::rpc::InitialCluster;
 
 /// The id of the node that bootstraps a cluster.
 pub(crate) const FIRST: NodeId = NodeId::new(1);
@@ -44,8 +44,8 @@ pub(crate) const RESTORING: &str = "restoring";
 /// What a recovered cluster continues with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Recovered {
-    /// The new cluster.
-    pub place: Place,
+    /// The identity of this node in the new cluster.
+    pub place: NodeIdentity,
     /// Everything up to this index was certainly committed, and is there. After it, writes may be missing although clients got an
     /// answer, and others may be there that nobody got an answer for.
     pub certain: LogIndex,
@@ -59,7 +59,7 @@ pub struct Recovered {
 pub(crate) struct Directory {
     /// Before `record`, so that the lock is released last.
     pub(crate) stores: Stores,
-    pub(crate) record: Record,
+    pub(crate) record: NodeRecord,
     pub(crate) environment: Environment,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Parts {
     pub(crate) snapshots: Snapshots,
     /// Of both.
     pub(crate) summary: LogSummary,
-    pub(crate) record: Record,
+    pub(crate) record: NodeRecord,
     pub(crate) monitor: Monitor,
     /// Whether this node has bootstrapped a cluster that has had no other member and no command yet. That is still so if it crashed during
     /// its first start.
@@ -87,7 +87,7 @@ impl Directory {
     pub(crate) fn open_verified(location: &Location, environment: Environment) -> Result<Self, StartError> {
         let mut directory = Self::load(location.clone().into_storage(), environment)?;
         directory.record.joining()?;
-        directory.record.charter()?;
+        directory.record.initial_cluster()?;
         Lineage::load(&directory.record.identity)?;
         if directory.record.place.is_some() {
             directory.verify(location)?;
@@ -101,7 +101,7 @@ impl Directory {
         if is_restoring(&*state)? {
             return Err(StartError::RestoreUnfinished);
         }
-        let record = Record::load(state, stores.sentinel(), &environment)?;
+        let record = NodeRecord::load(state, stores.sentinel(), &environment)?;
         let mut directory = Self { stores, record, environment };
         if directory.record.place.is_none() && directory.last()? > Position::ZERO {
             return Err(StartError::IdentityLost);
@@ -122,8 +122,12 @@ impl Directory {
     }
 
     /// Makes this the only member of a new cluster.
-    pub(crate) fn bootstrap(&mut self, mark: Mark, address: SocketAddr) -> Result<Place, StartError> {
-        let place = Place { cluster: mark.new_cluster(&self.environment)?, id: FIRST };
+    pub(crate) fn bootstrap(
+        &mut self,
+        mark: ProtocolTag,
+        address: SocketAddr,
+    ) -> Result<NodeIdentity, StartError> {
+        let place = NodeIdentity { cluster: mark.new_cluster(&self.environment)?, id: FIRST };
         // What an interrupted attempt has left names the same store, so it is as good as a new snapshot.
         self.prepare()?;
         let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
@@ -133,17 +137,20 @@ impl Directory {
     }
 
     /// Takes this directory's seat in a cluster that is created from a list of peers.
-    pub(crate) fn found(&mut self, charter: &Charter) -> Result<(), StartError> {
-        let founders = || (1..).map(NodeId::new).zip(&charter.founders);
+    pub(crate) fn bootstrap_with_peers(
+        &mut self,
+        initial_cluster: &InitialCluster,
+    ) -> Result<(), StartError> {
+        let founders = || (1..).map(NodeId::new).zip(&initial_cluster.founders);
         let seat = founders().find(|(_, (store, ..))| *store == self.record.store().0);
         let (id, _) = seat.ok_or(StoreError::Misuse("this node isn't one of the founders"))?;
         self.prepare()?;
         let members =
             founders().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
         self.save_founders(Configuration::new(members))?;
-        self.record.set_charter(charter)?;
+        self.record.set_initial_cluster(initial_cluster)?;
         self.record.set_names(founders().map(|(_, (store, _, name))| (*store, name.clone())).collect())?;
-        self.set_place(Place { cluster: ClusterId(u128::from_be_bytes(charter.cluster)), id })
+        self.set_place(NodeIdentity { cluster: ClusterId(u128::from_be_bytes(initial_cluster.cluster)), id })
     }
 
     /// Fails unless this directory can become a node of an existing cluster.
@@ -156,7 +163,7 @@ impl Directory {
         Err(StoreError::Misuse(why).into())
     }
 
-    pub(crate) fn set_place(&mut self, place: Place) -> Result<(), StartError> {
+    pub(crate) fn set_place(&mut self, place: NodeIdentity) -> Result<(), StartError> {
         if self.record.place.is_some_and(|old| old.id != place.id) {
             Lineage::forget_peers(&mut self.record.identity)?;
         }
@@ -164,7 +171,7 @@ impl Directory {
         Ok(self.record.save()?)
     }
 
-    /// See [`Folder::recover`](crate::Folder::recover).
+    /// See [`DataDirectory::recover`](crate::DataDirectory::recover).
     pub(crate) fn recover(
         &mut self,
         mut service: impl Service,
@@ -172,7 +179,7 @@ impl Directory {
         options: &RecoveryOptions,
     ) -> Result<Recovered, StartError> {
         let old = self.record.place.ok_or(StartError::New)?;
-        let place = Place { cluster: successor(old.cluster, &self.environment)?, ..old };
+        let place = NodeIdentity { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
         let replay = Replay::of(log, snapshots, &mut service, || options.first_index())?;
         let certain = self.record.committed.max(snapshots.end()?.index);

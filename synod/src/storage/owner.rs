@@ -20,7 +20,7 @@ use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::store::StoreError;
 use synod_transport::wire::{Reader, WireError, Writer};
 
-use super::record::Record;
+use super::record::NodeRecord;
 use super::recovery::is_recovered;
 use crate::base::error::StartError;
 use crate::base::message::catalog_change::Key;
@@ -77,7 +77,7 @@ pub(crate) enum Verdict {
 
 impl Owner {
     /// `None` until the node belongs to a cluster.
-    pub(crate) fn of_node(record: &Record) -> Option<Self> {
+    pub(crate) fn of_node(record: &NodeRecord) -> Option<Self> {
         let (place, store) = (record.place?, record.store().0);
         Some(Self { cluster: place.cluster, group: 0, member: place.id.get(), store, is_recovering: false })
     }

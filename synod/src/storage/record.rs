@@ -12,24 +12,24 @@ use synod_transport::store::{StateStore, StoreError};
 
 use super::identity::{Identity, encode};
 use crate::base::environment::Environment;
-use crate::net::rpc::Charter;
+use crate::net::rpc::InitialCluster;
 
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
 const OUTDATED: &str = "outdated";
 /// These contain a version and a value in postcard, or nothing.
 pub(crate) const JOINING: &str = "joining";
-const CHARTER: &str = "charter";
+const INITIAL_CLUSTER: &str = "charter";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
 const DATABASE: &str = "database";
 
 /// The host names of the members, by data directory. `None` for a member that is known to have no name.
-pub(crate) type Book = BTreeMap<u64, Option<String>>;
+pub(crate) type HostNames = BTreeMap<u64, Option<String>>;
 
 /// Which node of which cluster a data directory belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Place {
+pub struct NodeIdentity {
     /// The cluster. It has a new id when it is recovered.
     pub cluster: ClusterId,
     /// The node.
@@ -46,16 +46,16 @@ pub(crate) struct Joining {
 }
 
 /// All methods block.
-pub(crate) struct Record {
+pub(crate) struct NodeRecord {
     pub(crate) identity: Identity,
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<NodeIdentity>,
     /// Everything up to here is committed. While a node runs, this is a few seconds old.
     pub(crate) committed: LogIndex,
     /// A path in the data directory, if there is one.
     pub(crate) sentinel: Option<PathBuf>,
 }
 
-impl Record {
+impl NodeRecord {
     pub(crate) fn load(
         state: Box<dyn StateStore + Send>,
         sentinel: Option<PathBuf>,
@@ -64,7 +64,7 @@ impl Record {
         let (identity, rest) = Identity::load(state, environment, |from| {
             let committed = from.index()?;
             let place = match from.bool("place")? {
-                true => Some(Place { cluster: ClusterId(from.u128()?), id: from.node()? }),
+                true => Some(NodeIdentity { cluster: ClusterId(from.u128()?), id: from.node()? }),
                 false => None,
             };
             Ok((committed, place))
@@ -77,7 +77,7 @@ impl Record {
         self.identity.save(|out| {
             out.u64(self.committed.get());
             out.bool(self.place.is_some());
-            if let Some(Place { cluster, id }) = self.place {
+            if let Some(NodeIdentity { cluster, id }) = self.place {
                 out.u128(cluster.0);
                 out.u64(id.get());
             }
@@ -124,26 +124,27 @@ impl Record {
     }
 
     /// How the cluster was created, if that was from a list of peers.
-    pub(crate) fn charter(&self) -> Result<Option<Charter>, StoreError> {
+    pub(crate) fn initial_cluster(&self) -> Result<Option<InitialCluster>, StoreError> {
         let cluster = self.place.map(|place| place.cluster.0.to_be_bytes());
-        Ok(self.identity.get(CHARTER)?.filter(|it: &Charter| Some(it.cluster) == cluster))
+        Ok(self.identity.get(INITIAL_CLUSTER)?.filter(|it: &InitialCluster| Some(it.cluster) == cluster))
     }
 
     /// Whether the node has had a snapshot from the beginning.
     pub(crate) fn is_founder(&self) -> Result<bool, StoreError> {
-        let founders = self.charter()?.map_or(1, |charter| charter.founders.len() as u64);
+        let founders =
+            self.initial_cluster()?.map_or(1, |initial_cluster| initial_cluster.founders.len() as u64);
         Ok(self.place.is_some_and(|place| place.id.get() <= founders))
     }
 
-    pub(crate) fn set_charter(&mut self, charter: &Charter) -> Result<(), StoreError> {
-        self.set(CHARTER, Some(charter))
+    pub(crate) fn set_initial_cluster(&mut self, initial_cluster: &InitialCluster) -> Result<(), StoreError> {
+        self.set(INITIAL_CLUSTER, Some(initial_cluster))
     }
 
-    pub(crate) fn names(&self) -> Result<Book, StoreError> {
+    pub(crate) fn names(&self) -> Result<HostNames, StoreError> {
         self.identity.get(NAMES).map(Option::unwrap_or_default)
     }
 
-    pub(crate) fn set_names(&mut self, mut names: Book) -> Result<(), StoreError> {
+    pub(crate) fn set_names(&mut self, mut names: HostNames) -> Result<(), StoreError> {
         // That another member has no name must outlast a restart, because only then does its address identify it.
         names.retain(|store, name| name.is_some() || *store != self.identity.store);
         self.set(NAMES, Some(&names).filter(|names| !names.is_empty()))
@@ -198,19 +199,19 @@ impl Record {
 /// The record of a running node, for all its tasks.
 #[derive(Clone)]
 pub(crate) struct SharedRecord {
-    record: Arc<Mutex<Option<Record>>>,
+    record: Arc<Mutex<Option<NodeRecord>>>,
     environment: Environment,
 }
 
 impl SharedRecord {
-    pub(crate) fn new(record: Record, environment: Environment) -> Self {
+    pub(crate) fn new(record: NodeRecord, environment: Environment) -> Self {
         Self { record: Arc::new(Mutex::new(Some(record))), environment }
     }
 
     /// Uses the record on a blocking thread.
     pub(crate) async fn with<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Record) -> Result<T, StoreError> + Send + 'static,
+        work: impl FnOnce(&mut NodeRecord) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let record = Arc::clone(&self.record);
         let work = move || {

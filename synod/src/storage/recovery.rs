@@ -19,7 +19,7 @@ use super::log::Log;
 use super::snapshots::Snapshots;
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
-use crate::base::protocol::Mark;
+use crate::base::protocol::ProtocolTag;
 
 /// The last bits of the id of a restored or recovered cluster. Every node knows the id, whatever its state contains and whenever it joins.
 const RECOVERED: u128 = 0x005e_c04d;
@@ -122,7 +122,7 @@ pub(crate) fn first_snapshot(at: Position, members: &Configuration) -> SnapshotM
 
 /// A random id for the cluster that continues this one, with the same protocol.
 pub(crate) fn successor(lost: ClusterId, environment: &Environment) -> Result<ClusterId, StartError> {
-    Ok(ClusterId(Mark::of(lost).new_cluster(environment)?.0 & !RECOVERED_MASK | RECOVERED))
+    Ok(ClusterId(ProtocolTag::of(lost).new_cluster(environment)?.0 & !RECOVERED_MASK | RECOVERED))
 }
 
 /// Whether the id comes from [`successor`]. One random id in 16 million looks like that too, and its cluster is only more careful.

@@ -55,7 +55,9 @@ impl<A: App> Cluster<A> {
             .collect();
         let mut cluster = Self { network, hosts, build: Box::new(build) };
         for at in 0..nodes {
-            cluster.launch(at, if at == 0 { Start::Found } else { Start::Join(cluster.addresses()) }).await?;
+            cluster
+                .launch(at, if at == 0 { Start::Bootstrap } else { Start::Join(cluster.addresses()) })
+                .await?;
         }
         for node in cluster
             .hosts
@@ -63,7 +65,7 @@ impl<A: App> Cluster<A> {
             .filter_map(|host| host.node.as_ref())
             .filter(|node| node.running.group.asks_for_vote)
         {
-            let id = node.place().id;
+            let id = node.identity().id;
             for other in cluster.hosts.iter().filter_map(|host| host.node.as_ref()) {
                 other.wait_for_members(|members| members.votes(id) && !members.is_joint()).await;
             }

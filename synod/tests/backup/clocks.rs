@@ -35,7 +35,7 @@ fn restore(file: &Path, ignore_backup_time: bool, offset: Duration) -> Result<Me
 
 /// Runs a node for one command, and returns its index. The backup is from before that.
 async fn run(storage: &MemoryStorage, protocol: Protocol, backup: Option<&Path>) -> u64 {
-    let node = in_memory(storage, protocol).start(Start::Found).await.unwrap();
+    let node = in_memory(storage, protocol).start(Start::Bootstrap).await.unwrap();
     node.call(&"kept".to_owned()).await.unwrap();
     if let Some(file) = backup {
         node.admin().backup(file).await.unwrap();
@@ -118,7 +118,7 @@ async fn groups_continue_with_the_offset_of_their_cluster() {
         let (data, survivor) = (tempfile::tempdir().unwrap(), MemoryStorage::new());
         let file = data.path().join("backup");
         let host = |storage| in_memory(storage, protocol).group_kind("list", super::List::default);
-        let node = host(&survivor).start(Start::Found).await.unwrap();
+        let node = host(&survivor).start(Start::Bootstrap).await.unwrap();
         node.groups()
             .create("group", synod::groups::GroupSpec::new("list").protocol(protocol))
             .await

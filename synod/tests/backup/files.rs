@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use super::{inspect_directory, restore, start, tree};
 
 async fn small_backup() -> (TempDir, PathBuf) {
-    let (data, node) = (tempfile::tempdir().unwrap(), start(MemoryStorage::default(), Start::Found).await);
+    let (data, node) =
+        (tempfile::tempdir().unwrap(), start(MemoryStorage::default(), Start::Bootstrap).await);
     let file = data.path().join("backup");
     node.call(&"a text".to_owned()).await.unwrap();
     let info = node.admin().backup(&file).await.unwrap();
@@ -65,7 +66,7 @@ async fn foreign_files_newer_versions_and_backups_from_the_future_are_refused() 
 async fn a_backup_is_private_and_replaces_nothing() {
     let (data, file) = small_backup().await;
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    let admin = start(MemoryStorage::default(), Start::Found).await;
+    let admin = start(MemoryStorage::default(), Start::Bootstrap).await;
     let (before, late) = (tree(data.path()), data.path().join("late"));
     assert_eq!(before.len(), 1, "no temporary file is left");
     assert!(matches!(admin.admin().backup(&file).await, Err(BackupError::Exists(_))));
@@ -84,7 +85,7 @@ async fn only_an_empty_directory_takes_a_restore() {
     restore(&file, &path("volume")).unwrap();
     fs::create_dir_all(path("mine/identity")).unwrap();
     fs::write(path("mine/identity/passport"), "").unwrap();
-    start(path("used"), Start::Found).await.stop().await;
+    start(path("used"), Start::Bootstrap).await.stop().await;
     let before = tree(data.path());
     for directory in [path("volume"), path("mine"), path("used"), data.path().to_owned()] {
         assert!(matches!(restore(&file, &directory), Err(BackupError::NotEmpty(_))));
@@ -97,7 +98,7 @@ async fn only_an_empty_directory_takes_a_restore() {
 async fn inspecting_a_directory_finds_damage_and_changes_nothing() {
     let data = tempfile::tempdir().unwrap();
     let directory = data.path().join("node");
-    let node = start(&directory, Start::Found).await;
+    let node = start(&directory, Start::Bootstrap).await;
     node.call(&"in the snapshot".to_owned()).await.unwrap();
     let snapshot = node.handle().snapshot().await.unwrap();
     let last = node.call(&"in the log".to_owned()).await.unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod::service::Format;
 use synod::testing::MemoryNetwork;
-use synod::{App, Folder, LockError, LockTable, Locks, MemoryStorage, Node, Protocol, Replica, Start};
+use synod::{App, DataDirectory, LockError, LockTable, Locks, MemoryStorage, Node, Protocol, Replica, Start};
 use tokio::time::Instant;
 
 use super::{List, builder, in_memory, join, next_seed, restore, voters};
@@ -58,9 +58,9 @@ async fn granted(locks: Locks) -> synod::Lock {
 async fn a_lease_from_after_the_backup_is_outwaited<A: App + Default>(protocol: Protocol) {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("backup");
-    let old = Hosts::new(protocol).start::<A>(0, Start::Found).await;
+    let old = Hosts::new(protocol).start::<A>(0, Start::Bootstrap).await;
     old.admin().backup(&file).await.unwrap();
-    let earlier = old.locks().with_term(TTL).lock("job").await.unwrap();
+    let earlier = old.locks().with_ttl(TTL).lock("job").await.unwrap();
     old.stop().await;
 
     let node = Hosts::restored(protocol, &file).start::<A>(0, Start::Existing).await;
@@ -97,12 +97,12 @@ async fn a_restored_lock_service_grants_no_lock_until_earlier_leases_have_ended(
 async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
     for protocol in PROTOCOLS {
         let old = Hosts::new(protocol);
-        let first = old.start::<List>(0, Start::Found).await;
+        let first = old.start::<List>(0, Start::Bootstrap).await;
         let (_second, survivor) =
             (old.start::<List>(1, join(&first)).await, old.start::<List>(2, join(&first)).await);
         voters(&first, 3).await;
         survivor.stop().await;
-        let _earlier = first.locks().with_term(TTL).lock("job").await.unwrap();
+        let _earlier = first.locks().with_ttl(TTL).lock("job").await.unwrap();
         let mut hosts = Hosts::new(protocol);
         hosts.storages[0] = old.storages[2].clone();
         in_memory(&hosts.storages[0], protocol).recover().await.unwrap();
@@ -112,7 +112,8 @@ async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
         let mut nodes = vec![hosts.start::<List>(1, join(&first)).await, hosts.start(2, join(&first)).await];
         voters(&first, 3).await;
         nodes.insert(0, first);
-        let lead = async |node: &Node<_>| node.admin().transfer(Some(node.place().id.get())).await.unwrap();
+        let lead =
+            async |node: &Node<_>| node.admin().transfer(Some(node.identity().id.get())).await.unwrap();
         let restart = async |nodes: &mut Vec<Node<Replica<List>>>| {
             for (at, node) in nodes.iter_mut().enumerate() {
                 node.handle().snapshot().await.unwrap();
@@ -143,7 +144,7 @@ async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
 async fn each_restore_needs_a_decision_of_its_own() {
     for protocol in PROTOCOLS {
         let data = tempfile::tempdir().unwrap();
-        let mut node = Hosts::new(protocol).start::<List>(0, Start::Found).await;
+        let mut node = Hosts::new(protocol).start::<List>(0, Start::Bootstrap).await;
         node.admin().resume_locks(TTL).await.unwrap();
         node.locks().try_lock("job").await.unwrap().release().await;
         // The second backup is taken during a suspension, which ends early, and the third one after it.
@@ -166,7 +167,7 @@ async fn each_restore_needs_a_decision_of_its_own() {
 async fn a_node_number_is_granted_and_renewed_during_a_suspension() {
     for protocol in PROTOCOLS {
         let hosts = Hosts::new(protocol);
-        hosts.start::<List>(0, Start::Found).await.stop().await;
+        hosts.start::<List>(0, Start::Bootstrap).await.stop().await;
         in_memory(&hosts.storages[0], protocol).recover().await.unwrap();
         let node = hosts.start::<List>(0, Start::Existing).await;
         let _ids = node.snowflakes("jobs").await.unwrap();
@@ -185,12 +186,12 @@ async fn a_restored_cluster_without_locks_stores_nothing_about_them() {
         let data = tempfile::tempdir().unwrap();
         let (file, directory) = (data.path().join("backup"), data.path().join("new"));
         let old = builder(MemoryStorage::new(), List::default()).options(|it| it.format = format);
-        old.start(Start::Found).await.unwrap().admin().backup(&file).await.unwrap();
+        old.start(Start::Bootstrap).await.unwrap().admin().backup(&file).await.unwrap();
         restore(&file, &directory).unwrap();
         let node = super::start(&directory, Start::Existing).await;
         node.call(&"text".to_owned()).await.unwrap();
         node.stop().await;
         let bare = Replica::new(List::default()).unwrap();
-        Folder::open(&directory).unwrap().recover(bare, node.address()).unwrap();
+        DataDirectory::open(&directory).unwrap().recover(bare, node.address()).unwrap();
     }
 }

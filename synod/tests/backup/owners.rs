@@ -24,7 +24,7 @@ fn owner(path: &Path) -> (u32, u32) {
 async fn a_restore_and_a_recovery_leave_files_of_the_directorys_owner() {
     let (own, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (file, user) = (own.path().join("backup"), give_away(volume.path()));
-    let node = start(own.path().join("old"), Start::Found).await;
+    let node = start(own.path().join("old"), Start::Bootstrap).await;
     soon(node.admin().backup(&file)).await.unwrap();
     node.stop().await;
     let strangers = || Vec::from_iter(tree(volume.path()).into_keys().filter(|path| owner(path) != user));
@@ -49,7 +49,7 @@ fn links_and_other_files_in_a_data_directory_keep_their_owner() {
     fs::hard_link(&others[1], kept.join("twice")).unwrap();
     symlink(own.path(), data.path().join("replica-state")).unwrap();
 
-    drop(synod::Folder::open(data.path()).unwrap());
+    drop(synod::DataDirectory::open(data.path()).unwrap());
     assert_eq!(owner(&kept), user);
     assert_eq!(others.map(|file| owner(&file)), [before; 3]);
     assert_eq!(owner(own.path()), before);

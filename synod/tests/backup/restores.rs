@@ -20,7 +20,7 @@ async fn restores_what_was_acknowledged_under_load(protocol: Protocol, format: F
             builder(path(name), List::default()).options(|it| (it.protocol, it.format) = (protocol, format));
         soon(builder.start(start)).await.unwrap()
     };
-    let first = start("1", Start::Found).await;
+    let first = start("1", Start::Bootstrap).await;
     let (second, third) = (start("2", join(&first)).await, start("3", join(&first)).await);
     voters(&first, 3).await;
     let remote = Remote::connect([second.address().to_string()]);
@@ -90,10 +90,10 @@ async fn locks_expire_and_tokens_grow(protocol: Protocol) {
             .unwrap()
     };
     for _ in 0..4 {
-        start("old", Start::Found).await.stop().await;
+        start("old", Start::Bootstrap).await.stop().await;
     }
     let old = start("old", Start::Existing).await;
-    let held = old.locks().named("before").with_term(Duration::from_secs(4)).lock("held").await.unwrap();
+    let held = old.locks().named("before").with_ttl(Duration::from_secs(4)).lock("held").await.unwrap();
     old.registers().set("colour", "red").await.unwrap();
     old.admin().backup(&file).await.unwrap();
     let mut highest = old.locks().lock("later").await.unwrap().token();
@@ -102,7 +102,7 @@ async fn locks_expire_and_tokens_grow(protocol: Protocol) {
     let mut clusters = BTreeSet::new();
     for name in ["once", "twice"] {
         assert!(clusters.insert(restore(&file, &path(name)).unwrap().place.cluster.0));
-        let node = start(name, Start::Found).await;
+        let node = start(name, Start::Bootstrap).await;
         let listed = node.locks().list(None, 10).await.unwrap().locks;
         assert_eq!(
             Vec::from_iter(listed.iter().map(|it| (&*it.name, &*it.owner, it.token))),
@@ -132,7 +132,7 @@ async fn restored_locks_expire_and_no_token_repeats_with_paxos() {
 async fn snowflake_ids_begin_above_all_that_the_lost_cluster_has_allowed() {
     let (data, memory) = (tempfile::tempdir().unwrap(), MemoryStorage::default());
     let file = data.path().join("backup");
-    let old = start(MemoryStorage::default(), Start::Found).await;
+    let old = start(MemoryStorage::default(), Start::Bootstrap).await;
     old.admin().backup(&file).await.unwrap();
     let orphan: Snowflakes = old.snowflakes("jobs").await.unwrap();
     old.stop().await;
@@ -161,7 +161,7 @@ async fn snowflake_ids_begin_above_all_that_the_lost_cluster_has_allowed() {
 async fn a_builder_restores_into_replaced_stores_but_not_into_used_ones() {
     let data = tempfile::tempdir().unwrap();
     let (file, path) = (data.path().join("backup"), |name: &str| data.path().join(name));
-    let old = start(MemoryStorage::default(), Start::Found).await;
+    let old = start(MemoryStorage::default(), Start::Bootstrap).await;
     old.call(&"kept".to_owned()).await.unwrap();
     old.admin().backup(&file).await.unwrap();
     let with_redb = |name: &str| {
@@ -183,7 +183,7 @@ async fn a_builder_restores_into_replaced_stores_but_not_into_used_ones() {
 async fn an_interrupted_restore_starts_no_node_and_can_be_repeated() {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("backup");
-    let old = start(MemoryStorage::default(), Start::Found).await;
+    let old = start(MemoryStorage::default(), Start::Bootstrap).await;
     old.call(&"x".repeat(600_000)).await.unwrap();
     old.admin().backup(&file).await.unwrap();
     for step in 0..3 {
@@ -214,7 +214,7 @@ async fn an_interrupted_restore_starts_no_node_and_can_be_repeated() {
                 std::fs::remove_dir(&obstacle).unwrap();
             }
         }
-        for how in [Start::Found, Start::Existing, join(&old)] {
+        for how in [Start::Bootstrap, Start::Existing, join(&old)] {
             assert!(matches!(builder().start(how).await, Err(StartError::RestoreUnfinished)));
         }
         assert_eq!(inspect_directory(&directory).problems, [StartError::RestoreUnfinished.to_string()]);
@@ -227,9 +227,10 @@ async fn an_interrupted_restore_starts_no_node_and_can_be_repeated() {
 async fn a_lock_service_is_restored_and_listed_in_pages() {
     let data = tempfile::tempdir().unwrap();
     let (file, directory) = (data.path().join("backup"), data.path().join("new"));
-    let old = Locks::open(data.path().join("old")).listen("127.0.0.1:0").start(Start::Found).await.unwrap();
+    let old =
+        Locks::open(data.path().join("old")).listen("127.0.0.1:0").start(Start::Bootstrap).await.unwrap();
     let (local, mut held) = (Locks::local(data.path().join("local")).unwrap(), Vec::new());
-    for locks in [old.locks(), local.clone()].map(|it| it.with_term(Duration::from_secs(300))) {
+    for locks in [old.locks(), local.clone()].map(|it| it.with_ttl(Duration::from_secs(300))) {
         for (name, locks) in
             [("c", locks.clone()), ("b", locks.clone().shared()), ("b", locks.clone().shared()), ("a", locks)]
         {

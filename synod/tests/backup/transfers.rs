@@ -114,7 +114,7 @@ async fn begun(admin: &Admin, file: &Path) -> impl Future<Output = Result<u64, B
 async fn a_database_is_streamed_with_an_exact_total_and_restored() {
     let (data, database) = (tempfile::tempdir().unwrap(), Database::default());
     let (file, directory) = (data.path().join("backup"), data.path().join("new"));
-    let node = database.node(Start::Found).await;
+    let node = database.node(Start::Bootstrap).await;
     node.call(&100).await.unwrap();
     node.registers().set("colour", "red").await.unwrap();
     let mut totals = Vec::new();
@@ -142,7 +142,7 @@ async fn a_database_is_streamed_with_an_exact_total_and_restored() {
 async fn backups_are_limited_and_those_of_vanished_clients_are_released() {
     let (data, database) = (tempfile::tempdir().unwrap(), Database::default());
     let path = |name: &str| data.path().join(name);
-    let node = database.node(Start::Found).await;
+    let node = database.node(Start::Bootstrap).await;
     node.call(&100).await.unwrap();
     let admin = Admin::connect([node.address().to_string()]);
     let (silent, dropped) = (begun(&admin, &path("silent")).await, begun(&admin, &path("dropped")).await);
@@ -159,7 +159,7 @@ async fn backups_are_limited_and_those_of_vanished_clients_are_released() {
 #[tokio::test]
 async fn a_backup_begins_again_on_the_next_leader() {
     let (data, database) = (tempfile::tempdir().unwrap(), Database::default());
-    let first = database.node(Start::Found).await;
+    let first = database.node(Start::Bootstrap).await;
     let others = [Database::default().node(join(&first)).await, Database::default().node(join(&first)).await];
     voters(&first, 3).await;
     first.call(&100).await.unwrap();
@@ -174,7 +174,7 @@ async fn a_backup_begins_again_on_the_next_leader() {
 #[tokio::test]
 async fn a_failure_in_the_middle_is_an_error_and_leaves_no_file() {
     let data = tempfile::tempdir().unwrap();
-    let (file, node) = (data.path().join("backup"), Database::default().node(Start::Found).await);
+    let (file, node) = (data.path().join("backup"), Database::default().node(Start::Bootstrap).await);
     let admin = Admin::connect([node.address().to_string()]).with_timeout(Duration::from_secs(3));
     node.call(&UNREADABLE).await.unwrap();
     let error = admin.backup(&file).await.unwrap_err();

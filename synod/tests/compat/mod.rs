@@ -1,5 +1,6 @@
 //! Opens data directories that the releases have written. `fixtures/generate.rs` says what is in them.
 #![cfg(all(feature = "lease", feature = "paxos", feature = "registers"))]
+#![allow(deprecated, reason = "these programs use the names of the releases")]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 mod ledger;

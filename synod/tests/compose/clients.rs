@@ -114,7 +114,7 @@ async fn a_cancelled_call_holds_up_nobody_and_has_no_effect_after_the_next_one()
 async fn the_callers_timeout_is_the_only_deadline() {
     let node = Node::builder(MemoryStorage::new(), List::default())
         .listen("127.0.0.1:0")
-        .start(Start::Found)
+        .start(Start::Bootstrap)
         .await
         .unwrap();
     let (client, slow) = (synod::connect::<List>([node.address().to_string()]), Slow(Duration::from_secs(3)));
@@ -192,7 +192,9 @@ fn clones_work_on_runtimes_that_nobody_drives_between_calls() {
     let server = tokio::runtime::Runtime::new().unwrap();
     let node = server
         .block_on(
-            Node::builder(MemoryStorage::new(), List::default()).listen("127.0.0.1:0").start(Start::Found),
+            Node::builder(MemoryStorage::new(), List::default())
+                .listen("127.0.0.1:0")
+                .start(Start::Bootstrap),
         )
         .unwrap();
     let client = synod::connect::<List>([node.address().to_string()]);
@@ -207,7 +209,7 @@ fn clones_work_on_runtimes_that_nobody_drives_between_calls() {
 async fn a_reader_leaves_a_node_that_is_alive_but_stuck() {
     let node =
         |start| Node::builder(MemoryStorage::new(), List::default()).listen("127.0.0.1:0").start(start);
-    let first = node(Start::Found).await.unwrap();
+    let first = node(Start::Bootstrap).await.unwrap();
     let second = node(Start::join([first.address().to_string()])).await.unwrap();
     let client = synod::connect::<List>([&second, &first].map(|node| node.address().to_string()));
     assert_eq!(client.ask(&Length).await, Ok(0));
@@ -269,7 +271,7 @@ async fn a_query_for_the_leader_follows_the_leadership() {
     let mut clients = vec![cluster.remote().client::<List>()];
     clients.extend((0..3).map(|at| cluster.node(at).client()));
     for leader in [0, 2].map(|at| cluster.node(at)) {
-        leader.admin().transfer(Some(leader.place().id.get())).await.unwrap();
+        leader.admin().transfer(Some(leader.identity().id.get())).await.unwrap();
         let expected =
             leader.read(synod::Consistency::Linearizable, |list| super::Which.run(list)).await.unwrap();
         for client in &clients {

@@ -71,7 +71,7 @@ async fn a_running_voter_is_not_removed_right_after_another_has_crashed() {
         let mut cluster = cluster_of::<List>(3, protocol).await;
         let leader = cluster.leader().await;
         let (running, crashed) = ((leader + 1) % 3, (leader + 2) % 3);
-        let [running_id, crashed_id] = [running, crashed].map(|at| cluster.node(at).place().id.get());
+        let [running_id, crashed_id] = [running, crashed].map(|at| cluster.node(at).identity().id.get());
         cluster.crash(crashed);
         let node = cluster.node(leader);
         let error = node.admin().with_timeout(Duration::from_secs(3)).remove(running_id).await.unwrap_err();

@@ -46,7 +46,7 @@ async fn clients_forwarded_calls_sleeping_groups_watches_and_locks_go_on() {
         }
         all_write(&clients).await;
         stays_pending(5 * ELECTION_TIMEOUT, pending::<()>()).await;
-        let lock = cluster.remote().locks().with_term(4 * ELECTION_TIMEOUT).lock("held").await.unwrap();
+        let lock = cluster.remote().locks().with_ttl(4 * ELECTION_TIMEOUT).lock("held").await.unwrap();
         let mut watch = cluster.remote().client::<List>().watch_from_now().await.unwrap();
         stays_pending(ELECTION_TIMEOUT / 10, watch.next()).await;
         let term = cluster.node(0).status().term;

@@ -19,7 +19,7 @@ fn in_memory(storage: &MemoryStorage) -> NodeBuilder<List> {
 
 #[tokio::test(start_paused = true)]
 async fn a_joiner_that_crashes_at_any_time_finishes_however_it_is_restarted() {
-    for (after_ms, restart) in (0..400).step_by(35).zip([Start::Existing, Start::Found].iter().cycle()) {
+    for (after_ms, restart) in (0..400).step_by(35).zip([Start::Existing, Start::Bootstrap].iter().cycle()) {
         let cluster = Cluster::start(1, List::default).await.unwrap();
         let (first, storage, mut host) = (cluster.node(0), MemoryStorage::new(), cluster.network(0).host());
         host.set_latency(Duration::from_millis(10));
@@ -37,7 +37,7 @@ async fn a_joiner_that_crashes_at_any_time_finishes_however_it_is_restarted() {
         }
         let second = soon(in_memory(&storage).network(host).start(restart.clone())).await.unwrap();
         voters(first, 2).await;
-        assert_eq!((second.place().cluster, second.place().id.get()), (first.place().cluster, 2));
+        assert_eq!((second.identity().cluster, second.identity().id.get()), (first.identity().cluster, 2));
     }
 }
 
@@ -54,7 +54,7 @@ async fn a_joiner_that_was_promoted_before_it_had_caught_up_restarts() {
         _ = &mut joining => panic!("it has caught up"),
         () = first.wait_for_members(|members| members.iter().count() == 2) => stays_pending(Duration::from_millis(25), &mut joining).await,
     }
-    first.admin().add(2).await.unwrap();
+    first.admin().promote(2).await.unwrap();
     host.crash();
     storage.crash();
     stays_pending(Duration::from_secs(5), first.stopped()).await;
@@ -64,7 +64,7 @@ async fn a_joiner_that_was_promoted_before_it_had_caught_up_restarts() {
 
 #[tokio::test]
 async fn a_node_that_cannot_run_never_becomes_a_member() {
-    let first = in_memory(&MemoryStorage::new()).start(Start::Found).await.unwrap();
+    let first = in_memory(&MemoryStorage::new()).start(Start::Bootstrap).await.unwrap();
     let (taken, storage) = (TcpListener::bind("127.0.0.1:0").unwrap(), MemoryStorage::new());
     let join = || Start::join([first.address().to_string()]);
     let hopeless = [
@@ -108,7 +108,7 @@ async fn a_linearizable_read_works_right_after_a_restart() {
 #[tokio::test]
 async fn a_clean_stop_answers_open_requests_and_frees_the_port() {
     let storage = MemoryStorage::new();
-    let node = in_memory(&storage).start(Start::Found).await.unwrap();
+    let node = in_memory(&storage).start(Start::Bootstrap).await.unwrap();
     let (client, slow) =
         (Remote::connect([node.address().to_string()]).client::<List>(), Slow(Duration::from_millis(500)));
     let stop = async {
@@ -134,13 +134,13 @@ async fn no_option_is_silently_ignored() {
         },
     ];
     for change in changes {
-        let refused = in_memory(&MemoryStorage::new()).options(change).start(Start::Found).await;
+        let refused = in_memory(&MemoryStorage::new()).options(change).start(Start::Bootstrap).await;
         assert!(matches!(refused, Err(StartError::Option(_))), "{refused:?}");
     }
     let (data, address) = (tempfile::tempdir().unwrap(), "127.0.0.1:0".parse().unwrap());
     let node = Node::open(data.path(), List::default())
         .options(|options| options.address = address)
-        .start(Start::Found)
+        .start(Start::Bootstrap)
         .await
         .unwrap();
     assert_ne!(node.address().port(), 7000);
@@ -155,8 +155,9 @@ fn a_start_does_not_block_the_runtime() {
     runtime.spawn_blocking(move || taken.recv());
     runtime.block_on(async {
         let directory = data.path().join("node");
-        let mut start =
-            std::pin::pin!(Node::open(&directory, List::default()).listen("127.0.0.1:0").start(Start::Found));
+        let mut start = std::pin::pin!(
+            Node::open(&directory, List::default()).listen("127.0.0.1:0").start(Start::Bootstrap)
+        );
         stays_pending(Duration::from_millis(100), &mut start).await;
         assert!(!directory.exists());
         drop(release);

@@ -50,7 +50,7 @@ impl Parts {
     }
 
     async fn start(&self, at: usize, seed: Option<&ListNode>) -> ListNode {
-        let start = seed.map_or(Start::Found, |seed| Start::join([seed.address().to_string()]));
+        let start = seed.map_or(Start::Bootstrap, |seed| Start::join([seed.address().to_string()]));
         soon(self.builder(at).start(start)).await.unwrap()
     }
 
@@ -151,13 +151,13 @@ async fn a_protocol_and_stores_of_ones_own_work_and_are_not_mixed_with_others() 
         let builder = plain(name).replicated_log::<Raft<History>>(protocol);
         builder.log_store(|_| Ok(MemLogStore::new())).snapshot_store(|_| Ok(MemSnapshotStore::new(1 << 20)))
     };
-    let first = own("1", "mine").start(Start::Found).await.unwrap();
+    let first = own("1", "mine").start(Start::Bootstrap).await.unwrap();
     let join = || Start::join([first.address().to_string()]);
     for refused in [own("other", "yours").start(join()).await, plain("plain").start(join()).await] {
         assert!(matches!(refused, Err(StartError::Protocol(_))), "{refused:?}");
     }
     let second = own("2", "mine").start(join()).await.unwrap();
-    assert_eq!((second.call(&7).await, second.place().id.get()), (Ok(1), 2));
+    assert_eq!((second.call(&7).await, second.identity().id.get()), (Ok(1), 2));
     assert_eq!(std::fs::read_dir(data.path().join("2")).unwrap().count(), 1, "only the identity is there");
 
     second.stop().await;

@@ -82,7 +82,7 @@ async fn a_learner_a_full_disk_a_lag_and_a_one_way_link_cause_no_election() {
 
         cluster.storage(2).set_full(true);
         pass(Duration::from_secs(2)).await;
-        cluster.remote().admin().add(3).await.unwrap();
+        cluster.remote().admin().promote(3).await.unwrap();
         stays().await;
 
         cluster.storage(2).set_full(false);

@@ -61,7 +61,7 @@ async fn a_holder_that_is_cut_off_is_fenced_and_watchers_see_its_successor() {
         .watch_holders("leader")
         .map_ok(|all| all.into_iter().map(|it| it.name).collect::<Vec<_>>());
     assert_eq!(holders.try_next().await, Ok(Some(vec![])));
-    let old = remote.locks().named("old").with_term(TTL).lock("leader").await.unwrap();
+    let old = remote.locks().named("old").with_ttl(TTL).lock("leader").await.unwrap();
     assert_eq!(holders.try_next().await.unwrap().unwrap(), ["old"]);
     // It can be sent to another process.
     let fence: Fence = serde_json::from_str(&serde_json::to_string(&Fence::from(&old)).unwrap()).unwrap();
@@ -217,11 +217,11 @@ async fn gossip_shares_the_port_and_the_ids() {
 async fn recovery_keeps_registers_and_a_bare_replica_refuses_to_lose_them() {
     let data = tempfile::tempdir().unwrap();
     let builder = || Node::builder(data.path(), List::default()).listen("127.0.0.1:0");
-    let node = builder().start(Start::Found).await.unwrap();
+    let node = builder().start(Start::Bootstrap).await.unwrap();
     node.registers().set("key", "value").await.unwrap();
     node.stop().await;
     let bare = synod::Replica::new(List::default()).unwrap();
-    let refused = synod::Folder::open(data.path()).unwrap().recover(bare, node.address()).unwrap_err();
+    let refused = synod::DataDirectory::open(data.path()).unwrap().recover(bare, node.address()).unwrap_err();
     assert!(refused.to_string().contains("Node::builder"), "{refused}");
     builder().recover().await.unwrap();
     let node = builder().start(Start::Existing).await.unwrap();

@@ -76,7 +76,7 @@ async fn the_leadership_can_be_transferred_between_slow_disks() {
         let cluster = cluster_of(3, protocol).await;
         (0..3).for_each(|at| cluster.storage(at).set_sync_time(SLOW));
         write(&cluster, 2).await;
-        let (leader, next) = (cluster.node(cluster.leader().await), cluster.node(2).place().id.get());
+        let (leader, next) = (cluster.node(cluster.leader().await), cluster.node(2).identity().id.get());
         soon(leader.transfer(Some(next))).await.unwrap();
         assert_eq!(soon(cluster.leader()).await, 2, "{protocol:?}");
     }

@@ -81,7 +81,7 @@ async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
 async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
     for protocol in PROTOCOLS {
         let mut cluster = start(3, *protocol, &[0]).await;
-        let (groups, broken) = (cluster.node(1).groups(), cluster.node(0).place().id.get());
+        let (groups, broken) = (cluster.node(1).groups(), cluster.node(0).identity().id.get());
         let mut clients: Vec<(String, Client<Sum>)> = Vec::new();
         for name in ["a", "b", "c"] {
             groups.create(name, GroupSpec::new("sum").protocol(*protocol)).await.unwrap();
@@ -147,7 +147,7 @@ async fn the_last_replica_that_applies_commands_may_neither_stop_nor_be_drained_
         assert_eq!(clients(&cluster).await[group].call(&FATAL).await, Ok(13));
         pass(Duration::from_secs(3)).await;
         let admin = cluster.remote().admin();
-        let [stalled, healthy] = [0, 2].map(|at| cluster.node(at).place().id.get());
+        let [stalled, healthy] = [0, 2].map(|at| cluster.node(at).identity().id.get());
         admin.can_stop(&[stalled]).await.unwrap();
         for refused in [admin.can_stop(&[healthy]).await, admin.remove(healthy).await] {
             let error = refused.unwrap_err().to_string();
@@ -165,7 +165,7 @@ async fn the_last_replica_that_applies_commands_is_not_removed() {
     let cluster = Cluster::start_with(3, build).await.unwrap();
     assert_eq!(cluster.node(0).call(&FATAL).await, Ok(13));
     let (admin, [stalled, healthy]) =
-        (cluster.remote().admin(), [0, 2].map(|at| cluster.node(at).place().id.get()));
+        (cluster.remote().admin(), [0, 2].map(|at| cluster.node(at).identity().id.get()));
     let error = admin.remove(healthy).await.unwrap_err().to_string();
     assert!(error.contains("its other voters are stalled"), "{error}");
     admin.remove(stalled).await.unwrap();

@@ -80,7 +80,7 @@ impl Host {
             .listen(&self.address);
         let builder =
             if self.setup.1 == Format::Cbor { builder.group_kind("sum", A::default) } else { builder };
-        soon(builder.start(if self.address == FIRST { Start::Found } else { Start::join([FIRST]) }))
+        soon(builder.start(if self.address == FIRST { Start::Bootstrap } else { Start::join([FIRST]) }))
             .await
             .unwrap()
     }

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use synod::service::Format;
 use synod::sim::Simulation;
 use synod::{
-    AdminError, App, CallError, Consistency, Folder, Node, NodeOptions, Opening, Replica, Start, StartError,
-    connect,
+    AdminError, App, CallError, Consistency, DataDirectory, Node, NodeOptions, Opening, Replica, Start,
+    StartError, connect,
 };
 
 use shapes::{Shape, shape};
@@ -79,7 +79,7 @@ async fn nested_serde_shapes_survive_calls_snapshots_and_restarts() {
     let (data, mut runner, shapes) = (tempfile::tempdir().unwrap(), TestRunner::deterministic(), shape());
     let mut expected = HashMap::new();
     for _ in 0..6 {
-        let node = open::<Keep<Shape>>(data.path()).start(Start::Found).await.unwrap();
+        let node = open::<Keep<Shape>>(data.path()).start(Start::Bootstrap).await.unwrap();
         assert_eq!(state(&node).await.0, expected);
         let client = connect::<Keep<Shape>>([node.address().to_string()]);
         for call in 0..60 {
@@ -112,7 +112,7 @@ struct Id {
 #[tokio::test]
 async fn start_fails_if_the_snapshot_cannot_be_restored_and_nothing_is_lost() {
     let data = tempfile::tempdir().unwrap();
-    let node = open::<Keep<Job, 2>>(data.path()).start(Start::Found).await.unwrap();
+    let node = open::<Keep<Job, 2>>(data.path()).start(Start::Bootstrap).await.unwrap();
     node.client().call(&Job { id: 11, tries: 1 }).await.unwrap();
     node.handle().snapshot().await.unwrap();
     node.stop().await;
@@ -152,7 +152,7 @@ impl App for OneWay {
 #[tokio::test]
 async fn the_log_stays_if_the_state_does_not_read_back() {
     let data = tempfile::tempdir().unwrap();
-    let node = open::<OneWay>(data.path()).start(Start::Found).await.unwrap();
+    let node = open::<OneWay>(data.path()).start(Start::Bootstrap).await.unwrap();
     node.client().call(&5).await.unwrap();
     let error = node.handle().snapshot().await.unwrap_err().to_string();
     assert!(error.contains("missing field `sum`"), "{error}");
@@ -164,7 +164,7 @@ async fn the_log_stays_if_the_state_does_not_read_back() {
 async fn such_a_state_works_with_postcard_and_is_not_migrated() {
     let data = tempfile::tempdir().unwrap();
     let opening = open::<OneWay>(data.path()).options(|options| options.format = Format::Postcard);
-    let node = opening.start(Start::Found).await.unwrap();
+    let node = opening.start(Start::Bootstrap).await.unwrap();
     announced(&node, &node).await;
     let refused = node.admin().migrate().await.unwrap_err().to_string();
     assert!(refused.contains("node 1 can't migrate") && refused.contains("missing field `sum`"), "{refused}");
@@ -197,8 +197,8 @@ async fn a_postcard_cluster_migrates_once_all_members_run() {
     type Json = Keep<Option<Value>>;
     let data = tempfile::tempdir().unwrap();
     let (path, any) = (|name: &str| data.path().join(name), "127.0.0.1:0".parse().unwrap());
-    let mut folder = Folder::open(path("1")).unwrap();
-    folder.found(any).unwrap();
+    let mut folder = DataDirectory::open(path("1")).unwrap();
+    folder.bootstrap(any).unwrap();
     let old =
         Node::start(folder, Replica::new(Json::default()).unwrap(), NodeOptions::new(any)).await.unwrap();
     old.client().call(&None).await.unwrap();
@@ -235,8 +235,8 @@ async fn a_postcard_cluster_migrates_once_all_members_run() {
 #[tokio::test]
 async fn a_cluster_that_crashed_while_it_was_bootstrapped_still_gets_cbor() {
     let data = tempfile::tempdir().unwrap();
-    Folder::open(data.path()).unwrap().found("127.0.0.1:1".parse().unwrap()).unwrap();
-    let node = open::<Keep<Value>>(data.path()).start(Start::Found).await.unwrap();
+    DataDirectory::open(data.path()).unwrap().bootstrap("127.0.0.1:1".parse().unwrap()).unwrap();
+    let node = open::<Keep<Value>>(data.path()).start(Start::Bootstrap).await.unwrap();
     assert_eq!(format(&node).await, Format::Cbor);
 }
 
@@ -256,8 +256,8 @@ impl<const IS_CORRECTED: bool> App for Divide<IS_CORRECTED> {
 
 /// Returns the entry that the error names.
 async fn poison(path: &Path) -> u64 {
-    let node = open::<Divide<false>>(path).start(Start::Found).await.unwrap();
-    let client = node.client().with_patience(Duration::from_secs(3600));
+    let node = open::<Divide<false>>(path).start(Start::Bootstrap).await.unwrap();
+    let client = node.client().with_timeout(Duration::from_secs(3600));
     client.call(&50).await.unwrap();
     let first = tokio::select! {
         reply = client.call(&0) => panic!("{reply:?}"),

@@ -70,7 +70,7 @@ async fn assert_healthy(nodes: &[SumNode]) {
         soon(node.call(&1)).await.unwrap();
         let gossip = node.gossip().unwrap();
         for other in nodes {
-            let id: NodeId = other.place().id;
+            let id: NodeId = other.identity().id;
             assert_eq!(node.members().get(id).unwrap().address, other.address());
             let expected = (id, other.address(), State::Alive);
             let list: Vec<_> = gossip.list().iter().map(|it| (it.id, it.address, it.state)).collect();
@@ -113,7 +113,7 @@ async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member
         let joiner = soon(site.builder("3", 3).start(Start::join([address(0)]))).await.unwrap();
         // The members tell it their progress meanwhile.
         pass(Duration::from_secs(15)).await;
-        let old = joiner.place().id;
+        let old = joiner.identity().id;
         joiner.stop().await;
         drop(joiner);
         soon(nodes[0].admin().remove(old.get())).await.unwrap();
@@ -123,7 +123,7 @@ async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member
         FileStateStore::open(identity).unwrap().set("joining", &unfinished).unwrap();
 
         nodes.push(site.restart("3", 3).await.unwrap());
-        assert_ne!(nodes[3].place().id, old);
+        assert_ne!(nodes[3].identity().id, old);
         pass(Duration::from_secs(15)).await;
         for node in &nodes {
             soon(node.call(&1)).await.unwrap();

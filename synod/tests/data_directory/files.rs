@@ -7,7 +7,7 @@ use std::path::Path;
 
 use synod::transport::ids::{ClusterId, NodeId};
 use synod::transport::store::{SnapshotStore as _, StateStore as _};
-use synod::{Folder, Node, Place, Registers, Replica, Start, StartError};
+use synod::{DataDirectory, Node, NodeIdentity, Registers, Replica, Start, StartError};
 use synod_wal::{FileSnapshotStore, FileStateStore};
 
 use super::Sum;
@@ -16,11 +16,11 @@ const ADDRESS: &str = "127.0.0.1:0";
 
 async fn found(dir: &Path, trace: Option<&Path>) -> Result<Node<Replica<Sum>>, StartError> {
     let opening = Node::open(dir, Sum::default()).listen(ADDRESS);
-    opening.options(|options| options.trace = trace.map(Into::into)).start(Start::Found).await
+    opening.options(|options| options.trace = trace.map(Into::into)).start(Start::Bootstrap).await
 }
 
-fn place() -> Place {
-    Place { cluster: ClusterId(7), id: NodeId::new(2) }
+fn place() -> NodeIdentity {
+    NodeIdentity { cluster: ClusterId(7), id: NodeId::new(2) }
 }
 
 #[tokio::test]
@@ -35,7 +35,7 @@ async fn foreign_files_and_links_survive_founding_and_joining() {
             fs::write(path, "mine").unwrap();
         }
         if joins {
-            Folder::open(dir.path()).unwrap().join(place()).unwrap();
+            DataDirectory::open(dir.path()).unwrap().join(place()).unwrap();
         } else {
             found(dir.path(), None).await.unwrap().stop().await;
         }
@@ -49,10 +49,10 @@ async fn foreign_files_and_links_survive_founding_and_joining() {
 #[test]
 fn an_interrupted_founding_leaves_nothing_to_a_node_that_joins() {
     let dir = tempfile::tempdir().unwrap();
-    Folder::open(dir.path()).unwrap().found(ADDRESS.parse::<SocketAddr>().unwrap()).unwrap();
+    DataDirectory::open(dir.path()).unwrap().bootstrap(ADDRESS.parse::<SocketAddr>().unwrap()).unwrap();
     // The identity is written last.
     fs::remove_file(dir.path().join("identity/node.state")).unwrap();
-    Folder::open(dir.path()).unwrap().join(place()).unwrap();
+    DataDirectory::open(dir.path()).unwrap().join(place()).unwrap();
     assert_eq!(FileSnapshotStore::open(dir.path().join("snapshot"), 0).unwrap().newest(), Ok(None));
 }
 
@@ -78,9 +78,9 @@ async fn a_node_stays_in_its_directory_when_the_working_directory_changes() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let before = std::env::current_dir().unwrap();
     std::env::set_current_dir(&first).unwrap();
-    let mut folder = Folder::open(".").unwrap();
+    let mut folder = DataDirectory::open(".").unwrap();
     std::env::set_current_dir(&second).unwrap();
-    folder.found(ADDRESS.parse::<SocketAddr>().unwrap()).unwrap();
+    folder.bootstrap(ADDRESS.parse::<SocketAddr>().unwrap()).unwrap();
     std::env::set_current_dir(before).unwrap();
     assert_eq!(fs::read_dir(&second).unwrap().count(), 0);
     drop(folder);

@@ -97,7 +97,7 @@ impl Hosts {
 
     /// Waits until every node knows that the running ones are the members, and vote.
     pub(crate) async fn settle(&self) {
-        let ids = || self.nodes.iter().map(|node| node.place().id);
+        let ids = || self.nodes.iter().map(|node| node.identity().id);
         for node in &self.nodes {
             soon(node.wait_for_members(|it| {
                 it.iter().count() == self.nodes.len() && !it.is_joint() && ids().all(|id| it.votes(id))

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use synod::transport::ids::NodeId;
 use synod::{
-    ChangeError, Consistency, Folder, Node, Protocol, Registers, RegistersError, Replica, Start, StartError,
+    ChangeError, Consistency, DataDirectory, Node, Protocol, Registers, RegistersError, Replica, Start,
+    StartError,
 };
 use tempfile::TempDir;
 
@@ -41,7 +42,7 @@ impl Cluster {
     }
 
     async fn node(&self, number: usize, dir: &str) -> Result<SumNode, StartError> {
-        let start = if number == 1 { Start::Found } else { Start::join([self.addresses[0].to_string()]) };
+        let start = if number == 1 { Start::Bootstrap } else { Start::join([self.addresses[0].to_string()]) };
         let opening =
             Node::open(self.dir(dir), Sum::default()).listen(self.addresses[number - 1]).options(|options| {
                 options.protocol = self.protocol;
@@ -120,7 +121,7 @@ async fn restore_a_backup(protocol: Protocol, starts: usize, write: Option<u64>)
 
     // If it were the only survivor, it could still become a new cluster.
     let service = Replica::new(Sum::default()).unwrap();
-    Folder::open(cluster.dir("backup")).unwrap().recover(service, cluster.addresses[0]).unwrap();
+    DataDirectory::open(cluster.dir("backup")).unwrap().recover(service, cluster.addresses[0]).unwrap();
     assert_eq!(soon(cluster.node(1, "backup").await.unwrap().client().call(&1)).await, Ok(1));
 }
 

@@ -55,17 +55,17 @@ async fn a_minority_heals(protocol: Protocol) {
     for (number, damage) in ALL.into_iter().enumerate() {
         let (at, dir) = (number % 3, hosts.dir(number % 3));
         prepare(&mut hosts, at).await;
-        let (before, name) = (hosts.nodes[at].place(), inflict(&dir, damage));
+        let (before, name) = (hosts.nodes[at].identity(), inflict(&dir, damage));
         let damaged = fs::read(dir.join(&name)).ok();
         let builder = hosts.builder(at);
         let started = match number % 4 {
             0 => soon(builder.start(Start::Existing)).await,
-            1 => soon(builder.start(Start::Found)).await,
+            1 => soon(builder.start(Start::Bootstrap)).await,
             2 => soon(builder.start(Start::join(["127.0.0.1:9"]))).await,
             _ => soon(builder.bootstrap(hosts.addresses())).await,
         };
         hosts.nodes[at] = started.map_err(|error| format!("{damage:?}: {error}")).unwrap();
-        let after = hosts.nodes[at].place();
+        let after = hosts.nodes[at].identity();
         assert!(after.cluster == before.cluster && after.id > before.id, "{damage:?}: {after:?}");
         hosts.settle().await;
         hosts.assert_current(at).await;
@@ -94,7 +94,7 @@ async fn the_only_voter_is_refused_with_the_name_of_the_file() {
         let (dir, intact) = (hosts.dir(0), contents(&hosts.dir(0)));
         for damage in ALL {
             let name = inflict(&dir, damage);
-            let error = soon(hosts.builder(0).start(Start::Found)).await.unwrap_err().to_string();
+            let error = soon(hosts.builder(0).start(Start::Bootstrap)).await.unwrap_err().to_string();
             assert!(error.contains(name.file_name().unwrap().to_str().unwrap()), "{damage:?}: {error}");
             assert!(!dir.join("damaged").exists());
             put_back(&dir, &intact);
@@ -203,7 +203,7 @@ async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_no
     hosts.settle().await;
 
     prepare(&mut hosts, 1).await;
-    soon(hosts.nodes[0].admin().remove(hosts.nodes[1].place().id.get())).await.unwrap();
+    soon(hosts.nodes[0].admin().remove(hosts.nodes[1].identity().id.get())).await.unwrap();
     inflict(&hosts.dir(1), SNAPSHOT);
     let error = soon(hosts.builder(1).start(Start::Existing)).await.unwrap_err().to_string();
     assert!(error.contains("snapshot/snapshot"), "{error}");

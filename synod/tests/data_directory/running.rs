@@ -28,7 +28,7 @@ async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions)
     } else {
         soon(hosts.nodes[0].handle().snapshot()).await.unwrap();
     }
-    soon(hosts.nodes[0].admin().transfer(Some(hosts.nodes[0].place().id.get()))).await.unwrap();
+    soon(hosts.nodes[0].admin().transfer(Some(hosts.nodes[0].identity().id.get()))).await.unwrap();
     hosts.assert_current(0).await;
     hosts.nodes[1].stop().await;
     flip(&hosts.dir(0).join(name), 150_000);
@@ -38,10 +38,10 @@ async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions)
     assert!(hosts.dir(0).join("damaged/1").join(name).exists());
     hosts.write(2, 1, 10).await;
     until(async || !is_in_log || !hosts.dir(0).join(name).exists()).await;
-    let before = hosts.nodes[0].place();
+    let before = hosts.nodes[0].identity();
     hosts.nodes[0].stop().await;
     hosts.restart(0).await;
-    assert_eq!(hosts.nodes[0].place(), before, "its files are intact again");
+    assert_eq!(hosts.nodes[0].identity(), before, "its files are intact again");
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ impl Site {
 
     /// Node 0 bootstraps, and the others join it.
     pub(super) async fn start(&self, at: usize) -> Result<LedgerNode, StartError> {
-        soon(self.builder(at).start(if at == 0 { Start::Found } else { Start::join(["127.0.0.1:7001"]) }))
+        soon(self.builder(at).start(if at == 0 { Start::Bootstrap } else { Start::join(["127.0.0.1:7001"]) }))
             .await
     }
 
@@ -130,7 +130,7 @@ async fn a_restart_rebuilds_nothing_and_removes_only_our_leftovers() {
 async fn a_state_in_memory_gets_no_directory() {
     let data = tempfile::tempdir().unwrap();
     let builder = Node::builder(data.path(), ()).group_kind("unit", || ()).network(MemoryNetwork::new());
-    let node = builder.start(Start::Found).await.unwrap();
+    let node = builder.start(Start::Bootstrap).await.unwrap();
     node.groups().create("unit", "unit").await.unwrap();
     node.groups().open::<()>("unit").await.unwrap().call(&()).await.unwrap();
     node.stop().await;

@@ -87,7 +87,7 @@ async fn a_database_moves_with_its_replica_and_goes_with_its_group() {
 async fn a_repaired_node_rebuilds_the_default_group_and_no_snapshot_carries_an_owner() {
     for protocol in PROTOCOLS {
         let (mut cluster, probe) = cluster(3, protocol).await;
-        let (id, default) = (cluster.node(2).place().id, root(&cluster, 2).await.join("default"));
+        let (id, default) = (cluster.node(2).identity().id, root(&cluster, 2).await.join("default"));
         let owner = Content::of(&default).notes[&OWNER].clone();
         let mut snapshot = Vec::new();
         let freeze = synod_transport::service::Service::snapshot;
@@ -98,7 +98,7 @@ async fn a_repaired_node_rebuilds_the_default_group_and_no_snapshot_carries_an_o
         cluster.crash(2);
         cluster.storage(2).set_log_damaged(true);
         cluster.restart(2).await.unwrap();
-        assert_ne!(cluster.node(2).place().id, id);
+        assert_ne!(cluster.node(2).identity().id, id);
         append(cluster.node(2), 3).await;
         until_all_have(&probe, 6, &[1, 2, 3]).await;
         assert_ne!(Content::of(&default).notes[&OWNER], owner);

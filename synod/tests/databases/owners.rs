@@ -25,7 +25,7 @@ fn without_owner(mut content: Content) -> Content {
 fn run_earlier_release(site: &Site) {
     let record = site.path(0).join("identity/database.state");
     let before = fs::read(&record).unwrap();
-    drop(synod::Folder::open(site.path(0)).unwrap());
+    drop(synod::DataDirectory::open(site.path(0)).unwrap());
     fs::write(record, before).unwrap();
 }
 
@@ -76,7 +76,7 @@ async fn a_repaired_or_replaced_node_continues_with_the_database_outside_its_dat
         let nodes = [site.filled().await, site.start(1).await.unwrap()];
         let (mut node, mut entries) = (site.start(2).await.unwrap(), vec![1, 2]);
         for (lost, entry) in [(site.path(2).join("log"), 3), (site.path(2), 4)] {
-            let id = node.place().id.get();
+            let id = node.identity().id.get();
             until(async || nodes[0].admin().can_stop(&[id]).await.is_ok()).await;
             node.stop().await;
             let before = Content::of(&site.default_database(2));
@@ -246,7 +246,7 @@ async fn a_group_cannot_keep_its_database_outside_its_directory() {
     let site = Site::new(Protocol::Raft);
     let (probe, path) = (site.probe.clone(), site.path("shared.db"));
     let builder = site.builder(0).group_kind("ledger", move || probe.ledger_in(&path));
-    let node = builder.start(Start::Found).await.unwrap();
+    let node = builder.start(Start::Bootstrap).await.unwrap();
     create(&node, "other", Protocol::Raft).await;
     until(async || site.path("shared.db").exists()).await;
     assert_other_fails(&node).await;

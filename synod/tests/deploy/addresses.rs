@@ -50,7 +50,7 @@ async fn the_port_of_an_http_server_is_named_as_such() {
 
 #[tokio::test]
 async fn an_http_client_is_told_what_this_port_is() {
-    let node = builder(&MemoryStorage::new()).start(Start::Found).await.unwrap();
+    let node = builder(&MemoryStorage::new()).start(Start::Bootstrap).await.unwrap();
     let (mut stream, mut response) = (TcpStream::connect(node.address()).await.unwrap(), String::new());
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     soon(stream.read_to_string(&mut response)).await.unwrap();
@@ -60,8 +60,9 @@ async fn an_http_client_is_told_what_this_port_is() {
 #[tokio::test(start_paused = true)]
 async fn seeds_of_different_clusters_are_reported_and_nothing_is_written() {
     let network = MemoryNetwork::seeded(0);
-    let found =
-        async || builder(&MemoryStorage::new()).network(network.host()).start(Start::Found).await.unwrap();
+    let found = async || {
+        builder(&MemoryStorage::new()).network(network.host()).start(Start::Bootstrap).await.unwrap()
+    };
     let (first, second) = (found().await, found().await);
     let seeds = [format!("{},{}", first.address(), second.address())];
     let client = Remote::connect_on(network.host(), seeds.clone()).client::<Sum>();
@@ -97,7 +98,7 @@ async fn addresses_that_only_the_systems_resolver_used_to_read_still_work() {
     let network = MemoryNetwork::seeded(0);
     for address in ["::1:7000", "127.1:7000"] {
         let node = builder(&MemoryStorage::new()).network(network.host()).listen(address);
-        let _node = node.start(Start::Found).await.unwrap();
+        let _node = node.start(Start::Bootstrap).await.unwrap();
         assert_eq!(Remote::connect_on(network.host(), [address]).client::<Sum>().call(&1).await, Ok(1));
     }
 }
@@ -105,7 +106,7 @@ async fn addresses_that_only_the_systems_resolver_used_to_read_still_work() {
 #[tokio::test(start_paused = true)]
 async fn calls_on_a_node_that_has_failed_end_at_once() {
     let storage = MemoryStorage::new();
-    let node = builder(&storage).network(MemoryNetwork::seeded(0)).start(Start::Found).await.unwrap();
+    let node = builder(&storage).network(MemoryNetwork::seeded(0)).start(Start::Bootstrap).await.unwrap();
     storage.crash();
     node.call(&1).await.unwrap_err();
     node.stopped().await.unwrap();

@@ -26,7 +26,7 @@ impl Target {
     async fn start(limit: impl FnOnce(&mut Limits)) -> Self {
         let network = MemoryNetwork::seeded(0);
         let node = builder(&MemoryStorage::new()).network(network.host()).options(|it| limit(&mut it.limits));
-        let node = node.start(Start::Found).await.unwrap();
+        let node = node.start(Start::Bootstrap).await.unwrap();
         let healthy =
             Remote::connect_on(network.host(), [node.address().to_string()]).client().with_timeout(SOON);
         assert_eq!(healthy.call(&0).await, Ok(0));

@@ -67,7 +67,7 @@ async fn run_node() {
         (limits.connections, limits.handshakes, limits.watchers, limits.queued_bytes) =
             (LIMIT, LIMIT, LIMIT, 4 << 20);
     });
-    let node = node.start(Start::Found).await.unwrap();
+    let node = node.start(Start::Bootstrap).await.unwrap();
     eprintln!("{}", node.address());
     soon(node.stopped()).await;
 }

@@ -163,7 +163,7 @@ async fn one_backup_in_three_directories_gives_one_cluster_on_real_sockets() {
         let node = |name: &str| {
             Node::builder(data.path().join(name), Sum::default()).options(|it| it.protocol = protocol)
         };
-        let old = node("old").listen("127.0.0.1:0").start(Start::Found).await.unwrap();
+        let old = node("old").listen("127.0.0.1:0").start(Start::Bootstrap).await.unwrap();
         old.admin().backup(data.path().join("backup")).await.unwrap();
         old.stop().await;
         for name in ["0", "1", "2"] {

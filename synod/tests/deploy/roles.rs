@@ -105,7 +105,7 @@ async fn the_clients_of_each_role_do_what_it_allows_and_report_the_rest() {
 async fn only_peers_reach_consensus_and_gossip() {
     let pki = Pki::new();
     let node = super::builder(&synod::MemoryStorage::new()).tls(pki.tls("node", Role::Peer)).gossip("");
-    let node = node.start(synod::Start::Found).await.unwrap();
+    let node = node.start(synod::Start::Bootstrap).await.unwrap();
     // A transport refuses this hello as that of another cluster, with the code 3.
     let mut hello = [&b"SYNODTCP\x03\0"[..], &[0; 72]].concat();
     hello.extend(synod::transport::store::snapshot::crc32c(0, &hello).to_le_bytes());

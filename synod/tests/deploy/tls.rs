@@ -38,7 +38,11 @@ impl Pki {
     }
 
     pub(crate) async fn node(&self) -> SumNode {
-        builder(&MemoryStorage::new()).tls(self.tls("node", Role::Peer)).start(Start::Found).await.unwrap()
+        builder(&MemoryStorage::new())
+            .tls(self.tls("node", Role::Peer))
+            .start(Start::Bootstrap)
+            .await
+            .unwrap()
     }
 
     fn secret(&self) -> Tls {
@@ -114,7 +118,11 @@ async fn a_refused_renewal_has_a_metric_until_it_is_repaired() {
     };
     let (pki, network, now) = (Pki::new(), synod::testing::MemoryNetwork::new(), SystemTime::now());
     let start = |tls, address| {
-        builder(&MemoryStorage::new()).network(network.host()).listen(address).tls(tls).start(Start::Found)
+        builder(&MemoryStorage::new())
+            .network(network.host())
+            .listen(address)
+            .tls(tls)
+            .start(Start::Bootstrap)
     };
     let node = start(pki.tls("node", Role::Peer), "127.0.0.1:7001").await.unwrap();
     reported("synod_ca_expiry_timestamp_seconds 253402300799").await;
@@ -150,7 +158,7 @@ async fn a_client_keeps_working_after_a_bad_renewal_and_counts_it() {
 
 #[tokio::test]
 async fn a_client_with_tls_learns_that_the_node_has_none() {
-    let node = builder(&MemoryStorage::new()).start(Start::Found).await.unwrap();
+    let node = builder(&MemoryStorage::new()).start(Start::Bootstrap).await.unwrap();
     let remote = Remote::connect_tls(Pki::new().secret(), [node.address().to_string()]);
     assert_says(soon(remote.client::<Sum>().with_timeout(FOREVER).call(&1)).await.unwrap_err(), "TLS");
 }
@@ -159,12 +167,12 @@ async fn a_client_with_tls_learns_that_the_node_has_none() {
 async fn a_node_needs_the_certificate_of_a_peer_and_only_required_tls_opens_other_addresses() {
     let (pki, storage) = (Pki::new(), MemoryStorage::new());
     assert_says(
-        builder(&storage).tls(pki.tls("a", Role::Admin)).start(Start::Found).await.unwrap_err(),
+        builder(&storage).tls(pki.tls("a", Role::Admin)).start(Start::Bootstrap).await.unwrap_err(),
         "role peer",
     );
     let remote = |mode| {
         let builder = builder(&storage).network(synod::testing::MemoryNetwork::new()).listen("10.0.0.1:7000");
-        builder.tls(pki.tls("a", Role::Peer).with_mode(mode)).start(Start::Found)
+        builder.tls(pki.tls("a", Role::Peer).with_mode(mode)).start(Start::Bootstrap)
     };
     assert_says(remote(TlsMode::Prefer).await.unwrap_err(), "not loopback");
     assert_eq!(remote(TlsMode::Require).await.unwrap().call(&1).await, Ok(1));

@@ -180,7 +180,7 @@ async fn failed_snapshots_are_repeated_once_a_full_disk_has_room_again() {
     // In memory, only the default group's snapshots need room, so the other group fails in its own way.
     let group = node.groups().open::<Brittle>("a").await.unwrap();
     group.call(&true).await.unwrap();
-    node.admin().snapshot(node.place().id.get()).await.unwrap_err();
+    node.admin().snapshot(node.identity().id.get()).await.unwrap_err();
     group.call(&false).await.unwrap();
     node.client().call(&false).await.unwrap();
     cluster.storage(0).set_full(true);

@@ -16,7 +16,7 @@ use super::{Sum, value};
 use crate::support::free_address;
 
 async fn start(storage: impl Into<Storage>) -> (Node<Replica<Sum>>, SocketAddr) {
-    let node = Node::builder(storage, Sum(0)).listen("127.0.0.1:0").start(Start::Found).await.unwrap();
+    let node = Node::builder(storage, Sum(0)).listen("127.0.0.1:0").start(Start::Bootstrap).await.unwrap();
     let address = serve("127.0.0.1:0", &node).await.unwrap();
     (node, address)
 }

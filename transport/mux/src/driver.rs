@@ -15,7 +15,7 @@ use synod_transport::wire::Writer;
 use tokio::time::{Instant, Sleep};
 
 use crate::options::Options;
-use crate::packet::{self, Address, PACKET_HEAD, Record};
+use crate::packet::{self, Address, PACKET_HEAD, PacketItem};
 use crate::state::{Link, Shared, State};
 
 /// How many packets a round receives, and how many it sends on one link.
@@ -55,7 +55,7 @@ pub struct Driver<N> {
     has_yielded: bool,
     /// Reused in every round.
     packets: Vec<Received>,
-    records: Vec<Record>,
+    records: Vec<PacketItem>,
     writer: Writer,
 }
 
@@ -222,7 +222,13 @@ fn waiting_links(state: &State) -> Vec<Link> {
 }
 
 /// Takes the records of one packet from the queues after `turn`. Returns whether any are left.
-fn fill(state: &mut State, link: Link, turn: &mut Address, mut room: usize, out: &mut Vec<Record>) -> bool {
+fn fill(
+    state: &mut State,
+    link: Link,
+    turn: &mut Address,
+    mut room: usize,
+    out: &mut Vec<PacketItem>,
+) -> bool {
     loop {
         let next = |after| state.outbound.first((after, Included((link, LAST))));
         let Some(queue) = next(Excluded((link, *turn))).or_else(|| next(Included((link, FIRST)))) else {

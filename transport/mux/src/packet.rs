@@ -33,7 +33,7 @@ pub(crate) struct Address {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Record {
+pub(crate) struct PacketItem {
     pub(crate) address: Address,
     pub(crate) body: Body,
 }
@@ -46,7 +46,7 @@ pub(crate) enum Body {
     Acknowledgement(Class, u64),
 }
 
-impl Record {
+impl PacketItem {
     /// The length in a packet.
     pub(crate) fn len(&self) -> usize {
         RECORD_HEAD
@@ -64,11 +64,11 @@ impl Record {
 }
 
 /// Builds a packet, and empties `records`.
-pub(crate) fn encode(epoch: u64, records: &mut Vec<Record>, writer: &mut Writer) -> Frame {
+pub(crate) fn encode(epoch: u64, records: &mut Vec<PacketItem>, writer: &mut Writer) -> Frame {
     let mut parts = Vec::new();
     writer.u8(VERSION);
     writer.u64(epoch);
-    for Record { address, body } in records.drain(..) {
+    for PacketItem { address, body } in records.drain(..) {
         writer.u8(match body {
             Body::Frame(_) => 0,
             Body::Mark(_) => 1,
@@ -105,7 +105,7 @@ fn encode_frame(frame: Frame, writer: &mut Writer, parts: &mut Vec<Bytes>) {
 }
 
 /// Appends the records of a packet, and returns the sender's epoch.
-pub(crate) fn decode(packet: Bytes, records: &mut Vec<Record>) -> Result<u64, WireError> {
+pub(crate) fn decode(packet: Bytes, records: &mut Vec<PacketItem>) -> Result<u64, WireError> {
     let mut reader = Reader::new(packet);
     let version = reader.u8()?;
     if version != VERSION {
@@ -115,7 +115,7 @@ pub(crate) fn decode(packet: Bytes, records: &mut Vec<Record>) -> Result<u64, Wi
     while reader.remaining() > 0 {
         let kind = reader.u8()?;
         let address = Address { group: reader.u64()?, from: reader.node()?, to: reader.node()? };
-        records.push(Record { address, body: decode_body(kind, &mut reader)? });
+        records.push(PacketItem { address, body: decode_body(kind, &mut reader)? });
     }
     Ok(epoch)
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
 
-use crate::packet::{Address, Body, HEAD_BYTES, Record};
+use crate::packet::{Address, Body, HEAD_BYTES, PacketItem};
 use crate::state::{Owner, PortId, PortState, Shared, State};
 use crate::window::Window;
 
@@ -90,12 +90,14 @@ impl Port {
                 }
                 (Err(SendError::Full(to)), None, window.probe(state.interval))
             } else {
-                let record = frame.map(|frame| Record { address, body: Body::Frame(frame) });
+                let record = frame.map(|frame| PacketItem { address, body: Body::Frame(frame) });
                 let mark = record.as_ref().and_then(|record| window.count(record.cost(), size));
                 (Ok(()), record, mark)
             };
             state.stats.frames_sent += u64::from(record.is_some());
-            for record in record.into_iter().chain(mark.map(|at| Record { address, body: Body::Mark(at) })) {
+            for record in
+                record.into_iter().chain(mark.map(|at| PacketItem { address, body: Body::Mark(at) }))
+            {
                 state.send((node, class), record);
             }
             result
@@ -105,7 +107,7 @@ impl Port {
     /// Takes the next frame, and acknowledges the marks before it.
     fn read(&self, state: &mut State, class: Class) -> Option<Received> {
         loop {
-            let Record { address, body } = state.inbound.pop_if((self.id, class), |_| true)?;
+            let PacketItem { address, body } = state.inbound.pop_if((self.id, class), |_| true)?;
             let Address { group, from, to } = address;
             match (body, state.ports.get(&self.id)) {
                 (Body::Frame(frame), _) => return Some(Received { from, class, bytes: frame.join() }),
@@ -113,7 +115,7 @@ impl Port {
                     let Some(node) = port.routing.node_of(from) else { continue };
                     let address = Address { group, from: to, to: from };
                     let body = Body::Acknowledgement(class, mark);
-                    state.send((node, Class::Control), Record { address, body });
+                    state.send((node, Class::Control), PacketItem { address, body });
                 }
                 _ => {}
             }

@@ -6,7 +6,7 @@
 use core::ops::RangeBounds;
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::packet::Record;
+use crate::packet::PacketItem;
 
 pub(crate) struct Queues<K> {
     /// Invariant: none is empty.
@@ -19,7 +19,7 @@ pub(crate) struct Queues<K> {
 
 #[derive(Default)]
 struct Queue {
-    records: VecDeque<Record>,
+    records: VecDeque<PacketItem>,
     bytes: usize,
 }
 
@@ -37,7 +37,7 @@ impl<K: Ord + Copy> Queues<K> {
         self.dropped
     }
 
-    pub(crate) fn push(&mut self, key: K, record: Record) {
+    pub(crate) fn push(&mut self, key: K, record: PacketItem) {
         let (queue, cost) = (self.queues.entry(key).or_default(), record.cost());
         queue.records.push_back(record);
         queue.bytes += cost;
@@ -52,11 +52,15 @@ impl<K: Ord + Copy> Queues<K> {
         self.queues.range(range).next().map(|(key, _)| *key)
     }
 
-    pub(crate) fn records(&self, key: K) -> impl Iterator<Item = &Record> {
+    pub(crate) fn records(&self, key: K) -> impl Iterator<Item = &PacketItem> {
         self.queues.get(&key).into_iter().flat_map(|queue| &queue.records)
     }
 
-    pub(crate) fn pop_if(&mut self, key: K, is_wanted: impl FnOnce(&Record) -> bool) -> Option<Record> {
+    pub(crate) fn pop_if(
+        &mut self,
+        key: K,
+        is_wanted: impl FnOnce(&PacketItem) -> bool,
+    ) -> Option<PacketItem> {
         let queue = self.queues.get_mut(&key).filter(|queue| queue.records.front().is_some_and(is_wanted))?;
         let before = queue.bytes;
         let record = queue.pop();
@@ -95,7 +99,7 @@ impl<K: Ord + Copy> Queues<K> {
 }
 
 impl Queue {
-    fn pop(&mut self) -> Option<Record> {
+    fn pop(&mut self) -> Option<PacketItem> {
         self.records.pop_front().inspect(|record| self.bytes -= record.cost())
     }
 }

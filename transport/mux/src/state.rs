@@ -9,7 +9,7 @@ use synod_transport::net::Class;
 use tokio::time::Instant;
 
 use crate::options::Options;
-use crate::packet::{Address, Body, Record};
+use crate::packet::{Address, Body, PacketItem};
 use crate::peers::Peers;
 use crate::queues::Queues;
 use crate::routing::Routing;
@@ -106,13 +106,13 @@ impl State {
         self.woken.extend(self.driver.take());
     }
 
-    pub(crate) fn send(&mut self, link: Link, record: Record) {
+    pub(crate) fn send(&mut self, link: Link, record: PacketItem) {
         self.outbound.push((link, record.address), record);
         self.wake_driver();
     }
 
     /// Passes a received record on to its port.
-    pub(crate) fn deliver(&mut self, (node, class): Link, record: Record) {
+    pub(crate) fn deliver(&mut self, (node, class): Link, record: PacketItem) {
         let Address { group, from, to } = record.address;
         let frames = u64::from(matches!(record.body, Body::Frame(_)));
         let Some(port) = self.ports.get_mut(&(group, to)) else {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use synod_transport::wire::{WireError, Writer};
 
-use crate::packet::{PACKET_HEAD, Record, decode, encode};
+use crate::packet::{PACKET_HEAD, PacketItem, decode, encode};
 
 /// Decodes a packet. Returns it encoded again, and the length that the driver would expect it to have.
 ///
@@ -12,6 +12,6 @@ use crate::packet::{PACKET_HEAD, Record, decode, encode};
 pub fn reencode(packet: Bytes) -> Result<(Bytes, usize), WireError> {
     let mut records = Vec::new();
     let epoch = decode(packet, &mut records)?;
-    let len = PACKET_HEAD + records.iter().map(Record::len).sum::<usize>();
+    let len = PACKET_HEAD + records.iter().map(PacketItem::len).sum::<usize>();
     Ok((encode(epoch, &mut records, &mut Writer::default()).join(), len))
 }

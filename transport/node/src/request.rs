@@ -14,7 +14,7 @@ pub enum Consistency {
     /// which all waiting reads share.
     Linearizable,
     /// The read sees every write that was acknowledged at least this long before it started. It costs nothing if another read was
-    /// confirmed within that time, and otherwise as much as [`Linearizable`](Self::Linearizable). Time for which this computer was
+    /// confirmed within that time, and otherwise as much as [`Linearizable`](Self::Linearizable). Time for which this host was
     /// suspended may not count.
     Recent(Duration),
     /// The read sees what this node has applied. That may be old, and very old if the node is cut off from the others.

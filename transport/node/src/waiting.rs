@@ -123,7 +123,7 @@ impl Proposals {
 }
 
 /// Reads that share one confirmation.
-struct Group<V> {
+struct ReadBatch<V> {
     tag: Tag,
     /// When the machine was asked.
     asked: Instant,
@@ -136,7 +136,7 @@ struct Group<V> {
 pub(crate) struct Reads<V> {
     /// Reads that the machine has not been asked to confirm yet.
     new: Vec<ReadFn<V>>,
-    groups: VecDeque<Group<V>>,
+    groups: VecDeque<ReadBatch<V>>,
     /// Reads that need no confirmation.
     stale: Vec<ReadFn<V>>,
     /// The service contains everything that was acknowledged before this time.
@@ -184,7 +184,7 @@ impl<V> Reads<V> {
     pub(crate) fn group(&mut self, tag: Tag, asked: Instant) -> usize {
         let reads = core::mem::take(&mut self.new);
         let count = reads.len();
-        self.groups.push_back(Group { tag, asked, read_index: None, reads });
+        self.groups.push_back(ReadBatch { tag, asked, read_index: None, reads });
         count
     }
 
@@ -209,7 +209,7 @@ impl<V> Reads<V> {
     /// Takes the reads that the service can answer once everything up to `applied` is applied.
     pub(crate) fn take_due(&mut self, applied: LogIndex, out: &mut Vec<ReadFn<V>>) {
         out.append(&mut self.stale);
-        let is_due = |group: &Group<V>| group.read_index.is_some_and(|index| index <= applied);
+        let is_due = |group: &ReadBatch<V>| group.read_index.is_some_and(|index| index <= applied);
         while let Some(group) = self.groups.iter().position(is_due).and_then(|at| self.groups.remove(at)) {
             self.fresh = self.fresh.max(Some(group.asked));
             out.extend(group.reads);
@@ -235,7 +235,7 @@ impl<V> Reads<V> {
         self.stale.shrink_to_fit();
     }
 
-    fn fail(&mut self, lost: impl Fn(&Group<V>) -> bool, error: &ReadError) {
+    fn fail(&mut self, lost: impl Fn(&ReadBatch<V>) -> bool, error: &ReadError) {
         while let Some(group) = self.groups.iter().position(&lost).and_then(|at| self.groups.remove(at)) {
             self.count -= group.reads.len();
             for read in group.reads {

@@ -13,7 +13,7 @@ use synod_transport::time::Instant;
 use crate::app::App;
 use crate::cluster::{Ask, Cluster, retry};
 use crate::codec::{Format, MARK};
-use crate::connection::{Abandoned, Connection};
+use crate::connection::{Abandoned, ClientSession};
 use crate::error::CallError;
 use crate::extension::Fence;
 use crate::query::{self, Freshness, Query};
@@ -29,7 +29,7 @@ use crate::watch::Watch;
 /// - Read: [`ask`](Self::ask) for a typed [`Query`], [`query`](Self::query) for a read-only command
 /// - Follow: [`ask_and_watch`](Self::ask_and_watch), [`watch`](Self::watch), [`watch_from_now`](Self::watch_from_now)
 pub struct Client<A> {
-    connection: Arc<Connection>,
+    connection: Arc<ClientSession>,
     timeout: Duration,
     abandoned: Abandoned,
     app: PhantomData<fn() -> A>,
@@ -38,12 +38,12 @@ pub struct Client<A> {
 impl<A: App> Client<A> {
     /// Creates a client with a timeout of ten seconds.
     pub fn new(cluster: Arc<dyn Cluster>) -> Self {
-        Self::on(Connection::new(cluster))
+        Self::on(ClientSession::new(cluster))
     }
 
     /// Creates a client that shares a session with others.
     #[doc(hidden)]
-    pub fn on(connection: Arc<Connection>) -> Self {
+    pub fn on(connection: Arc<ClientSession>) -> Self {
         Self {
             connection,
             timeout: Duration::from_secs(10),
@@ -59,7 +59,8 @@ impl<A: App> Client<A> {
         self
     }
 
-    /// The same as [`with_timeout`](Self::with_timeout).
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_timeout`")]
     #[must_use]
     pub fn with_patience(self, patience: Duration) -> Self {
         self.with_timeout(patience)

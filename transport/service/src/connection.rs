@@ -29,7 +29,7 @@ const MAX_SESSIONS_IN_FLIGHT: usize = MAX_SESSIONS / 4;
 const POSTCARD_QUERIES: Duration = Duration::from_secs(10);
 
 /// A cluster, and a session with it.
-pub struct Connection {
+pub struct ClientSession {
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) slots: Arc<Slots>,
     in_flight: Semaphore,
@@ -51,7 +51,7 @@ pub(crate) struct Turn<'a> {
     permits: [Option<SemaphorePermit<'a>>; 2],
 }
 
-impl Connection {
+impl ClientSession {
     /// Opens no session until there is a command.
     pub fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
         Arc::new(Self {
@@ -211,7 +211,7 @@ impl Turn<'_> {
     }
 }
 
-impl fmt::Debug for Connection {
+impl fmt::Debug for ClientSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let in_flight = MAX_IN_FLIGHT - self.in_flight.available_permits();
         f.debug_struct("Connection").field("in_flight", &in_flight).finish_non_exhaustive()

@@ -50,7 +50,7 @@ pub use watch::{Change, Watch};
 pub mod internal {
     pub use crate::cluster::Backoff;
     pub use crate::codec::stream_own;
-    pub use crate::connection::Connection;
+    pub use crate::connection::ClientSession;
     pub use crate::error::DISK_FULL;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;

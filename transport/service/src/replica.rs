@@ -149,7 +149,7 @@ impl<A: App> Replica<A> {
     }
 
     /// A request that switches all nodes to [`Format::Cbor`]. Propose it when you create a cluster, or once all its members run a version
-    /// that has this function: older ones stop at it. `synod::Node::open` does this for a new cluster.
+    /// that has this function: older ones stop at it. `synod::Node::builder` does this for a new cluster.
     pub fn migration() -> Bytes {
         Request::Switch(VERSION).encode()
     }

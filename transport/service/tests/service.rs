@@ -130,7 +130,7 @@ pub(crate) fn retried_commands_take_effect_once() {
 #[test]
 pub(crate) fn an_error_says_whether_the_command_may_have_happened() {
     let (_, client) = cluster(&[Lost; 1000]);
-    let client = client.with_patience(Duration::from_secs(1));
+    let client = client.with_timeout(Duration::from_secs(1));
     let error = now(client.call(&1)).expect_err("no session");
     assert!(matches!(error, CallError::Unavailable(_)) && !error.may_have_happened());
     let (cluster, client) = cluster(&[]);

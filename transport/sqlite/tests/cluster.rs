@@ -96,7 +96,7 @@ async fn start_in<S: Schema>(data: &Path, network: &MemoryNetwork, at: usize) ->
             it.consensus.election_timeout = Duration::from_millis(500);
             it.consensus.heartbeat_interval = Duration::from_millis(25);
         });
-    builder.start(if at == 0 { Start::Found } else { Start::join(["127.0.0.1:7001"]) }).await.unwrap()
+    builder.start(if at == 0 { Start::Bootstrap } else { Start::join(["127.0.0.1:7001"]) }).await.unwrap()
 }
 
 async fn until(mut holds: impl AsyncFnMut() -> bool) {

@@ -27,7 +27,7 @@ const MAX_REMOVED: usize = 1024;
 pub(crate) type Pass = Weak<()>;
 
 /// A connection from a peer.
-pub(crate) trait Connection {
+pub(crate) trait PeerConnection {
     fn peer(&self) -> NodeId;
     fn class(&self) -> Class;
     fn incarnation(&self) -> Incarnation;
@@ -59,7 +59,7 @@ pub(crate) struct Admission<C, S> {
 struct State<C, S> {
     peers: BTreeMap<NodeId, Peer<S>>,
     removed: BTreeSet<NodeId>,
-    /// Whether a peer must always come with the data folder that it had first.
+    /// Whether a peer must always come with the data directory that it had first.
     pins_stores: bool,
     /// How many peers without a configured address or name there may be. With 0, no address is learned.
     max_learned: usize,
@@ -68,7 +68,7 @@ struct State<C, S> {
     /// Whether a connection was accepted or a peer removed since the receiver last looked.
     changed: bool,
     closed: bool,
-    /// The data folders that were known at closing, which a node that stops may have yet to store.
+    /// The data directories that were known at closing, which a node that stops may have yet to store.
     last_stores: BTreeMap<NodeId, u64>,
     /// To be dropped after unlocking, because that wakes other tasks.
     ended: Vec<S>,
@@ -80,9 +80,9 @@ struct Peer<S> {
     /// Where its newest incarnation says that it can be reached.
     learned: Option<SocketAddr>,
     newest: Option<Incarnation>,
-    /// Its data folder, if that is known.
+    /// Its data directory, if that is known.
     store: Option<u64>,
-    /// The data folder with which it has connected last.
+    /// The data directory with which it has connected last.
     seen: Option<u64>,
     pass: Arc<()>,
     sender: Option<S>,
@@ -117,7 +117,7 @@ impl<S> Peer<S> {
     }
 }
 
-impl<C: Connection, S> Admission<C, S> {
+impl<C: PeerConnection, S> Admission<C, S> {
     pub(crate) fn new(status: Arc<Status>, max_learned: usize, start: Box<Start<S>>) -> Self {
         let state = State {
             peers: BTreeMap::new(),
@@ -198,7 +198,7 @@ impl<C: Connection, S> Admission<C, S> {
         self.lock().peers.keys().copied().collect()
     }
 
-    /// The newest incarnation of a peer, and where it may be running. `None` if it is unknown, or known with another data folder.
+    /// The newest incarnation of a peer, and where it may be running. `None` if it is unknown, or known with another data directory.
     pub(crate) fn whereabouts(
         &self,
         id: NodeId,
@@ -213,7 +213,7 @@ impl<C: Connection, S> Admission<C, S> {
         Some((peer.newest, [peer.configured, peer.learned, reached].into_iter().flatten().collect()))
     }
 
-    /// The data folders of the peers that are expected or have connected.
+    /// The data directories of the peers that are expected or have connected.
     pub(crate) fn stores(&self) -> BTreeMap<NodeId, u64> {
         self.lock().stores()
     }
@@ -253,7 +253,7 @@ impl<C: Connection, S> Admission<C, S> {
         peers.into_values().filter_map(|peer| peer.sender).collect()
     }
 
-    /// Checks whether this incarnation of a peer may connect with this data folder, and remembers the incarnation. The address is where the peer says that it can
+    /// Checks whether this incarnation of a peer may connect with this data directory, and remembers the incarnation. The address is where the peer says that it can
     /// be reached, or `None` if we may not connect there.
     pub(crate) fn admit(
         &self,

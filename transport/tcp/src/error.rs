@@ -76,7 +76,7 @@ pub enum Refusal {
     /// The sender is not a peer of the node that refused. It was removed, or unknown peers are not accepted.
     #[error("is not a known peer")]
     Sender,
-    /// The sender has another data folder than the node with its id. It has forgotten what it promised, so it must not take part
+    /// The sender has another data directory than the node with its id. It has forgotten what it promised, so it must not take part
     /// under that id.
     #[error("has lost the disk that this cluster knows; replace the member")]
     Store,

@@ -38,7 +38,7 @@ pub(crate) struct Hello {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// The dialling node's data folder.
+    /// The dialling node's data directory.
     pub(crate) store: u64,
     /// Where the dialling node accepts connections.
     pub(crate) address: SocketAddr,

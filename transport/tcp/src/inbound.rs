@@ -9,7 +9,7 @@ use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::net::{Class, Received};
 use tokio::io::AsyncReadExt;
 
-use crate::admission::{Connection, Pass};
+use crate::admission::{Pass, PeerConnection};
 use crate::batch::HEADER_BYTES;
 use crate::error::ConnectionError;
 use crate::handshake::{Hello, connection_error};
@@ -164,7 +164,7 @@ fn put_prefix(bytes: &mut [u8], prefix: [u8; 4]) {
     }
 }
 
-impl Connection for Incoming {
+impl PeerConnection for Incoming {
     fn peer(&self) -> NodeId {
         self.peer
     }

@@ -21,7 +21,7 @@ pub(crate) const PROBE: u8 = 254;
 /// by the highest progress that the sender has reported, then by the sender's current one, and the same again as a confirmation.
 pub(crate) const CLAIM: u8 = 255;
 
-pub(crate) type Record = [u64; 4];
+pub(crate) type Words = [u64; 4];
 
 /// What a process says about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,11 +35,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn record(self) -> Record {
+    pub(crate) fn record(self) -> Words {
         [self.store, self.incarnation.get(), self.instance, self.is_running.into()]
     }
 
-    pub(crate) fn from_record([store, incarnation, instance, is_running]: Record) -> Self {
+    pub(crate) fn from_record([store, incarnation, instance, is_running]: Words) -> Self {
         Self { store, incarnation: Incarnation::new(incarnation), instance, is_running: is_running != 0 }
     }
 }
@@ -49,7 +49,7 @@ pub(crate) fn checked_class(hello: &Hello) -> Option<Class> {
     hello.class.checked_sub(CHECK).and_then(Class::from_number)
 }
 
-pub(crate) fn address_record(address: SocketAddr) -> Record {
+pub(crate) fn address_record(address: SocketAddr) -> Words {
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
@@ -58,19 +58,19 @@ pub(crate) fn address_record(address: SocketAddr) -> Record {
     [half(ip.to_bits() >> 64), half(ip.to_bits()), address.port().into(), 0]
 }
 
-pub(crate) fn address_from_record([high, low, port, _]: Record) -> Result<SocketAddr, ConnectionError> {
+pub(crate) fn address_from_record([high, low, port, _]: Words) -> Result<SocketAddr, ConnectionError> {
     let ip = Ipv6Addr::from_bits(u128::from(high) << 64 | u128::from(low)).to_canonical();
     Ok((ip, u16::try_from(port).map_err(|_| ConnectionError::InvalidAnswer)?).into())
 }
 
-pub(crate) async fn write_record(stream: &mut dyn Stream, record: Record) -> Result<(), ConnectionError> {
+pub(crate) async fn write_record(stream: &mut dyn Stream, record: Words) -> Result<(), ConnectionError> {
     let mut bytes = record.map(u64::to_le_bytes).as_flattened().to_vec();
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     stream.write_all(&bytes).await.map_err(connection_error)?;
     stream.flush().await.map_err(connection_error)
 }
 
-pub(crate) async fn read_record(stream: &mut dyn Stream) -> Result<Record, ConnectionError> {
+pub(crate) async fn read_record(stream: &mut dyn Stream) -> Result<Words, ConnectionError> {
     let mut words = [[0; 8]; 4];
     stream.read_exact(words.as_flattened_mut()).await.map_err(connection_error)?;
     let sum = stream.read_u32_le().await.map_err(connection_error)?;

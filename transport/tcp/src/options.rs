@@ -15,7 +15,7 @@ use crate::{
     tls::{Tls, TlsMode},
 };
 
-/// Whether unencrypted and unauthenticated messages may leave this computer.
+/// Whether unencrypted and unauthenticated messages may leave this host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Plaintext {
     /// Only loopback addresses are allowed.
@@ -98,7 +98,7 @@ pub struct TcpOptions {
     pub max_handshakes: usize,
     /// Seed for the jitter.
     pub seed: u64,
-    /// Whether unencrypted messages may leave this computer.
+    /// Whether unencrypted messages may leave this host.
     ///
     /// By default, only loopback is allowed, because anyone who reaches the network could read and forge messages.
     pub plaintext: Plaintext,
@@ -202,7 +202,7 @@ impl TcpOptions {
         if self.may_use(address) { Ok(()) } else { Err(TcpError::PlaintextPeer { peer, address }) }
     }
 
-    /// Where to reach a node that advertises this address, or `None` if we may not connect there. Only a node on this computer
+    /// Where to reach a node that advertises this address, or `None` if we may not connect there. Only a node on this host
     /// can be on loopback. Otherwise, others could make us connect to local services.
     pub(crate) fn reachable(&self, advertised: SocketAddr, source: SocketAddr) -> Option<SocketAddr> {
         let mut address = advertised;

@@ -57,18 +57,18 @@ impl Peers {
         self.admission.reached(peer)
     }
 
-    /// From now on, accepts this peer only with this data folder ([`TcpOptions::store`]). Does nothing if the peer isn't known.
+    /// From now on, accepts this peer only with this data directory ([`TcpOptions::store`]). Does nothing if the peer isn't known.
     pub fn expect_store(&self, peer: NodeId, store: u64) {
         self.admission.expect_store(peer, store);
     }
 
-    /// From now on, accepts each peer only with the data folder with which it connects first. After a restart, this node has to be told again: see
+    /// From now on, accepts each peer only with the data directory with which it connects first. After a restart, this node has to be told again: see
     /// [`stores`](Self::stores) and [`expect_store`](Self::expect_store).
     pub fn pin_stores(&self) {
         self.admission.pin_stores();
     }
 
-    /// The data folder of each peer, if it is known: the expected one, or else the one with which the peer has connected. After the transport has
+    /// The data directory of each peer, if it is known: the expected one, or else the one with which the peer has connected. After the transport has
     /// closed, these are the last ones.
     pub fn stores(&self) -> BTreeMap<NodeId, u64> {
         self.admission.stores()

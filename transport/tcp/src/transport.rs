@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::accept::{Acceptor, Source};
-use crate::admission::{Admission, Connection as _};
+use crate::admission::{Admission, PeerConnection as _};
 use crate::dial::Outgoing;
 use crate::down::Suspects;
 use crate::error::{ConnectionError, TcpError};

@@ -11,7 +11,7 @@ use crate::packet::OVERHEAD_BYTES;
 /// The most that fits into a datagram over IPv4.
 const LARGEST_DATAGRAM: usize = 65_507;
 
-/// Whether messages may leave this computer although there are no keys to authenticate them.
+/// Whether messages may leave this host although there are no keys to authenticate them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Unauthenticated {
     /// Without keys, only loopback addresses are allowed.
@@ -73,7 +73,7 @@ pub struct UdpOptions {
     ///
     /// Default 30 s, which is about what 8 MiB take at 2 Mbit/s.
     pub transfer_timeout: Duration,
-    /// Whether messages may leave this computer without keys.
+    /// Whether messages may leave this host without keys.
     pub unauthenticated: Unauthenticated,
 }
 

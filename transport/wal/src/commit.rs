@@ -4,7 +4,7 @@
 //! next sync makes all of them durable together.
 //!
 //! ```text
-//!  submit ──▶ gathering ──start_group──▶ being written ──write_group──▶ finish_group ──▶ durable
+//!  submit ──▶ gathering ──start_commit──▶ being written ──write_commit──▶ finish_commit ──▶ durable
 //!             (locked)     (locked)      (unlocked: other batches gather)  (locked)
 //! ```
 //!
@@ -28,16 +28,16 @@ use crate::sync::{Condvar, Mutex, MutexGuard};
 /// Batches that gather while the lock is held and are written while it isn't.
 pub(crate) trait Gathering {
     /// Batches that are written together.
-    type Group;
+    type Commit;
 
     /// Takes the batches that have gathered. Returns `None` if there are none, or if a group is being written.
-    fn start_group(&mut self) -> Option<Self::Group>;
+    fn start_commit(&mut self) -> Option<Self::Commit>;
 
     /// Returns once the group is durable. The lock is not held.
-    fn write_group(group: &mut Self::Group) -> Result<(), String>;
+    fn write_commit(group: &mut Self::Commit) -> Result<(), String>;
 
     /// Called once the group is durable.
-    fn finish_group(&mut self, group: Self::Group);
+    fn finish_commit(&mut self, group: Self::Commit);
 }
 
 /// The queue in front of a device.
@@ -156,9 +156,9 @@ impl<G: Gathering> CommitQueue<G> {
             if number > state.submitted {
                 return Err(StoreError::Misuse("a ticket of another log"));
             }
-            if let Some(group) = if state.released == 0 { state.start_group() } else { None } {
+            if let Some(group) = if state.released == 0 { state.start_commit() } else { None } {
                 drop(state);
-                return self.write_group(group).map_err(StoreError::Fatal);
+                return self.write_commit(group).map_err(StoreError::Fatal);
             }
             let group = if number <= state.started { state.groups } else { state.groups + 1 };
             *state.sleepers(number) += 1;
@@ -192,9 +192,9 @@ impl<G: Gathering> CommitQueue<G> {
     }
 
     /// Makes a group durable, then wakes everyone who waits for it.
-    fn write_group(&self, (mut group, last): (G::Group, u64)) -> Result<(), String> {
+    fn write_commit(&self, (mut group, last): (G::Commit, u64)) -> Result<(), String> {
         let guard = FailOnPanic { queue: self, is_written: false };
-        let result = G::write_group(&mut group);
+        let result = G::write_commit(&mut group);
         let mut state = guard.lock();
         if let Err(error) = &result {
             state.failed = Some(error.clone());
@@ -202,7 +202,7 @@ impl<G: Gathering> CommitQueue<G> {
             return result;
         }
         let has_sleepers = state.wait_for_writing > 0;
-        state.finish_group(group, last);
+        state.finish_commit(group, last);
         let (finished, next, waker) = (state.groups, state.next_to_start(), state.waker.take());
         drop(state);
         waker.into_iter().for_each(Waker::wake);
@@ -225,9 +225,9 @@ impl<G: Gathering> CommitQueue<G> {
     pub(crate) fn write_until_closed(&self, pause: impl Fn()) {
         let mut state = self.lock();
         while state.failed.is_none() {
-            if let Some(group) = state.start_group() {
+            if let Some(group) = state.start_commit() {
                 drop(state);
-                if self.write_group(group).is_err() {
+                if self.write_commit(group).is_err() {
                     break; // everyone learns it from `failed`
                 }
                 pause();
@@ -313,8 +313,8 @@ impl<G: Gathering> State<G> {
     }
 
     /// The next group and the number of its last batch.
-    fn start_group(&mut self) -> Option<(G::Group, u64)> {
-        let group = self.gathering.start_group()?;
+    fn start_commit(&mut self) -> Option<(G::Commit, u64)> {
+        let group = self.gathering.start_commit()?;
         self.groups += 1;
         self.started = self.submitted;
         self.wait_for_writing = std::mem::take(&mut self.wait_for_gathering);
@@ -322,8 +322,8 @@ impl<G: Gathering> State<G> {
         Some((group, self.submitted))
     }
 
-    fn finish_group(&mut self, group: G::Group, last: u64) {
-        self.gathering.finish_group(group);
+    fn finish_commit(&mut self, group: G::Commit, last: u64) {
+        self.gathering.finish_commit(group);
         self.durable = last;
         self.released += std::mem::take(&mut self.wait_for_writing);
         self.writing_bytes = 0;
@@ -366,15 +366,15 @@ mod tests {
     struct Batches(bool, bool);
 
     impl Gathering for Batches {
-        type Group = ();
+        type Commit = ();
 
-        fn start_group(&mut self) -> Option<()> {
+        fn start_commit(&mut self) -> Option<()> {
             (self.0 && !self.1).then(|| *self = Self(false, true))
         }
-        fn write_group((): &mut ()) -> Result<(), String> {
+        fn write_commit((): &mut ()) -> Result<(), String> {
             Ok(())
         }
-        fn finish_group(&mut self, (): ()) {
+        fn finish_commit(&mut self, (): ()) {
             self.1 = false;
         }
     }
@@ -406,13 +406,13 @@ mod tests {
     fn the_next_group_starts_once_the_released_threads_have_resumed_even_if_they_submit_nothing() {
         let queue = &CommitQueue::new(Batches::default(), 100);
         let first = submit(queue);
-        let group = queue.lock().start_group().unwrap();
+        let group = queue.lock().start_commit().unwrap();
         std::thread::scope(|scope| {
             let (resume, paused) = mpsc::channel();
             queue.poll(0, &Arc::new(Pause(Mutex::new(paused))).into()).unwrap();
             scope.spawn(move || queue.sync(first).unwrap());
             wait_until(queue, |state| state.wait_for_writing == 1);
-            scope.spawn(move || queue.write_group(group).unwrap());
+            scope.spawn(move || queue.write_commit(group).unwrap());
             wait_until(queue, |state| state.durable == first);
 
             scope.spawn(|| queue.sync(submit(queue)).unwrap());

@@ -27,7 +27,7 @@ pub(crate) fn segment_name(sequence: u64) -> String {
 
 /// Where a group will be written.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct SegmentOffset {
     pub(crate) segment: u64,
     pub(crate) offset: usize,
 }
@@ -83,12 +83,12 @@ impl Device {
     }
 
     /// Where a record of `len` bytes will be written.
-    pub(crate) fn place(&self, len: usize) -> Place {
+    pub(crate) fn place(&self, len: usize) -> SegmentOffset {
         let end = (self.offset + RESERVE).saturating_add(len) as u64;
         if end <= self.head.size && !self.shrinks && !self.damaged.contains(&self.head.sequence) {
-            Place { segment: self.head.sequence, offset: self.offset }
+            SegmentOffset { segment: self.head.sequence, offset: self.offset }
         } else {
-            Place { segment: self.head.sequence + 1, offset: SEGMENT_HEAD + CHECKPOINT }
+            SegmentOffset { segment: self.head.sequence + 1, offset: SEGMENT_HEAD + CHECKPOINT }
         }
     }
 
@@ -99,7 +99,7 @@ impl Device {
     pub(crate) fn write(
         &mut self,
         group: &mut RecordBuilder,
-        place: Place,
+        place: SegmentOffset,
         after: Checkpoint,
         keep_from: u64,
     ) -> Result<(), WalError> {

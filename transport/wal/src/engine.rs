@@ -11,7 +11,7 @@ use synod_transport::log::Entry;
 use synod_transport::store::{Batch, StoreError};
 
 use crate::commit::{CommitQueue, Gathering};
-use crate::device::{Device, Place, SMALL_SEGMENT, segment_name};
+use crate::device::{Device, SMALL_SEGMENT, SegmentOffset, segment_name};
 use crate::error::{Damage, WalError};
 use crate::extents::{Extent, Extents, unreadable};
 use crate::files::{Files, Handle, lock_dir};
@@ -59,10 +59,10 @@ pub(crate) struct Shared {
 }
 
 /// A group and everything needed to write it.
-pub(crate) struct Group {
+pub(crate) struct Commit {
     device: Device,
     record: RecordBuilder,
-    place: Place,
+    place: SegmentOffset,
     /// What the log holds once this group is written.
     after: Checkpoint,
     /// Older segments can be removed then.
@@ -218,9 +218,9 @@ impl Engine {
 }
 
 impl Gathering for Shared {
-    type Group = Group;
+    type Commit = Commit;
 
-    fn start_group(&mut self) -> Option<Group> {
+    fn start_commit(&mut self) -> Option<Commit> {
         let SegmentHead { sequence, size, .. } = self.device.as_ref()?.head;
         let shrinks = std::mem::take(&mut self.shrinks) && size > SMALL_SEGMENT as u64;
         // An empty group is enough to leave a segment.
@@ -237,16 +237,16 @@ impl Gathering for Shared {
         let keep_from = self.log.index.oldest_segment().unwrap_or(place.segment);
         let after = self.log.index.checkpoint();
         self.extents.live.retain(|segment, _| *segment >= keep_from);
-        Some(Group { device, record, place, after, keep_from })
+        Some(Commit { device, record, place, after, keep_from })
     }
 
-    fn write_group(group: &mut Group) -> Result<(), String> {
-        let Group { device, record, place, after, keep_from } = group;
+    fn write_commit(group: &mut Commit) -> Result<(), String> {
+        let Commit { device, record, place, after, keep_from } = group;
         device.write(record, *place, *after, *keep_from).map_err(|error| error.to_string())
     }
 
-    fn finish_group(&mut self, group: Group) {
-        let Group { device, mut record, place, keep_from, .. } = group;
+    fn finish_commit(&mut self, group: Commit) {
+        let Commit { device, mut record, place, keep_from, .. } = group;
         self.handles.entry(place.segment).or_insert_with(|| Arc::clone(&device.handle));
         self.handles.retain(|segment, _| *segment >= keep_from);
         self.extents.live.insert(place.segment, Extent { head: device.head, end: device.offset });

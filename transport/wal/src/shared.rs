@@ -70,7 +70,7 @@ use crate::recover::Recovery;
 use crate::scrub::Scrubber;
 use crate::space::SpaceWait;
 use crate::store::SyncWork;
-use groups::{Group, Key};
+use groups::{GroupState, Key};
 use hub::Hub;
 use state::State;
 
@@ -293,7 +293,7 @@ impl LogStore for GroupLog {
         let mut locked = self.shared.hub().lock();
         locked.state.check_alive()?;
         let State { groups, takers, .. } = &mut locked.state;
-        let Group { flow, taker, .. } = groups.get(self.key)?;
+        let GroupState { flow, taker, .. } = groups.get(self.key)?;
         let (durable, was_last) = (flow.durable.saturating_sub(self.inherited), takers.arrive(taker));
         let is_new = durable > self.reported;
         let (replaced, has_missed_room) = if is_new { (None, false) } else { flow.register(cx.waker()) };

@@ -82,7 +82,7 @@ async fn round(case: Case, data: &Path, time: Duration) -> Result<Round> {
 }
 
 async fn clients(nodes: &[Node<Replica<Counter>>], count: u64) -> Result<Vec<Client<Counter>>> {
-    let node = |id: u64| nodes.iter().find(|it| it.place().id.get() == id).context("an unknown leader");
+    let node = |id: u64| nodes.iter().find(|it| it.identity().id.get() == id).context("an unknown leader");
     if count == 0 {
         return Ok(vec![node(node(1)?.admin().overview().await?.leader)?.client()]);
     }

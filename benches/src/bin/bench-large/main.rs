@@ -147,7 +147,7 @@ impl Cluster<'_> {
         let report = node.ask("report")?;
         self.nodes.push(node);
         self.addresses.push(report.address);
-        block_on(async { Ok(self.admin().add(report.id).await?) })
+        block_on(async { Ok(self.admin().promote(report.id).await?) })
     }
 
     fn admin(&self) -> Admin {
@@ -204,7 +204,7 @@ async fn write_keys(addresses: &[String], count: u64) -> Result<()> {
 }
 
 async fn acquire_locks(addresses: &[String], numbers: Range<u64>) -> Result<Vec<Lock>> {
-    let clients: Vec<_> = (0..LOCK_CLIENTS).map(|_| Locks::connect(addresses).with_term(TTL)).collect();
+    let clients: Vec<_> = (0..LOCK_CLIENTS).map(|_| Locks::connect(addresses).with_ttl(TTL)).collect();
     let (mut tasks, mut held) = (JoinSet::new(), Vec::new());
     for (number, client) in numbers.zip(clients.iter().cloned().cycle()) {
         if tasks.len() == LOCKS_IN_FLIGHT {

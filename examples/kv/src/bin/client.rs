@@ -20,8 +20,8 @@ struct Flags {
     #[command(flatten)]
     cluster: Cluster,
     /// Give up after this many seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, global = true)]
-    patience: u64,
+    #[arg(long, alias = "patience", value_name = "SECONDS", default_value_t = 10, global = true)]
+    timeout: u64,
     #[command(subcommand)]
     action: Action,
 }
@@ -181,9 +181,9 @@ async fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags) -> anyhow::Result<u8> {
-    let patience = Duration::from_secs(flags.patience);
-    let cluster = flags.cluster.connect(patience).await?;
-    let (mut client, admin) = (Client::on(&cluster, patience), cluster.admin().with_patience(patience));
+    let timeout = Duration::from_secs(flags.timeout);
+    let cluster = flags.cluster.connect(timeout).await?;
+    let (mut client, admin) = (Client::on(&cluster, timeout), cluster.admin().with_timeout(timeout));
     match flags.action {
         Action::Get { key, stale } => {
             let found = if stale { client.get_stale(&key).await? } else { client.get(&key).await? };
@@ -202,7 +202,7 @@ async fn run(flags: Flags) -> anyhow::Result<u8> {
             Some(version) => println!("deleted version {version}"),
             None => return Ok(1),
         },
-        Action::Add { id } => admin.add(id).await?,
+        Action::Add { id } => admin.promote(id).await?,
         Action::Replace { old, new } => admin.replace(old, new).await?,
         Action::Remove { id } => admin.remove(id).await?,
         Action::Transfer { id } => admin.transfer(id).await?,

@@ -15,7 +15,7 @@ fn unpack() -> TempDir {
 }
 
 fn node(data: &Path) -> StaticNode<'_> {
-    let place = Place { cluster: ClusterId(0x5eed), id: NodeId::new(1) };
+    let place = NodeIdentity { cluster: ClusterId(0x5eed), id: NodeId::new(1) };
     StaticNode::new(data, place, [(place.id, "127.0.0.1:1".parse().unwrap())]).unwrap()
 }
 
@@ -46,8 +46,8 @@ fn append(data: &Path, payload: bytes::Bytes) -> Position {
 fn a_crash_after_any_step_changes_nothing_in_the_result() {
     let stored = |data: &Path| {
         let snapshot = FileSnapshotStore::open(data.join("snapshot"), 0).unwrap().newest().unwrap();
-        let folder = Folder::open(data).unwrap();
-        (log(data, LOG), snapshot, folder.place(), folder.store(), folder.incarnation())
+        let folder = DataDirectory::open(data).unwrap();
+        (log(data, LOG), snapshot, folder.identity(), folder.store(), folder.incarnation())
     };
     let folder = unpack();
     let original = log(folder.path(), LOG);

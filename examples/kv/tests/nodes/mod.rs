@@ -33,7 +33,7 @@ impl Nodes {
             Self { folder: tempfile::tempdir().unwrap(), addresses: Vec::new(), running: Vec::new() };
         for id in 1..=count {
             nodes.add();
-            nodes.admin().add(id).await.unwrap();
+            nodes.admin().promote(id).await.unwrap();
         }
         nodes
     }

@@ -84,7 +84,7 @@ fn the_client_says_which_kind_of_address_it_expects() {
         let (port, _, log) = start(&mut site, settings, "info");
         let mut lines = BufReader::new(log).lines();
         assert!(lines.any(|line| line.unwrap().contains("opened the log")));
-        let output = site.client(&format!("--node http://127.0.0.1:{port} --patience 0 get k"));
+        let output = site.client(&format!("--node http://127.0.0.1:{port} --timeout 0 get k"));
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2));
         assert!(error.contains(&format!("own port, write --node 127.0.0.1:{port}")), "{error}");

@@ -132,7 +132,7 @@ fn three_nodes_with_one_file_become_one_cluster() {
             }
         }
     }
-    let stored = site.client("--config synod.toml --patience 30 put k v");
+    let stored = site.client("--config synod.toml --timeout 30 put k v");
     assert!(stored.status.success(), "{stored:?}");
     for http in http {
         site.wait_for(200, &format!("--cert read-only.pem https://localhost:{http}/readyz"));
@@ -141,7 +141,7 @@ fn three_nodes_with_one_file_become_one_cluster() {
     assert_eq!(site.client(&format!("get k --node {peers} --tls-secret-file secret")).stdout, b"v\n");
     let reader = format!("--node {peers} --tls-cert read-only.pem --tls-key read-only.pem --tls-ca ca.pem");
     assert_eq!(site.client(&format!("{reader} put k other")).status.code(), Some(2));
-    assert_eq!(site.client(&format!("--node {peers} --patience 1 put k other")).status.code(), Some(2));
+    assert_eq!(site.client(&format!("--node {peers} --timeout 1 put k other")).status.code(), Some(2));
     assert_eq!(site.client(&format!("{reader} get k")).stdout, b"v\n");
 }
 
@@ -250,7 +250,7 @@ fn the_environment_alone_configures_a_node_on_ipv6() {
 fn the_released_commands_take_further_host_names() {
     let (mut site, [port, http]) = (Site::new(), free_ports());
     let addresses = format!("--address 127.0.0.1:{port} --http 127.0.0.1:{http}");
-    site.spawn(&format!("found --data data {addresses} --http-host a.test,b.test:80"), &[]);
+    site.spawn(&format!("bootstrap --data data {addresses} --http-host a.test,b.test:80"), &[]);
     for (name, status) in [("a.test", 200), ("B.test.:8080", 200), ("c.test", 403)] {
         site.wait_for(
             status,
@@ -270,7 +270,7 @@ fn a_node_from_flags_answers_probes_while_it_joins_and_holds_other_requests() {
     let mut early = TcpStream::connect(("127.0.0.1", http)).unwrap();
     early.write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
     assert_eq!(site.curl(&format!("http://127.0.0.1:{http}/readyz")).0, 503);
-    site.spawn(&format!("found --data a --address 127.0.0.1:{seed} --http 127.0.0.1:{seed_http}"), &[]);
+    site.spawn(&format!("bootstrap --data a --address 127.0.0.1:{seed} --http 127.0.0.1:{seed_http}"), &[]);
     let response = std::io::read_to_string(early).unwrap();
     assert!(response.starts_with("HTTP/1.0 200"), "{response}");
 }

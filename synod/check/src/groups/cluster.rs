@@ -124,7 +124,7 @@ impl Cluster {
         });
         tokio::spawn(watch_for_split(self.entrances.clone(), self.history.clone()));
         if !self.settings.has_list {
-            self.launch(0, Start::Found);
+            self.launch(0, Start::Bootstrap);
             self.running(0).await?;
         }
         self.recover().await.map(drop)
@@ -162,7 +162,7 @@ impl Cluster {
 
     pub(super) fn crash(&mut self, at: usize) {
         if let Some(node) = self.host(at).process.node() {
-            self.gauges.forget(node.place().id.get());
+            self.gauges.forget(node.identity().id.get());
             self.host(at).has_joined = true;
         }
         let host = self.host(at);
@@ -194,7 +194,7 @@ impl Cluster {
     }
 
     pub(super) async fn id(&mut self, at: usize) -> Result<u64, String> {
-        Ok(self.running(at).await?.place().id.get())
+        Ok(self.running(at).await?.identity().id.get())
     }
 
     /// Ends all faults.
@@ -301,7 +301,7 @@ impl Cluster {
 
 /// Nodes of two clusters are never ready together.
 async fn watch_for_split(entrances: Entrances, history: History) {
-    let cluster = |node: &LedgerNode| node.place().cluster;
+    let cluster = |node: &LedgerNode| node.identity().cluster;
     loop {
         sleep(SPLIT_POLL).await;
         let nodes = entrances.nodes();

@@ -212,7 +212,7 @@ async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, faults: usize) -
 async fn look(cluster: &mut Cluster, at: usize, signal: Signal) -> Result<(), String> {
     let process = &cluster.host(at).process;
     let node = process.node().ok_or_else(|| process.error().unwrap_or("it hasn't started".to_owned()))?;
-    let (id, admin) = (node.place().id.get(), admin(cluster).with_timeout(ELECTION_TIMEOUT));
+    let (id, admin) = (node.identity().id.get(), admin(cluster).with_timeout(ELECTION_TIMEOUT));
     match signal {
         Signal::Ready => return node.check_ready().await,
         Signal::CanStop => admin.can_stop(&[id]).await,
@@ -230,7 +230,7 @@ async fn look(cluster: &mut Cluster, at: usize, signal: Signal) -> Result<(), St
 async fn replace_removed(cluster: &mut Cluster) {
     for at in 0..cluster.size {
         let stopped = cluster.host(at).process.node().filter(|node| node.stopped().now_or_never().is_some());
-        let Some(id) = stopped.map(|node| node.place().id.get()) else { continue };
+        let Some(id) = stopped.map(|node| node.identity().id.get()) else { continue };
         let overview = cluster.operator.admin().with_timeout(ELECTION_TIMEOUT).overview().await;
         if overview.is_ok_and(|it| it.members.iter().all(|member| member.id != id)) {
             cluster.history.lock().count("removed nodes that joined again");

@@ -171,5 +171,5 @@ async fn check_nodes(cluster: &Cluster, ids: &[u64], groups: &[GroupInfo]) -> Re
         return Err(format!("the members are {members:?} instead of {ids:?}"));
     }
     // This changes nothing, and returns once the configuration is committed.
-    admin.add(overview.leader).await.map_err(|error| format!("the members don't settle: {error}"))
+    admin.promote(overview.leader).await.map_err(|error| format!("the members don't settle: {error}"))
 }

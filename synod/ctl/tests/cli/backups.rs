@@ -20,7 +20,7 @@ async fn shell_and_node(protocol: Protocol) -> (Shell, SumNode) {
 }
 
 async fn start(shell: &Shell, name: &str, protocol: Protocol) -> SumNode {
-    shell.node(name).options(|it| it.protocol = protocol).start(Start::Found).await.unwrap()
+    shell.node(name).options(|it| it.protocol = protocol).start(Start::Bootstrap).await.unwrap()
 }
 
 async fn with_input(shell: &Shell, line: &str, input: &[u8]) -> Output {

@@ -41,7 +41,7 @@ async fn hosts(shell: &mut Shell, count: usize) -> Vec<SumNode> {
     let mut nodes = Vec::new();
     for id in 1..=count {
         let node = host(shell.path(&id.to_string())).options(|it| it.groups.zone = format!("zone\x1b{id}"));
-        nodes.push(node.start(nodes.first().map_or(Start::Found, join)).await.unwrap());
+        nodes.push(node.start(nodes.first().map_or(Start::Bootstrap, join)).await.unwrap());
     }
     shell.point_at(&nodes);
     nodes

@@ -311,7 +311,7 @@ async fn one_file_bootstraps_a_node_with_tls_and_connects_a_client() {
         let node = config.start(LockTable::default()).await.unwrap();
         assert_eq!(config.remote().unwrap().admin().overview().await.unwrap().members.len(), 1);
         let plaintext = Config { tls: None, ..config }.remote().unwrap().admin();
-        assert!(plaintext.with_patience(Duration::from_secs(1)).overview().await.is_err());
+        assert!(plaintext.with_timeout(Duration::from_secs(1)).overview().await.is_err());
         node.stop().await;
     }
 }

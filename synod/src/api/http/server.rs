@@ -26,7 +26,7 @@ const GRACE: Duration = Duration::from_millis(50);
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Dropping it closes the connection.
-struct Connection {
+struct HttpClient {
     task: AbortOnDropHandle<()>,
     accepted: Instant,
     has_request: Arc<AtomicBool>,
@@ -41,7 +41,7 @@ pub(super) async fn run(listener: TcpListener, router: Router) -> Infallible {
                 make_room(&mut open).await;
                 let has_request = Arc::new(AtomicBool::new(false));
                 let task = tokio::spawn(answer(stream, router.clone(), Arc::clone(&has_request)));
-                open.push(Connection {
+                open.push(HttpClient {
                     task: AbortOnDropHandle::new(task),
                     accepted: Instant::now(),
                     has_request,
@@ -61,7 +61,7 @@ pub(super) async fn run(listener: TcpListener, router: Router) -> Infallible {
 }
 
 /// Waits until a connection has ended, or closes the oldest silent one.
-async fn make_room(open: &mut Vec<Connection>) {
+async fn make_room(open: &mut Vec<HttpClient>) {
     loop {
         open.retain(|connection| !connection.task.is_finished());
         if open.len() < MAX_CONNECTIONS {

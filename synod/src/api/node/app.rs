@@ -27,7 +27,7 @@ impl<A: App> Node<Replica<A>> {
     ///
     /// # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)] struct Queue;
     /// # impl synod::App for Queue { type Command = (); type Reply = (); fn apply(&mut self, _: (), _: u64) {} }
-    /// let node = Node::builder("data/1", Queue::default()).listen("127.0.0.1:7001").start(Start::Found).await?;
+    /// let node = Node::builder("data/1", Queue::default()).listen("127.0.0.1:7001").start(Start::Bootstrap).await?;
     /// # Ok(()) }
     /// ```
     pub fn builder(storage: impl Into<Storage>, app: A) -> NodeBuilder<A> {

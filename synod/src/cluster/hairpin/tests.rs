@@ -145,9 +145,9 @@ async fn nodes_that_cannot_reach_themselves_bootstrap_join_repair_and_restore() 
 
         sites[1].crash();
         sites[1].storage.set_log_damaged(true);
-        let before = nodes[1].place().id;
+        let before = nodes[1].identity().id;
         nodes[1] = sites[1].start(&list).await;
-        assert_ne!(nodes[1].place().id, before);
+        assert_ne!(nodes[1].identity().id, before);
         assert_serves(&nodes, &mut count).await;
 
         let directory = tempfile::tempdir().unwrap();

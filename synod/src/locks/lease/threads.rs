@@ -99,7 +99,7 @@ mod naive {
                 if !lease.left().is_zero() {
                     // Waits for the next change without looking again.
                     // loom can't run destructors that lock something once it has found the deadlock.
-                    let (place, mut is_first) = (mem::ManuallyDrop::new(Place::new(lease)), true);
+                    let (place, mut is_first) = (mem::ManuallyDrop::new(NodeIdentity::new(lease)), true);
                     block_on(poll_fn(|cx| {
                         if mem::take(&mut is_first) { place.poll(cx, |_, _| false) } else { Poll::Ready(()) }
                     }));

@@ -24,10 +24,10 @@ enum State<C> {
     Closed,
     /// A task outlasts the call that has started it, because a heartbeat may be cancelled sooner than a handshake takes.
     Connecting(AbortOnDropHandle<Result<C, LockError>>),
-    Open(Arc<Connection<C>>),
+    Open(Arc<OpenClient<C>>),
 }
 
-struct Connection<C> {
+struct OpenClient<C> {
     client: C,
     is_broken: AtomicBool,
     succeeded_at: std::sync::Mutex<Instant>,
@@ -36,7 +36,7 @@ struct Connection<C> {
 /// A call on the connection. If it is dropped, and no call has [succeeded](Self::succeeded) in the second half of its time, the next one gets a
 /// new connection. That includes a cancelled call, which is the only sign of a connection whose packets disappear. A busy connection stays.
 pub(super) struct Call<C> {
-    connection: Arc<Connection<C>>,
+    connection: Arc<OpenClient<C>>,
     /// `None` once it has succeeded.
     begun: Option<Instant>,
 }
@@ -61,7 +61,7 @@ impl<C: Send + 'static> Reconnecting<C> {
                     let connected = task.await;
                     *state = State::Closed;
                     let client = connected.map_err(|error| LockError::Unavailable(error.to_string()))??;
-                    *state = State::Open(Arc::new(Connection {
+                    *state = State::Open(Arc::new(OpenClient {
                         client,
                         is_broken: false.into(),
                         succeeded_at: Instant::now().into(),

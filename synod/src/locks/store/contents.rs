@@ -1,7 +1,7 @@
 //! The stored format of the locks in one key.
 
 use serde::{Deserialize, Serialize};
-use synod_lease::cas::Record;
+use synod_lease::cas::StoredClaims;
 
 use crate::locks::error::LockError;
 use crate::locks::saved::SavedValues;
@@ -17,7 +17,7 @@ pub(super) fn key_of(name: &str) -> u8 {
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Contents {
-    pub(super) record: Record,
+    pub(super) record: StoredClaims,
     pub(super) saved: SavedValues,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_lease::cas::Record;
+use synod_lease::cas::StoredClaims;
 use synod_lease::table::Id;
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ pub(super) struct Queues {
 
 impl Queues {
     /// Replaces the previous queues with those of a record that was just read or written.
-    pub(super) fn update<'a>(queues: &'a mut Option<Self>, record: &Record) -> &'a Self {
+    pub(super) fn update<'a>(queues: &'a mut Option<Self>, record: &StoredClaims) -> &'a Self {
         let (table, mut places, now) = (record.table(), BTreeMap::new(), Instant::now());
         for name in table.names(None) {
             let waiting = table.claims(name).filter(|(_, entry)| entry.token().is_none());

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::compaction::{Maintained, compact_all};
 use super::{ReplicaSet, Upkeep};
 use crate::base::metrics::{SCRUB_BYTES, SCRUB_PASSES};
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::storage::scrub::Scrub;
 
 /// What the scrub reads at a time. A shorter read counts as much against the rate, so that thousands of small files cost little.
@@ -150,7 +150,7 @@ fn is_stuck(
     election_timeout: Duration,
 ) -> bool {
     let (unreadable, status) = (replica.stored.reports.unreadable.swap(0, Relaxed), replica.handle.status());
-    if unreadable <= status.applied_index.get() || Group::leading_term(&status).is_none() {
+    if unreadable <= status.applied_index.get() || DefaultReplica::leading_term(&status).is_none() {
         return false;
     }
     let now = (status.applied_index, Instant::now());

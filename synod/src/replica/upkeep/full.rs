@@ -14,7 +14,7 @@ use super::compaction::{Maintained, compact_all};
 use super::{ReplicaSet, TICK, Upkeep};
 use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::net::rpc::{Request, Response, Router};
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::replica::space::Limit;
 use crate::storage::{Location, Monitor, Volume};
 
@@ -113,7 +113,7 @@ pub(super) async fn repeat_snapshots(upkeep: &Upkeep, set: &ReplicaSet, mut free
 }
 
 /// Unlike a [probe](crate::replica::probe), this makes nobody store anything.
-async fn ask_peers(group: &Group, router: &Router) {
+async fn ask_peers(group: &DefaultReplica, router: &Router) {
     join_all(group.others().iter().map(async |target| {
         if let Response::Description(peer) = router.request_to(target, Request::DESCRIBE).await {
             group.space.note(peer.store, peer.is_full);
@@ -122,7 +122,7 @@ async fn ask_peers(group: &Group, router: &Router) {
     .await;
 }
 
-fn limit(group: &Group, is_stalled: bool) -> Option<Limit> {
+fn limit(group: &DefaultReplica, is_stalled: bool) -> Option<Limit> {
     let (members, own) = (group.members(), group.place.id);
     let is_full = |id: &NodeId| members.get(*id).is_some_and(|it| group.space.is_full(it.store.0));
     let full: Vec<_> = reachable(group, &members).filter(|id| members.votes(*id)).filter(is_full).collect();
@@ -135,12 +135,12 @@ fn limit(group: &Group, is_stalled: bool) -> Option<Limit> {
     Some(Limit::Full { nodes, is_stalled })
 }
 
-fn reachable(group: &Group, members: &Configuration) -> impl Iterator<Item = NodeId> {
+fn reachable(group: &DefaultReplica, members: &Configuration) -> impl Iterator<Item = NodeId> {
     let ids = members.iter().map(|(id, _)| id);
     ids.filter(|id| *id == group.place.id || group.changes.peers.reached(*id).is_some())
 }
 
-fn with_room(group: &Group, members: &Configuration) -> impl Iterator<Item = NodeId> {
+fn with_room(group: &DefaultReplica, members: &Configuration) -> impl Iterator<Item = NodeId> {
     reachable(group, members).filter(|id| members.get(*id).is_some_and(|it| !group.space.is_full(it.store.0)))
 }
 

@@ -22,7 +22,7 @@ use crate::services::groups::catalog::Key;
 use crate::storage::directory::is_restoring;
 use crate::storage::groups;
 use crate::storage::identity;
-use crate::storage::record::{Place, Record};
+use crate::storage::record::{NodeIdentity, NodeRecord};
 
 /// How many damaged snapshots of groups are listed one by one.
 const MAX_LISTED: usize = 20;
@@ -42,7 +42,7 @@ pub enum Inspection {
 #[non_exhaustive]
 pub struct DirectoryInfo {
     /// The cluster and the node. `None` if it hasn't bootstrapped or joined a cluster yet.
-    pub identity: Option<Place>,
+    pub identity: Option<NodeIdentity>,
     /// How often the directory was opened.
     pub incarnation: Incarnation,
     /// The latest members that the node has stored.
@@ -178,7 +178,7 @@ fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Re
     if state.get("format-version")?.is_some() {
         state.check_version(identity::VERSION)?;
     }
-    let record = Record::load(Box::new(state), None, &Environment::default())?;
+    let record = NodeRecord::load(Box::new(state), None, &Environment::default())?;
     // Loading counts the incarnation that a start would save.
     info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
     (info.identity, info.committed) = (record.place, record.committed);

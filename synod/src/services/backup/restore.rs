@@ -26,10 +26,10 @@ use super::file::{BackupFile, Section};
 use super::parallel;
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::services::groups::catalog::{Key, MemberId};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered, is_restoring};
-use crate::storage::record::{Place, Record};
+use crate::storage::record::{NodeIdentity, NodeRecord};
 use crate::storage::recovery::{RecoveryOptions, first_snapshot, successor};
 use crate::storage::{GroupStores, Location, Storage, Threads, groups};
 
@@ -110,14 +110,14 @@ pub(crate) fn run_restore(
     copy_groups(&mut directory, &backup, index, &mut advance)?;
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
-    let place = Place { cluster: successor(backup.info.cluster, &directory.environment)?, id: FIRST };
+    let place = NodeIdentity { cluster: successor(backup.info.cluster, &directory.environment)?, id: FIRST };
     directory.set_place(place)?;
     directory.record.identity.state.set(RESTORING, &[])?;
     Ok(Recovered { place, certain: last.index, last, next: index.next() })
 }
 
 /// Stores the address of a restored node at its first start. Returns false if that has to be repeated.
-pub(crate) async fn take_address(group: &Group) -> bool {
+pub(crate) async fn take_address(group: &DefaultReplica) -> bool {
     group.members().get(group.place.id).is_none_or(|own| own.address != NO_ADDRESS)
         || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
 }
@@ -184,7 +184,7 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
         error => error.into(),
     })?;
     let stage = state.get(RESTORING)?;
-    let record = Record::load(state, stores.sentinel(), &environment)?;
+    let record = NodeRecord::load(state, stores.sentinel(), &environment)?;
     let mut directory = Directory { stores, record, environment };
     if stage.as_deref() != Some(WRITING) {
         if directory.record.place.is_some() || directory.record.joining()?.is_some() {

@@ -19,7 +19,7 @@ pub(crate) struct Catalog {
     /// The cluster that has written this. After a recovery or a restore, that is an earlier one until [`Change::Recover`].
     pub(crate) cluster: u128,
     pub(crate) last_id: u64,
-    pub(crate) groups: CowMap<u64, Record>,
+    pub(crate) groups: CowMap<u64, CatalogEntry>,
     pub(crate) names: CowMap<String, u64>,
     /// By the id of their shared log, which a node loses with its disk.
     pub(crate) hosts: BTreeMap<u64, Host>,
@@ -39,7 +39,7 @@ pub(crate) struct Host {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct CatalogEntry {
     pub(crate) definition: Definition,
     /// The members up to this one are the voters of the first configuration.
     pub(crate) founders: MemberId,
@@ -64,7 +64,7 @@ impl Assignment {
     }
 }
 
-impl Record {
+impl CatalogEntry {
     pub(crate) fn replica(&self, member: MemberId) -> Option<&Assignment> {
         self.replicas.iter().find(|it| it.member == member)
     }
@@ -103,7 +103,7 @@ impl Record {
 }
 
 impl Catalog {
-    pub(crate) fn by_name(&self, name: &str) -> Option<(u64, &Record)> {
+    pub(crate) fn by_name(&self, name: &str) -> Option<(u64, &CatalogEntry)> {
         let id = *self.names.get(name)?;
         Some((id, self.groups.get(&id)?))
     }
@@ -182,7 +182,7 @@ impl Catalog {
         let founder = |(member, host)| Assignment { member, host, state: ReplicaState::Active };
         let replicas: Vec<_> = (1..=MemberId::MAX).zip(hosts).map(founder).collect();
         let founders = replicas.last().map_or(0, |it| it.member);
-        let record = Record { definition, founders, last_member: founders, leader: 1, replicas };
+        let record = CatalogEntry { definition, founders, last_member: founders, leader: 1, replicas };
         self.last_id += 1;
         count(&mut self.hosts, &record, 1);
         self.names.insert(record.definition.name.clone(), self.last_id);
@@ -192,17 +192,17 @@ impl Catalog {
 
     fn recover(&mut self, cluster: u128, host: u64, kept: &[Key]) {
         let kept: BTreeMap<_, _> = kept.iter().map(|key| (key.group(), key.member())).collect();
-        let recovered = |(id, record): (&u64, &Record)| {
+        let recovered = |(id, record): (&u64, &CatalogEntry)| {
             let survivor =
                 kept.get(id).map(|&member| Assignment { member, host, state: ReplicaState::Active });
             let leader = survivor.map_or(0, |it| it.member);
-            (*id, Record { leader, replicas: Vec::from_iter(survivor), ..record.clone() })
+            (*id, CatalogEntry { leader, replicas: Vec::from_iter(survivor), ..record.clone() })
         };
         (self.cluster, self.groups) = (cluster, self.groups.iter().map(recovered).collect());
         self.hosts.clear();
     }
 
-    fn edit(&mut self, group: u64, change: impl FnOnce(&mut Record)) -> Option<u64> {
+    fn edit(&mut self, group: u64, change: impl FnOnce(&mut CatalogEntry)) -> Option<u64> {
         if let Some(record) = self.groups.get_mut(&group) {
             count(&mut self.hosts, record, -1);
             change(record);
@@ -213,7 +213,7 @@ impl Catalog {
 }
 
 /// Adds a group to the loads of its hosts, or subtracts it.
-fn count(hosts: &mut BTreeMap<u64, Host>, record: &Record, sign: i64) {
+fn count(hosts: &mut BTreeMap<u64, Host>, record: &CatalogEntry, sign: i64) {
     for replica in &record.replicas {
         let Some(host) = hosts.get_mut(&replica.host) else { continue };
         let add = |sum: &mut u64, applies: bool| *sum = sum.saturating_add_signed(sign * i64::from(applies));

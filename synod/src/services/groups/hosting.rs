@@ -13,18 +13,18 @@ mod controller;
 mod default;
 mod disk;
 mod host;
-mod keeper;
 pub(crate) mod kind;
 mod label;
 mod machine;
+mod manager;
 mod readiness;
+mod reconfiguration;
 mod recovery;
 mod registration;
 mod replica;
 mod requests;
 mod restoring;
 mod serve;
-mod steering;
 mod survivor;
 mod upkeep;
 
@@ -46,7 +46,7 @@ use super::mirror::Mirror;
 use crate::base::error::StartError;
 use crate::base::retry::Retry;
 use crate::net::endpoint::Channel;
-use crate::replica::launch::Launched;
+use crate::replica::launch::StartedReplica;
 use crate::replica::probe::stay_introduced;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
@@ -55,9 +55,9 @@ use crate::storage::{GroupStores, Threads};
 use default::DefaultGroup;
 use disk::{Opened, Opener};
 use host::Host;
-use keeper::{Examination, Keeper};
 use kind::Kinds;
 use label::StoredLabel;
+use manager::{Examination, ReplicaManager};
 use replica::{Factory, failed};
 pub(crate) use requests::GroupServer;
 
@@ -83,12 +83,12 @@ impl Hosting {
     /// The node must not have answered a request yet, so that a recovered one is still alone. `former` are its ids before a repair.
     pub(crate) async fn start(
         self,
-        node: &Launched,
+        node: &StartedReplica,
         log: Arc<SharedLog>,
         former: Vec<NodeId>,
         is_alone: bool,
     ) -> Result<GroupServer, StartError> {
-        let (Launched { lifecycle, options, .. }, default) = (node, DefaultGroup(log));
+        let (StartedReplica { lifecycle, options, .. }, default) = (node, DefaultGroup(log));
         let opener = Arc::new(Opener {
             monitor: node.upkeep.monitor.clone(),
             place: node.group.place,
@@ -124,19 +124,19 @@ impl Hosting {
             redirects: 0.into(),
         });
         let factory = Arc::new(factory(node, &host, self.kinds, stores));
-        let ((creations, requested), moving) = (mpsc::channel(CREATIONS), steering::Moving::default());
+        let ((creations, requested), moving) = (mpsc::channel(CREATIONS), reconfiguration::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(Arc::clone(&host.surveyor).watch());
-        tasks.spawn(steering::run(Arc::clone(&host), Arc::clone(&moving)));
+        tasks.spawn(reconfiguration::run(Arc::clone(&host), Arc::clone(&moving)));
         tasks.spawn(Arc::clone(&host).compare_states(options.compare_every));
         let (restores, steps) = mpsc::channel(1);
         tasks.spawn(restoring::run(Arc::clone(&host), Arc::clone(&factory), steps));
         node.upkeep.protect(lifecycle, upkeep::replica_set(&host, &factory));
-        let (keeper, kept) = (Keeper::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
+        let (manager, kept) = (ReplicaManager::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
         let (record, (examinations, examined)) = (node.record.clone(), mpsc::channel(1));
         lifecycle.spawn_graceful(async move {
-            keep(&kept, (keeper, examined), label, &record, tasks, &shutdown).await;
+            keep(&kept, (manager, examined), label, &record, tasks, &shutdown).await;
             environment.blocking(move || drop(Threads(threads))).await;
         });
         Ok(GroupServer { host, creations, examinations, restores })
@@ -169,7 +169,7 @@ impl Hosting {
     }
 }
 
-fn factory(node: &Launched, host: &Host, kinds: Kinds, stores: GroupStores) -> Factory {
+fn factory(node: &StartedReplica, host: &Host, kinds: Kinds, stores: GroupStores) -> Factory {
     let options = &node.options;
     Factory {
         cluster: host.place.cluster,
@@ -192,7 +192,7 @@ fn factory(node: &Launched, host: &Host, kinds: Kinds, stores: GroupStores) -> F
 
 /// Connects to the other nodes, for as long as the tasks run.
 async fn connect(
-    node: &Launched,
+    node: &StartedReplica,
     default: DefaultGroup,
     epoch: u64,
 ) -> Result<(Multiplexer, JoinSet<()>), StartError> {
@@ -220,7 +220,7 @@ async fn connect(
 /// Runs the replicas until the node stops. Without its shared log or one of the tasks, it must.
 async fn keep(
     host: &Host,
-    (mut keeper, mut examinations): (Keeper, mpsc::Receiver<Examination>),
+    (mut manager, mut examinations): (ReplicaManager, mpsc::Receiver<Examination>),
     mut label: StoredLabel,
     record: &SharedRecord,
     mut tasks: JoinSet<()>,
@@ -233,7 +233,7 @@ async fn keep(
         tokio::select! {
             biased;
             reason = registration::keep(host, &mut label) => reason,
-            reason = keeper.run(&mut examinations) => reason,
+            reason = manager.run(&mut examinations) => reason,
             Err(reason) = readiness::keep(host, record) => reason,
             reason = panic_of(&mut tasks) => reason,
         }
@@ -242,7 +242,7 @@ async fn keep(
         tracing::error!("{reason}");
         host.default.end(reason).await;
     }
-    keeper.close().await;
+    manager.close().await;
     tasks.shutdown().await;
     host.surveyor.set_gauges(None);
 }

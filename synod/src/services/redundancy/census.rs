@@ -9,7 +9,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::quorum::NodeSet;
 
 use super::inventory::{Inventory, Item, Membership};
-use crate::services::groups::catalog::{Assignment, Catalog, Key, MemberId, Record};
+use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Key, MemberId};
 use crate::services::groups::info::ReplicaState;
 
 pub(crate) struct Census {
@@ -82,7 +82,7 @@ impl Census {
     }
 
     /// The sets of voters that a group really has. The catalog differs from them only during a move, and after a recovery.
-    pub(crate) fn voters(&self, group: u64, record: &Record) -> Vec<Voters> {
+    pub(crate) fn voters(&self, group: u64, record: &CatalogEntry) -> Vec<Voters> {
         let may_differ =
             record.is_moving() || record.replicas.iter().any(|it| it.state == ReplicaState::Damaged);
         let reported = may_differ.then(|| self.newest_membership(group, record)).flatten();
@@ -95,12 +95,17 @@ impl Census {
         }
     }
 
-    pub(crate) fn fates(&self, group: u64, record: &Record, is_wanted: fn(&Assignment) -> bool) -> Voters {
+    pub(crate) fn fates(
+        &self,
+        group: u64,
+        record: &CatalogEntry,
+        is_wanted: fn(&Assignment) -> bool,
+    ) -> Voters {
         record.replicas.iter().filter(|it| is_wanted(it)).map(|it| self.fate(group, it)).collect()
     }
 
     /// Changes whenever a move gets further.
-    pub(super) fn progress(&self, group: u64, record: &Record) -> u64 {
+    pub(super) fn progress(&self, group: u64, record: &CatalogEntry) -> u64 {
         let own = u64::from(record.last_member);
         self.memberships(group, record)
             .fold(own, |sum, it| sum.wrapping_add(it.index).wrapping_add(it.progress))
@@ -108,7 +113,7 @@ impl Census {
 
     /// The names of the groups that can't do without these nodes.
     pub(super) fn groups_that_need(&self, nodes: &[NodeId], doubt: Doubt) -> Vec<&str> {
-        let needs_them = |(id, record): &(&u64, &Record)| {
+        let needs_them = |(id, record): &(&u64, &CatalogEntry)| {
             // A move that has begun may finish at any moment.
             let next = self.fates(**id, record, Assignment::stays);
             self.voters(**id, record).iter().chain([&next]).any(|voters| {
@@ -121,7 +126,7 @@ impl Census {
 
     /// The name of a group whose other voters are stalled.
     pub(super) fn group_that_stalls_without(&self, nodes: &[NodeId]) -> Option<&str> {
-        let stalls = |(id, record): &(&u64, &Record)| {
+        let stalls = |(id, record): &(&u64, &CatalogEntry)| {
             let sets = self.voters(**id, record);
             sets.iter().any(|voters| self.stalls_without(voters, nodes, |it| it.stalled.contains(id)))
         };
@@ -204,7 +209,7 @@ impl Census {
         inventory.replicas.get(&Key::new(group, replica.member))
     }
 
-    fn memberships(&self, group: u64, record: &Record) -> impl Iterator<Item = &Membership> {
+    fn memberships(&self, group: u64, record: &CatalogEntry) -> impl Iterator<Item = &Membership> {
         record.replicas.iter().filter_map(move |replica| match self.item(group, replica)? {
             Item::Running(membership) => Some(membership),
             _ => None,
@@ -212,7 +217,7 @@ impl Census {
     }
 
     /// A replica that knows its configuration to be committed has fewer sets of voters.
-    fn newest_membership(&self, group: u64, record: &Record) -> Option<&Membership> {
+    fn newest_membership(&self, group: u64, record: &CatalogEntry) -> Option<&Membership> {
         let known = self.memberships(group, record).filter(|it| !it.voters.is_empty());
         known.max_by_key(|it| (it.index, Reverse(it.voters.len())))
     }

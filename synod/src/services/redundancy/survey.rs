@@ -7,7 +7,7 @@ use synod_membership::redundancy::Condition;
 use tokio::time::Instant;
 
 use super::census::{Census, Fate, worst_condition};
-use crate::services::groups::catalog::Record;
+use crate::services::groups::catalog::CatalogEntry;
 use crate::services::groups::info::ReplicaState;
 
 /// How many groups a [`Redundancy`] names.
@@ -62,7 +62,7 @@ pub(crate) struct Trouble {
 
 impl Survey {
     pub(super) fn new(census: Census, before: Option<&Self>, now: Instant) -> Self {
-        let trouble = |(&id, record): (&u64, &Record)| {
+        let trouble = |(&id, record): (&u64, &CatalogEntry)| {
             let voters = census.voters(id, record);
             let running =
                 voters.iter().map(|set| set.iter().filter(|(_, fate)| *fate == Fate::Serving).count());

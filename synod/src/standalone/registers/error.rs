@@ -24,10 +24,10 @@ pub enum RegistersError {
     /// The number of a node that joins is zero or too high.
     #[error("a new node can't have the number {0}; take one that no node has had, up to 65535")]
     NewNumber(u64),
-    /// This folder was used with another number.
-    #[error("this folder belongs to node {0}")]
+    /// This directory was used with another number.
+    #[error("this directory belongs to node {0}")]
     OtherNode(u64),
-    /// This node is no longer part of the cluster. Keep its folder until the other nodes work without it.
+    /// This node is no longer part of the cluster. Keep its directory until the other nodes work without it.
     #[error("this node was removed from its cluster")]
     Removed,
     /// The node stopped at once, for example because its disk failed. The reason is logged with `tracing`.
@@ -39,18 +39,18 @@ pub enum RegistersError {
     /// Another node's list is different, so the two don't belong to the same cluster.
     #[error("another node was started with another list of nodes")]
     OtherList,
-    /// This folder was used with a list of a different length.
+    /// This directory was used with a list of a different length.
     #[error(
-        "this folder belongs to a cluster of {0} nodes, and the list has another length; if this node never took part, delete the folder"
+        "this directory belongs to a cluster of {0} nodes, and the list has another length; if this node never took part, delete the directory"
     )]
     Length(usize),
     /// This node has lost its data, and with it what it has promised to the others. They refuse it, so
-    /// [replace](crate::Registers::replace_node) it. Once a peer has said so, the folder remembers it, and every later start fails too.
+    /// [replace](crate::Registers::replace_node) it. Once a peer has said so, the directory remembers it, and every later start fails too.
     #[error(
         "this node has lost its data (`registers.redb` or `identity`), and with it what it has promised to the others; replace it with a new node"
     )]
     Lost,
-    /// The folder can't be used. Another process may be using it.
+    /// The directory can't be used. Another process may be using it.
     #[error(transparent)]
     Folder(#[from] StoreError),
     /// The registers can't be read.

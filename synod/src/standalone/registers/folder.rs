@@ -15,20 +15,20 @@ use crate::storage::chown::Chown;
 use crate::storage::copies::Lineage;
 use crate::storage::identity::{Identity, absolute, open_state};
 
-/// Exists once the cluster has shown that this folder lacks what the node has promised.
+/// Exists once the cluster has shown that this directory lacks what the node has promised.
 const LOST: &str = "lost";
 const DATABASE: &str = "registers.redb";
 
-/// The folder of a node. While it is open, no other process can use it.
-pub(super) struct Folder {
+/// The directory of a node. While it is open, no other process can use it.
+pub(super) struct DataDirectory {
     path: PathBuf,
-    /// Before `identity`, so that the folder is still locked.
+    /// Before `identity`, so that the directory is still locked.
     _chown: Chown,
     identity: Identity,
     known: Known,
     /// As it was when the node began to run.
     pub(super) lineage: Lineage,
-    /// The peers that this folder had met before it was opened.
+    /// The peers that this directory had met before it was opened.
     met_before: BTreeSet<NodeId>,
 }
 
@@ -36,11 +36,11 @@ struct Known {
     id: NodeId,
     /// How many nodes founded the cluster.
     nodes: usize,
-    /// The folders of the others.
+    /// The directories of the others.
     peers: BTreeMap<NodeId, u64>,
 }
 
-impl Folder {
+impl DataDirectory {
     /// [`save`](Self::save) it once the database exists, and before the node connects to others.
     pub(super) fn open(
         path: &Path,
@@ -87,7 +87,7 @@ impl Folder {
         self.met_before.contains(&peer)
     }
 
-    /// Makes the network refuse peers that have lost their folder.
+    /// Makes the network refuse peers that have lost their directory.
     pub(super) fn check(&self, peers: &Peers) {
         self.known.peers.iter().for_each(|(id, store)| peers.expect_store(*id, *store));
     }
@@ -116,7 +116,7 @@ impl Folder {
         error
     }
 
-    /// The same for a copy of the folder of a node that runs at this address.
+    /// The same for a copy of the directory of a node that runs at this address.
     pub(super) async fn mark_copy(self, original: SocketAddr) -> RegistersError {
         let error = RegistersError::Copy(original);
         match self.write(move |it| Lineage::store_original(&mut it.identity, original)).await.1 {
@@ -130,7 +130,7 @@ impl Folder {
         self.write(move |it| lineage.save(&mut it.identity)).await
     }
 
-    /// Changes the folder on a blocking thread, and hands it back.
+    /// Changes the directory on a blocking thread, and hands it back.
     pub(super) async fn write<T: Send + 'static>(
         mut self,
         change: impl FnOnce(&mut Self) -> T + Send + 'static,

@@ -9,7 +9,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 
 use super::error::RegistersError;
-use super::folder::Folder;
+use super::folder::DataDirectory;
 use super::peers::Refused;
 use crate::address::canonical;
 use crate::base::limits::Limits;
@@ -22,8 +22,8 @@ pub(super) async fn connect(
     mut options: TcpOptions,
     listed: Option<SocketAddr>,
     names: &[String],
-    folder: Folder,
-) -> Result<(TcpTransport, Option<Endpoint>, Folder), RegistersError> {
+    folder: DataDirectory,
+) -> Result<(TcpTransport, Option<Endpoint>, DataDirectory), RegistersError> {
     let founders: Vec<_> = options.peers.keys().copied().collect();
     let advertised = options.advertise;
     options.progress = Some(folder.lineage.progress());
@@ -51,10 +51,10 @@ pub(super) async fn connect(
 async fn greet(
     network: &TcpTransport,
     founders: &[NodeId],
-    mut folder: Folder,
+    mut folder: DataDirectory,
     address: SocketAddr,
     listed: Option<SocketAddr>,
-) -> Result<Folder, RegistersError> {
+) -> Result<DataDirectory, RegistersError> {
     if let Err(verdict) = folder.lineage.introduce(&network.peers(), address, listed).await {
         return Err(Refused::from(verdict).record(folder).await);
     }

@@ -120,7 +120,7 @@ impl Registers {
         })
     }
 
-    /// Waits until a new node has connected, so that its data folder is known.
+    /// Waits until a new node has connected, so that its data directory is known.
     async fn meet(&self, id: NodeId) -> Result<(), NodesError> {
         for _ in 0..500 {
             if self.peers.stores().contains_key(&id) {

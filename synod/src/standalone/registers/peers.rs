@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::error::RegistersError;
-use super::folder::Folder;
+use super::folder::DataDirectory;
 use crate::storage::copies::Tracker;
 
 /// How often a node looks for peers that it has never seen.
@@ -21,12 +21,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long a removed node stays connected, so that it hears of its removal.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// A member whose data folder isn't known yet. Its id takes the place of that number.
+/// A member whose data directory isn't known yet. Its id takes the place of that number.
 pub(super) fn member(id: NodeId, address: SocketAddr) -> Member {
     Member::voter(StoreId(id.get()), address)
 }
 
-/// Whether a peer knows this node with another folder, or with a later state of this one.
+/// Whether a peer knows this node with another directory, or with a later state of this one.
 pub(super) fn is_refused_as_lost(peers: &Peers) -> bool {
     let mut errors = peers.list().into_keys().filter_map(|peer| peers.last_error(peer));
     errors.any(|error| matches!(error, ConnectionError::RefusedByPeer(Refusal::Store | Refusal::Incarnation)))
@@ -34,9 +34,9 @@ pub(super) fn is_refused_as_lost(peers: &Peers) -> bool {
 
 /// What such a refusal proves.
 pub(super) enum Refused {
-    /// This folder lacks what the node has promised.
+    /// This directory lacks what the node has promised.
     AsLost,
-    /// A peer that has accepted this folder before now expects another. So it is the one that runs on the wrong folder, as when all
+    /// A peer that has accepted this directory before now expects another. So it is the one that runs on the wrong directory, as when all
     /// nodes were started without their disks.
     ByImpostor(NodeId),
     /// The same node runs at this address.
@@ -50,7 +50,7 @@ impl From<Superseded> for Refused {
 }
 
 impl Refused {
-    pub(super) fn by(peers: &Peers, folder: &Folder) -> Option<Self> {
+    pub(super) fn by(peers: &Peers, folder: &DataDirectory) -> Option<Self> {
         if let Some(verdict) = peers.superseded() {
             return Some(verdict.into());
         }
@@ -70,7 +70,7 @@ impl Refused {
     }
 
     /// Records the verdict, if there is one, and returns the error to report.
-    pub(super) async fn record(self, folder: Folder) -> RegistersError {
+    pub(super) async fn record(self, folder: DataDirectory) -> RegistersError {
         let peer = match self {
             Self::AsLost => return folder.mark_lost().await,
             Self::AsCopy(original) => return folder.mark_copy(original).await,
@@ -83,10 +83,10 @@ impl Refused {
     }
 }
 
-/// Connects to new members and disconnects from removed ones. Also remembers the data folder of every peer, so that this node notices if a peer
+/// Connects to new members and disconnects from removed ones. Also remembers the data directory of every peer, so that this node notices if a peer
 /// has lost it. Ends when the driver has stopped, or with an error if this node has lost its own data.
 pub(super) async fn follow(
-    mut folder: Folder,
+    mut folder: DataDirectory,
     peers: Peers,
     mut news: Receiver<News<Configuration>>,
     status: watch::Receiver<Status>,

@@ -17,7 +17,7 @@ fn in_directory(data: &Path, address: impl std::fmt::Display) -> NodeBuilder<Lis
 }
 
 async fn alone(data: &Path) -> ListNode {
-    in_directory(data, "127.0.0.1:0").start(Start::Found).await.unwrap()
+    in_directory(data, "127.0.0.1:0").start(Start::Bootstrap).await.unwrap()
 }
 
 async fn three(data: &Path, max_log_bytes: u64) -> Vec<ListNode> {
@@ -27,7 +27,8 @@ async fn three(data: &Path, max_log_bytes: u64) -> Vec<ListNode> {
 async fn three_with(data: &Path, options: impl Fn(&mut NodeOptions)) -> Vec<ListNode> {
     let mut nodes = Vec::<ListNode>::new();
     for at in 0..3 {
-        let start = nodes.first().map_or(Start::Found, |first| Start::join([first.address().to_string()]));
+        let start =
+            nodes.first().map_or(Start::Bootstrap, |first| Start::join([first.address().to_string()]));
         let node = in_directory(&data.join(at.to_string()), "127.0.0.1:0");
         nodes.push(soon(node.options(&options).start(start)).await.unwrap());
     }
@@ -61,7 +62,7 @@ fn flip_byte(path: &Path, offset: u64) {
 async fn the_catalog_survives_a_snapshot_and_deletion_frees_the_disk() {
     let data = tempfile::tempdir().unwrap();
     let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.groups.max_log_bytes = 1);
-    let node = node.start(Start::Found).await.unwrap();
+    let node = node.start(Start::Bootstrap).await.unwrap();
     create(&node.groups(), 3).await;
     let snapshots = data.path().join("groups-snapshots");
     eventually(async || files(&snapshots).len() >= 3).await;
@@ -107,7 +108,7 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
         flip_byte(&files(&directory.join(folder))[0], 20);
         let node = in_directory(&directory, old.address()).options(|it| it.groups.max_log_bytes = 1);
         nodes.push(soon(node.start(Start::Existing)).await.unwrap());
-        let own = nodes[2].place().id.get();
+        let own = nodes[2].identity().id.get();
         if folder != "log" {
             eventually(async || !before[0].exists()).await;
         }
@@ -127,7 +128,7 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
     create(&groups, 2).await;
     let elsewhere = groups.create("elsewhere", GroupSpec::new("list").replicas(1)).await.unwrap();
     let survivor =
-        nodes.iter().position(|it| Some(it.place().id.get()) != elsewhere.replicas[0].node).unwrap();
+        nodes.iter().position(|it| Some(it.identity().id.get()) != elsewhere.replicas[0].node).unwrap();
     // A linearizable read on the survivor needs all entries there.
     all_grow_to(&open(&nodes[survivor], 2).await, 2).await;
     nodes[survivor].read(synod::Consistency::Linearizable, |_| ()).await.unwrap();
@@ -151,7 +152,7 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
 async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
     let data = tempfile::tempdir().unwrap();
     let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.disk.scrub_interval = Duration::ZERO);
-    let node = node.start(Start::Found).await.unwrap();
+    let node = node.start(Start::Bootstrap).await.unwrap();
     let clients = create(&node.groups(), 2).await;
     let segment = files(&data.path().join("groups-log")).remove(0);
     flip_byte(&segment, 200);
@@ -172,7 +173,7 @@ async fn the_scrub_replaces_the_damaged_snapshots_of_idle_groups() {
         (it.disk.scrub_interval, it.disk.scrub_bytes_per_second) = (Duration::from_millis(20), 1 << 30);
         it.groups.max_log_bytes = 1;
     });
-    let node = node.start(Start::Found).await.unwrap();
+    let node = node.start(Start::Bootstrap).await.unwrap();
     let (clients, folder) = (create(&node.groups(), 2).await, data.path().join("groups-snapshots"));
     eventually(async || snapshots(&folder).len() == 2).await;
     let all = snapshots(&folder);
@@ -212,7 +213,7 @@ async fn a_new_node_gets_intact_snapshots(harm: fn(&Path)) {
 
     let new = in_directory(&data.path().join("3"), "127.0.0.1:0").options(options);
     let new = soon(new.start(Start::join([nodes[0].address().to_string()]))).await.unwrap();
-    let [old_id, new_id] = [&nodes[2], &new].map(|it| it.place().id.get());
+    let [old_id, new_id] = [&nodes[2], &new].map(|it| it.identity().id.get());
     soon(nodes[0].admin().replace(old_id, new_id)).await.unwrap();
     settled_on(&groups, |node| node != old_id).await;
     nodes[1].stop().await;
@@ -234,7 +235,7 @@ async fn a_regular_snapshot_that_meets_a_damaged_header_does_not_end_the_store()
     let data = tempfile::tempdir().unwrap();
     let node = in_directory(data.path(), "127.0.0.1:0");
     let node = node.options(|it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1));
-    let node = node.start(Start::Found).await.unwrap();
+    let node = node.start(Start::Bootstrap).await.unwrap();
     let (clients, folder) = (create(&node.groups(), 2).await, data.path().join("groups-snapshots"));
     eventually(async || snapshots(&folder).len() == 2).await;
     node.handle().snapshot().await.unwrap();
@@ -288,7 +289,8 @@ async fn an_old_copy_of_the_shared_log_never_votes() {
 async fn a_group_is_not_recovered_from_a_replica_with_hidden_damage() {
     let (data, mut nodes) = (tempfile::tempdir().unwrap(), Vec::<ListNode>::new());
     for at in 0..4 {
-        let start = nodes.first().map_or(Start::Found, |first| Start::join([first.address().to_string()]));
+        let start =
+            nodes.first().map_or(Start::Bootstrap, |first| Start::join([first.address().to_string()]));
         let node = in_directory(&data.path().join(at.to_string()), "127.0.0.1:0");
         let node = node.options(|it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1));
         nodes.push(soon(node.start(start)).await.unwrap());
@@ -303,7 +305,7 @@ async fn a_group_is_not_recovered_from_a_replica_with_hidden_damage() {
     eventually(async || of_survivors().len() == 2).await;
     for node in nodes.split_off(2) {
         node.stop().await;
-        nodes[0].admin().forced().remove(node.place().id.get()).await.unwrap();
+        nodes[0].admin().forced().remove(node.identity().id.get()).await.unwrap();
     }
     // Of two equal logs, that of the higher member would win.
     flip_byte(of_survivors().iter().max_by_key(|path| path.file_name()).unwrap(), 50);

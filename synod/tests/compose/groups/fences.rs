@@ -83,7 +83,7 @@ async fn a_retry_gets_its_reply_although_the_lock_is_lost_by_then() {
 async fn a_lock_from_before_a_restore_is_lost_although_the_backup_shows_it_as_held() {
     let (cluster, directory) = (cluster(1).await, tempfile::tempdir().unwrap());
     let (clients, file) = (create(&cluster.node(0).groups(), 1).await, directory.path().join("backup"));
-    let earlier = cluster.node(0).locks().with_term(Duration::from_secs(3600)).lock("job").await.unwrap();
+    let earlier = cluster.node(0).locks().with_ttl(Duration::from_secs(3600)).lock("job").await.unwrap();
     assert_eq!(clients[0].call_fenced(&earlier, &1).await, Ok(2));
     cluster.remote().admin().backup(&file).await.unwrap();
 

@@ -145,7 +145,7 @@ async fn a_watch_follows_its_group_to_another_node() {
 async fn a_slow_group_delays_no_other_and_gets_only_its_share() {
     let small = |it: &mut synod::NodeOptions| it.groups.max_bytes_in_flight = 1 << 20;
     let node = builder(MemoryStorage::new()).options(quick).options(small).listen("127.0.0.1:0");
-    let node = node.start(Start::Found).await.unwrap();
+    let node = node.start(Start::Bootstrap).await.unwrap();
     let clients = create(&synod::Remote::connect([node.address().to_string()]).groups(), 2).await;
     let (slow, impatient) = (&clients[0], clients[0].clone().with_timeout(Duration::from_secs(2)));
     let long = Slow(Duration::from_secs(6));

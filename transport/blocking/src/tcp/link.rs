@@ -49,7 +49,7 @@ struct Socket {
 }
 
 /// A connection that ends when the network is closed.
-pub(super) struct Connection<'a> {
+pub(super) struct RegisteredStream<'a> {
     link: &'a Link,
     pub(super) stream: Arc<TcpStream>,
 }
@@ -60,7 +60,7 @@ impl Link {
         Self { cluster, id, peers, incoming, errors, stalls, sockets, closed }
     }
 
-    pub(super) fn register(&self, stream: TcpStream) -> io::Result<Connection<'_>> {
+    pub(super) fn register(&self, stream: TcpStream) -> io::Result<RegisteredStream<'_>> {
         // On some systems, an accepted socket inherits the mode of its listener.
         stream.set_nonblocking(false)?;
         stream.set_nodelay(true)?;
@@ -71,7 +71,7 @@ impl Link {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         sockets.open.push(Socket { stream: Arc::clone(&stream), source: None });
-        Ok(Connection { link: self, stream })
+        Ok(RegisteredStream { link: self, stream })
     }
 
     /// Sleeps, and returns false at once if the network is closed.
@@ -118,7 +118,7 @@ impl Socket {
     }
 }
 
-impl Connection<'_> {
+impl RegisteredStream<'_> {
     /// Makes this the only connection for a peer's frames of a class. A peer whose host has crashed never closes its earlier one.
     pub(super) fn supersede(&self, source: (NodeId, Class)) {
         for socket in &mut lock(&self.link.sockets).open {
@@ -131,7 +131,7 @@ impl Connection<'_> {
     }
 }
 
-impl Drop for Connection<'_> {
+impl Drop for RegisteredStream<'_> {
     fn drop(&mut self) {
         lock(&self.link.sockets).open.retain(|socket| !Arc::ptr_eq(&socket.stream, &self.stream));
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Frame};
 
-use super::link::{Connection, Link, TIMEOUT};
+use super::link::{Link, RegisteredStream, TIMEOUT};
 use super::queue::Queue;
 use super::wire::{self, Hello};
 use crate::error::ConnectionError;
@@ -35,13 +35,13 @@ pub(super) struct Sender {
 
 /// A connection, when the peer last answered on it, and how long that took.
 struct Confirmed<'a> {
-    connection: Connection<'a>,
+    connection: RegisteredStream<'a>,
     at: Instant,
     round_trip: Duration,
 }
 
 impl<'a> Confirmed<'a> {
-    fn new(connection: Connection<'a>, asked: Instant) -> Self {
+    fn new(connection: RegisteredStream<'a>, asked: Instant) -> Self {
         Self { connection, at: Instant::now(), round_trip: asked.elapsed() }
     }
 
@@ -136,7 +136,7 @@ impl Sender {
         tracing::debug!(node = %self.link.id, peer = %self.peer, %error, "a probe has failed");
     }
 
-    fn dial(&self) -> Result<Connection<'_>, ConnectionError> {
+    fn dial(&self) -> Result<RegisteredStream<'_>, ConnectionError> {
         let mut dialled = Err(io::Error::new(io::ErrorKind::NotFound, "the host name has no address"));
         for address in self.address.to_socket_addrs()? {
             if dialled.is_err() && self.link.is_open() {
@@ -151,7 +151,7 @@ impl Sender {
         Ok(connection)
     }
 
-    fn introduce<'a>(&self, connection: Connection<'a>) -> Result<Confirmed<'a>, ConnectionError> {
+    fn introduce<'a>(&self, connection: RegisteredStream<'a>) -> Result<Confirmed<'a>, ConnectionError> {
         let asked = Instant::now();
         let hello =
             Hello { class: self.class, cluster: self.link.cluster, from: self.link.id, to: self.peer };

@@ -10,7 +10,7 @@ use synod_interleave::{Bound, holds, spawn, wait_until};
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::net::Class;
 
-use crate::admission::{Admission, Connection, Pass};
+use crate::admission::{Admission, Pass, PeerConnection};
 use crate::status::Status;
 
 /// A connection without a socket.
@@ -31,7 +31,7 @@ impl PartialEq for Call {
     }
 }
 
-impl Connection for Call {
+impl PeerConnection for Call {
     fn peer(&self) -> NodeId {
         self.peer
     }
@@ -179,7 +179,7 @@ fn a_removed_peer_is_disconnected(admission: &Arc<impl AnyAdmission>) {
     wait_until(|cx| {
         loop {
             admission.take_accepted();
-            if !connected.iter().any(Connection::is_admitted) {
+            if !connected.iter().any(PeerConnection::is_admitted) {
                 return Poll::Ready(());
             }
             if admission.wait(cx) {

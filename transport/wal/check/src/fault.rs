@@ -7,7 +7,7 @@ synod_plant::faults! {
 
     /// The log continues after a failed write or sync.
     IgnoreFailedSync = "ignore-failed-sync" breaks "acknowledged data survives"
-        edit("engine::write_group",
+        edit("engine::write_commit",
             "device.write(record, *place, *after, *keep_from).map_err(|error| error.to_string())",
             "device.write(record, *place, *after, *keep_from).or(Ok(()))");
 

@@ -9,7 +9,7 @@ use super::flow::Flow;
 use super::takers::Taker;
 
 #[derive(Debug, Default)]
-pub(super) struct Group {
+pub(super) struct GroupState {
     pub(super) id: u64,
     pub(super) contents: Contents,
     pub(super) flow: Flow,
@@ -25,34 +25,36 @@ pub(super) struct Key(usize);
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     keys: HashMap<u64, Key>,
-    places: Vec<Group>,
+    places: Vec<GroupState>,
     free: Vec<Key>,
 }
 
 impl Groups {
-    pub(super) fn find(&self, id: u64) -> Option<(Key, &Group)> {
+    pub(super) fn find(&self, id: u64) -> Option<(Key, &GroupState)> {
         let key = *self.keys.get(&id)?;
         Some((key, self.places.get(key.0)?))
     }
 
-    pub(super) fn get(&mut self, key: Key) -> Result<&mut Group, StoreError> {
+    pub(super) fn get(&mut self, key: Key) -> Result<&mut GroupState, StoreError> {
         self.places.get_mut(key.0).ok_or_else(|| StoreError::Fatal("a group has lost its place".to_owned()))
     }
 
     /// Includes some empty groups that don't exist.
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Group> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut GroupState> {
         self.places.iter_mut()
     }
 
     /// The groups that have contents.
-    pub(super) fn stored(&self) -> impl Iterator<Item = &Group> {
+    pub(super) fn stored(&self) -> impl Iterator<Item = &GroupState> {
         self.places.iter().filter(|group| group.contents.newest.is_some())
     }
 
     /// Adds a group whose id is new.
     pub(super) fn insert(&mut self, id: u64, contents: Contents) -> Key {
-        let (key, group) =
-            (self.free.pop().unwrap_or(Key(self.places.len())), Group { id, contents, ..Group::default() });
+        let (key, group) = (
+            self.free.pop().unwrap_or(Key(self.places.len())),
+            GroupState { id, contents, ..GroupState::default() },
+        );
         match self.places.get_mut(key.0) {
             Some(place) => *place = group,
             None => self.places.push(group),

@@ -66,9 +66,9 @@ struct Batches {
 }
 
 impl Gathering for Batches {
-    type Group = (Arc<Device>, u64);
+    type Commit = (Arc<Device>, u64);
 
-    fn start_group(&mut self) -> Option<Self::Group> {
+    fn start_commit(&mut self) -> Option<Self::Commit> {
         if self.count == 0 {
             return None;
         }
@@ -77,11 +77,11 @@ impl Gathering for Batches {
         Some((device, self.newest))
     }
 
-    fn write_group((device, last): &mut Self::Group) -> Result<(), String> {
+    fn write_commit((device, last): &mut Self::Commit) -> Result<(), String> {
         device.write(*last)
     }
 
-    fn finish_group(&mut self, (device, _): Self::Group) {
+    fn finish_commit(&mut self, (device, _): Self::Commit) {
         self.device = Some(device);
     }
 }

@@ -20,7 +20,7 @@ use xtask::Verdict;
 use super::processes::{Processes, Role};
 use super::{Args, Plant};
 use file::{File, Line};
-use process::{LOCK, TERM};
+use process::{LOCK, TTL};
 pub(super) use process::{serve, work};
 
 const NODES: usize = 3;
@@ -62,16 +62,16 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
     let mut acts = BTreeSet::new();
     for act in 0.. {
         sleep(CALM.min(stage.left())).await;
-        if stage.left() < CALM + 2 * TERM {
+        if stage.left() < CALM + 2 * TTL {
             break;
         }
         let (worker, holder) = holder(&locks).await?;
         let what = match act % 4 {
             0 => {
                 workers.signal(worker, Signal::STOP)?;
-                sleep(TERM * 3 / 2).await;
+                sleep(TTL * 3 / 2).await;
                 workers.signal(worker, Signal::CONT)?;
-                format!("paused {}, which had the lock, for {:?}", holder.name, TERM * 3 / 2)
+                format!("paused {}, which had the lock, for {:?}", holder.name, TTL * 3 / 2)
             }
             1 => {
                 let leader = usize::try_from(admin.overview().await?.leader)? - 1;
@@ -85,7 +85,7 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
             _ => {
                 workers.kill_and_restart(worker)?;
                 // Until then, the service believes that it still has the lock.
-                sleep(TERM).await;
+                sleep(TTL).await;
                 format!("killed {}, which had the lock", holder.name)
             }
         };

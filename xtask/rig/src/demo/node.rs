@@ -35,7 +35,7 @@ pub(super) async fn serve(
     });
     let builder = if has_groups { builder.group_kind(KIND, KeyValue::default) } else { builder };
     let node = tokio::select! {
-        node = builder.start(if seeds.is_empty() { Start::Found } else { Start::join(seeds) }) => node?,
+        node = builder.start(if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) }) => node?,
         _ = terminate.recv() => return Ok(()),
     };
     tokio::select! {

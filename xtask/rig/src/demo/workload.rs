@@ -38,7 +38,7 @@ fn patience(client: u64) -> Duration {
 pub(super) async fn build(cluster: &mut Cluster, count: usize) -> anyhow::Result<()> {
     for node in 1..count {
         cluster.add()?;
-        let added = Admin::connect(cluster.addresses()).add(node as u64 + 1).await;
+        let added = Admin::connect(cluster.addresses()).promote(node as u64 + 1).await;
         added.with_context(|| format!("node {} can't join", node + 1))?;
     }
     let client = synod::connect(cluster.addresses());

@@ -97,7 +97,7 @@ async fn start_log(settings: &Settings, protocol: Protocol, tls: Option<Tls>) ->
     }
     if own.makes_ids {
         let mask = if own.drops_node_number { !NODE_NUMBER_BITS } else { u64::MAX };
-        tokio::spawn(make_ids(node.locks().with_term(ID_LEASE), settings.directory.join(IDS), mask));
+        tokio::spawn(make_ids(node.locks().with_ttl(ID_LEASE), settings.directory.join(IDS), mask));
     }
     if let Some(address) = settings.gateway {
         // The path of etcd's gateway, so that one client fits both.
@@ -186,7 +186,7 @@ impl Running {
             }
             (Request::ReadyIn, Self::Log(node)) => {
                 node.check_ready().await.map_err(|why| anyhow!(why))?;
-                json!(format!("{:x}", node.place().cluster.0))
+                json!(format!("{:x}", node.identity().cluster.0))
             }
             (Request::ReadyIn, Self::Registers(..)) => bail!("registers have no readiness"),
             (Request::Read(keys), Self::Log(node)) => {

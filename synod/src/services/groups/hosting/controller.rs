@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::host::Host;
 use crate::base::error::groups::GroupError;
 use crate::net::rpc::Response;
-use crate::services::groups::catalog::{self, Assignment, Catalog, Change, Definition, Key, Record};
+use crate::services::groups::catalog::{self, Assignment, Catalog, CatalogEntry, Change, Definition, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::redundancy::survey::Trouble;
 
@@ -191,11 +191,11 @@ fn place_of(replica: &Assignment) -> NodeId {
 
 /// Leaves out the groups without a quorum. They can't change their members, and would only take the place of others.
 pub(super) fn describe_all<'a>(
-    groups: impl IntoIterator<Item = (u64, &'a Record, Option<Outlook>)>,
+    groups: impl IntoIterator<Item = (u64, &'a CatalogEntry, Option<Outlook>)>,
     nodes: &[placement::Node],
 ) -> Vec<placement::Group> {
     let alive: BTreeSet<_> = nodes.iter().filter(|it| it.state != State::Lost).map(|it| it.id).collect();
-    let each = |(id, record, outlook): (u64, &Record, Option<Outlook>)| {
+    let each = |(id, record, outlook): (u64, &CatalogEntry, Option<Outlook>)| {
         let mut group = describe(id, record, &alive);
         (group.has_majority, group.is_stalled) = (outlook.is_some(), outlook == Some(Outlook::Stalled));
         (!record.replicas.is_empty() && outlook != Some(Outlook::NoQuorum)).then_some(group)
@@ -203,7 +203,7 @@ pub(super) fn describe_all<'a>(
     groups.into_iter().filter_map(each).collect()
 }
 
-fn describe(id: u64, record: &Record, alive: &BTreeSet<NodeId>) -> placement::Group {
+fn describe(id: u64, record: &CatalogEntry, alive: &BTreeSet<NodeId>) -> placement::Group {
     let with = |stays: bool| record.replicas.iter().filter(|it| it.stays() == stays).map(place_of).collect();
     let mut group = placement::Group::new(id, with(true));
     (group.wanted, group.leaving, group.is_moving) =

@@ -9,7 +9,7 @@ use synod_tcp::Peers;
 use synod_transport::ids::NodeId;
 
 use crate::net::rpc::Response;
-use crate::replica::group::Group;
+use crate::replica::group::DefaultReplica;
 use crate::services::builtin::Command;
 use crate::services::groups::catalog::Change;
 use crate::services::shared_log::SharedLog;
@@ -19,9 +19,9 @@ use crate::services::shared_log::SharedLog;
 pub(super) struct DefaultGroup(pub(super) Arc<SharedLog>);
 
 impl Deref for DefaultGroup {
-    type Target = Group;
+    type Target = DefaultReplica;
 
-    fn deref(&self) -> &Group {
+    fn deref(&self) -> &DefaultReplica {
         &self.0.group
     }
 }

@@ -10,13 +10,13 @@ use super::replica::{failed, is_damage};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::services::groups::catalog::Catalog;
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 use crate::storage::{GroupStores, Monitor, Threads};
 
 /// A node that is about to host groups.
 pub(super) struct Opener {
     pub(super) monitor: Monitor,
-    pub(super) place: Place,
+    pub(super) place: NodeIdentity,
     /// The ids that it had before a repair.
     pub(super) former: Vec<NodeId>,
     /// The current catalog, if the node is the only member.
@@ -60,12 +60,13 @@ impl Opener {
     }
 
     fn claim(&self, stores: &GroupStores) -> Result<StoredLabel, StartError> {
-        let damaged = |why: &str| Err(StoreError::Damaged(format!("the folder `groups-log` {why}")).into());
+        let damaged =
+            |why: &str| Err(StoreError::Damaged(format!("the directory `groups-log` {why}")).into());
         let (has_content, (mut log, _)) =
             (stores.keys().iter().any(|key| *key != label::KEY), stores.open(label::KEY)?);
         let found = log.summary().hard_state.map(|state| Label::decode(&state)).transpose();
         let found = found.map_err(|error| {
-            failed(format_args!("this program can't read the folder `groups-log`: {error}"))
+            failed(format_args!("this program can't read the directory `groups-log`: {error}"))
         })?;
         let current = self.alone_with.as_ref().filter(|_| self.earlier_catalog().is_none());
         let has_replicas =
@@ -84,7 +85,7 @@ impl Opener {
             }
             None if has_run(stores)? => {
                 return damaged(
-                    "has lost its log; without the folder `groups-snapshots`, the recovery keeps no group",
+                    "has lost its log; without the directory `groups-snapshots`, the recovery keeps no group",
                 );
             }
             // Smaller numbers stand for damaged replicas in a placement.
@@ -99,7 +100,7 @@ impl Opener {
 
     /// Whether this is the same node: unchanged, repaired, or recovered into a new cluster, perhaps more than once.
     fn continues(&self, label: &Label) -> bool {
-        let Place { cluster, id } = label.place;
+        let NodeIdentity { cluster, id } = label.place;
         (cluster == self.place.cluster || self.earlier_catalog().is_some())
             && (id == self.place.id || self.former.contains(&id))
     }

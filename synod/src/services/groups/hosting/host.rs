@@ -19,7 +19,7 @@ use crate::net::rpc::{Request, Response, Router};
 use crate::services::groups::catalog::{Change, Key};
 use crate::services::groups::mirror::Mirror;
 use crate::services::redundancy::Surveyor;
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 
 pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
 
@@ -27,7 +27,7 @@ pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
 pub(super) struct Host {
     /// The id of the shared log.
     pub(super) id: u64,
-    pub(super) place: Place,
+    pub(super) place: NodeIdentity,
     pub(super) default: DefaultGroup,
     pub(super) catalog: Arc<Mirror>,
     pub(super) surveyor: Arc<Surveyor>,

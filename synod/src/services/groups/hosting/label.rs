@@ -11,7 +11,7 @@ use synod_transport::wire::{Reader, WireError, Writer};
 
 use crate::services::groups::catalog::Catalog;
 use crate::storage::Log;
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 
 pub(super) const KEY: u64 = 0;
 const VERSION: u8 = 1;
@@ -20,7 +20,7 @@ const VERSION: u8 = 1;
 pub(super) struct Label {
     /// Zero once the log is known to be an old copy.
     pub(super) id: u64,
-    pub(super) place: Place,
+    pub(super) place: NodeIdentity,
     /// Grows every few seconds while groups work. The catalog learns each value after it is durable.
     pub(super) generation: u64,
 }
@@ -42,7 +42,7 @@ impl Label {
         if version != VERSION {
             return Err(WireError::Undefined { field: "the version", value: version.into() });
         }
-        let (id, place) = (from.u64()?, Place { cluster: ClusterId(from.u128()?), id: from.node()? });
+        let (id, place) = (from.u64()?, NodeIdentity { cluster: ClusterId(from.u128()?), id: from.node()? });
         Ok(Self { id, place, generation: from.u64()? })
     }
 

@@ -78,7 +78,7 @@ impl Reporter {
 
 impl<L: ReplicatedLog<History>> Steered<L> {
     /// The next command towards a goal, or else the answer.
-    fn steer(&self, tag: Tag, goal: &Goal) -> Result<Command<Request>, Event<Answer>> {
+    fn reconfigure(&self, tag: Tag, goal: &Goal) -> Result<Command<Request>, Event<Answer>> {
         let protocol = self.inner.protocol();
         let refused = |reason| Event::Refused { tag, reason };
         let mut now =
@@ -162,7 +162,7 @@ impl<L: ReplicatedLog<History>> Machine for Steered<L> {
                 self.inner.protocol_mut().set_keep_entries(self.stored.entries_behind(&snapshot));
                 Input::Snapshot { snapshot, stored }
             }
-            Input::Command { tag, command: goal } => match self.steer(tag, &goal) {
+            Input::Command { tag, command: goal } => match self.reconfigure(tag, &goal) {
                 Ok(command) => Input::Command { tag, command },
                 Err(answer) => {
                     effects.events.push(answer);

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::controller::{self, Outlook};
 use super::host::Host;
-use crate::services::groups::catalog::{Assignment, Catalog, Record};
+use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry};
 use crate::services::groups::info::ReplicaState;
 use crate::services::redundancy::census::{Fate, Voters, worst_condition};
 use crate::services::redundancy::survey::{Survey, Trouble};
@@ -130,7 +130,7 @@ fn is_spread(voters: &Voters, wanted: usize) -> bool {
 fn troubled<'a>(
     survey: &'a Survey,
     catalog: &'a Catalog,
-) -> impl Iterator<Item = (u64, &'a Trouble, &'a Record)> {
+) -> impl Iterator<Item = (u64, &'a Trouble, &'a CatalogEntry)> {
     survey.troubled.iter().filter_map(|(id, trouble)| Some((*id, trouble, catalog.groups.get(id)?)))
 }
 

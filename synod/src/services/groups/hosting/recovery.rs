@@ -11,7 +11,7 @@ use super::replica::{failed, find, is_damage, last_entry};
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
 use crate::services::backup::parallel;
-use crate::services::groups::catalog::{Catalog, Key, Record};
+use crate::services::groups::catalog::{Catalog, CatalogEntry, Key};
 use crate::services::groups::steps;
 use crate::storage::recovery::{Replay, apply_all};
 use crate::storage::{GroupStores, Monitor};
@@ -29,7 +29,7 @@ pub(super) fn run(
     environment: &Environment,
 ) -> Result<Vec<Key>, StartError> {
     // A node can have several replicas of a group: one that leaves, and one that takes its place.
-    let (mut best, mut has_damage) = (BTreeMap::<u64, (Position, Key, &Record)>::new(), false);
+    let (mut best, mut has_damage) = (BTreeMap::<u64, (Position, Key, &CatalogEntry)>::new(), false);
     for key in stores.keys().into_iter().map(Key) {
         // An interrupted restore leaves the data of a replica that the catalog has never had.
         let record = catalog.groups.get(&key.group()).filter(|it| key.member() <= it.last_member);
@@ -51,7 +51,7 @@ pub(super) fn run(
         best.len(),
         catalog.groups.len()
     );
-    let recover = |&(_, key, record): &(Position, Key, &Record)| {
+    let recover = |&(_, key, record): &(Position, Key, &CatalogEntry)| {
         let why =
             |error| failed(format_args!("cannot recover the group {:?}: {error}", record.definition.name));
         recover_replica(stores, key, record, kinds, floor).map(|()| key).map_err(why)
@@ -63,7 +63,7 @@ pub(super) fn run(
 pub(super) fn examine(
     stores: &GroupStores,
     key: Key,
-    record: &Record,
+    record: &CatalogEntry,
     kinds: &Kinds,
     recover_at: Option<Position>,
 ) -> Result<Option<Position>, StartError> {
@@ -87,7 +87,7 @@ pub(super) fn examine(
 
 fn unless_damaged(
     last: Result<Position, StartError>,
-    record: &Record,
+    record: &CatalogEntry,
 ) -> Result<Option<Position>, StartError> {
     match last {
         Err(error) if is_damage(&error) => {
@@ -109,7 +109,7 @@ fn last(stores: &GroupStores, key: Key) -> Result<Position, StartError> {
 fn recover_replica(
     stores: &GroupStores,
     key: Key,
-    record: &Record,
+    record: &CatalogEntry,
     kinds: &Kinds,
     floor: LogIndex,
 ) -> Result<(), StartError> {

@@ -25,7 +25,7 @@ use crate::base::error::StartError;
 use crate::base::protocol::Protocol;
 use crate::replica::erased::AnyService;
 use crate::replica::upkeep::compaction::{Maintained, Stored};
-use crate::services::groups::catalog::{Key, Record};
+use crate::services::groups::catalog::{CatalogEntry, Key};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
 use crate::storage::owner::Expected;
@@ -141,7 +141,7 @@ pub(super) struct Factory {
 
 impl Factory {
     /// This blocks.
-    pub(super) fn open(&self, key: Key, record: &Record) -> Result<(Replica, Running), StartError> {
+    pub(super) fn open(&self, key: Key, record: &CatalogEntry) -> Result<(Replica, Running), StartError> {
         match record.definition.protocol.parse().map_err(failed)? {
             Protocol::Raft => self.drive::<synod_raft::Raft<History>>(key, record),
             #[cfg(feature = "paxos")]
@@ -152,7 +152,7 @@ impl Factory {
     fn drive<L: ReplicatedLog<History> + Send + 'static>(
         &self,
         key: Key,
-        record: &Record,
+        record: &CatalogEntry,
     ) -> Result<(Replica, Running), StartError> {
         let (kind, member) = (find(&self.kinds, &record.definition.kind)?, key.member());
         let (mut log, mut snapshots) = self.stores.open(key.0)?;

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::controller::Creation;
 use super::host::{Host, reply};
-use super::keeper::Examination;
+use super::manager::Examination;
 use super::replica::Replica;
 use super::restoring::Step;
 use crate::base::error::groups::GroupError;
@@ -19,7 +19,7 @@ use crate::base::message::catalog::GroupSpec;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response};
 use crate::replica::upkeep::compaction::compact_now;
-use crate::services::groups::catalog::{Assignment, Catalog, Change, Record};
+use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Change};
 use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo};
 
 /// How many groups one reply lists.
@@ -202,7 +202,7 @@ fn stopped<E>(_: E) -> Response {
     Response::InDoubt("the node has stopped".to_owned())
 }
 
-fn info(catalog: &Catalog, id: u64, record: &Record) -> GroupInfo {
+fn info(catalog: &Catalog, id: u64, record: &CatalogEntry) -> GroupInfo {
     let definition = record.definition.clone();
     let describe = |it: &Assignment| ReplicaInfo {
         node: catalog.node_of(it),

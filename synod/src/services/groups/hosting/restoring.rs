@@ -25,7 +25,7 @@ use crate::base::error::StartError;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::{GroupSpec, RestoreRequest};
 use crate::net::rpc::Response;
-use crate::services::groups::catalog::{Change, Definition, Key, Record};
+use crate::services::groups::catalog::{CatalogEntry, Change, Definition, Key};
 use crate::services::redundancy::census::Fate;
 use crate::storage::Snapshots;
 
@@ -50,7 +50,7 @@ struct Restorer {
 struct Upload {
     key: Key,
     /// As it will be with its first replica.
-    record: Record,
+    record: CatalogEntry,
     snapshot: SnapshotMeta,
     /// `None` once the replica is prepared. The catalog may list it from then on.
     store: Option<Snapshots>,
@@ -115,7 +115,7 @@ impl Restorer {
             Ok::<_, StartError>(store)
         };
         let store = self.host.environment.blocking(open).await.map_err(|error| self.failure(error))?;
-        let record = Record { last_member: key.member(), ..record };
+        let record = CatalogEntry { last_member: key.member(), ..record };
         self.upload = Some(Upload {
             key,
             record,
@@ -145,7 +145,7 @@ impl Restorer {
     }
 
     /// Never deletes a copy of a group's data.
-    async fn create(&mut self, definition: Definition) -> Result<(u64, Record), Response> {
+    async fn create(&mut self, definition: Definition) -> Result<(u64, CatalogEntry), Response> {
         let (host, name) = (&self.host, definition.name.clone());
         let term = host.default.require_leader()?;
         let _placing = host.surveyor.placing.lock().await;
@@ -163,8 +163,9 @@ impl Restorer {
         changes.push(Change::Create { definition, hosts: Vec::new() });
         host.default.change_in(term, changes).await?;
         let created = host.catalog.read(|it| it.by_name(&name).map(|(id, record)| (id, record.clone())));
-        let is_ours =
-            |(id, record): &(u64, Record)| *id > survey.census.catalog.last_id && record.awaits_restore();
+        let is_ours = |(id, record): &(u64, CatalogEntry)| {
+            *id > survey.census.catalog.last_id && record.awaits_restore()
+        };
         created.filter(is_ours).ok_or_else(|| Response::NotDone("the group has changed meanwhile".to_owned()))
     }
 
@@ -246,7 +247,7 @@ impl Restorer {
 
     /// Whether the group still waits for its first replica, or `None` if it is deleted.
     fn is_awaited(&self, group: u64) -> Option<bool> {
-        self.host.catalog.read(|it| it.groups.get(&group).map(Record::awaits_restore))
+        self.host.catalog.read(|it| it.groups.get(&group).map(CatalogEntry::awaits_restore))
     }
 
     fn failure(&self, why: impl Display) -> Response {

@@ -11,7 +11,7 @@ use synod_transport::ids::{LogIndex, NodeId, Position};
 use tokio::sync::oneshot;
 
 use super::host::Host;
-use super::keeper::Examination;
+use super::manager::Examination;
 use super::requests::GroupServer;
 use crate::net::rpc::{Request, Response};
 use crate::services::groups::catalog::{Change, Key};

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::item::{Document, Entry, Item};
 use super::names::keys_where;
 use super::number::Number;
-use super::output::{Encoded, Mark, Role};
+use super::output::{Encoded, ItemType, Role};
 use crate::codec::error::CodecError;
 use crate::codec::order::Histogram;
 
@@ -62,7 +62,7 @@ pub(super) fn check_ignored(stored: (&[u8], &[usize]), kept: (&[u8], &[usize])) 
 
 /// Fails if `kept` lacks something of `stored`.
 pub(super) fn check(stored: &[u8], kept: &Encoded, origin: Origin, recode: &Recode<'_>) -> Checked {
-    let is_name = |mark: &Mark| matches!(mark.role, Role::Variant { .. } | Role::Literal);
+    let is_name = |mark: &ItemType| matches!(mark.role, Role::Variant { .. } | Role::Literal);
     let (old, new, histogram) =
         (Document::new(stored), Document::new(&kept.bytes), Histogram::of(&kept.bytes));
     let (cleared, names, places) = Default::default();
@@ -71,7 +71,7 @@ pub(super) fn check(stored: &[u8], kept: &Encoded, origin: Origin, recode: &Reco
     for (at, mark) in kept.marks().iter().filter(|(_, mark)| is_name(mark)) {
         comparison.cleared.extend(kept.name_at(*at).map(|name| Question::Variant(mark.type_name, name)));
     }
-    comparison.items(old.item(0)?, new.item(0)?, Place::default())
+    comparison.items(old.item(0)?, new.item(0)?, EnclosingField::default())
 }
 
 pub(super) fn unknown(what: &str, name: &str) -> CodecError {
@@ -82,8 +82,8 @@ pub(super) fn unknown(what: &str, name: &str) -> CodecError {
 
 /// The closest field above an item.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Place<'a> {
-    owner: Option<Mark>,
+struct EnclosingField<'a> {
+    owner: Option<ItemType>,
     variant: &'a str,
     field: &'a str,
 }
@@ -94,13 +94,13 @@ enum Question<'a> {
     /// Does this enum know this name?
     Variant(&'static str, &'a str),
     /// Is this field read?
-    Field(Place<'a>),
+    Field(EnclosingField<'a>),
     /// Is a value read that comes back as null, or a map that comes back as something else?
-    Converted(Place<'a>),
+    Converted(EnclosingField<'a>),
     /// Is the value of this field dropped on purpose?
-    Dropped(Place<'a>),
+    Dropped(EnclosingField<'a>),
     /// Does this collection lose entries only because its type filters them?
-    Filtered(Place<'a>, &'static str),
+    Filtered(EnclosingField<'a>, &'static str),
 }
 
 struct Comparison<'a> {
@@ -113,12 +113,12 @@ struct Comparison<'a> {
     /// The questions whose answer is yes.
     cleared: BTreeSet<Question<'a>>,
     /// How many names have been probed that came back as this variant.
-    names: BTreeMap<(Place<'a>, Option<&'a str>), usize>,
+    names: BTreeMap<(EnclosingField<'a>, Option<&'a str>), usize>,
     places: usize,
 }
 
 impl<'a> Comparison<'a> {
-    fn items(&mut self, stored: Item<'a>, kept: Item<'a>, place: Place<'a>) -> Checked {
+    fn items(&mut self, stored: Item<'a>, kept: Item<'a>, place: EnclosingField<'a>) -> Checked {
         if stored.bytes == kept.bytes {
             return Ok(());
         }
@@ -141,15 +141,21 @@ impl<'a> Comparison<'a> {
         };
         match mark.role {
             Role::Variant { .. } | Role::Literal => self.variants(stored, kept, mark, place),
-            Role::Struct { .. } => self.structs(stored, kept, Place { owner: Some(mark), ..place }),
+            Role::Struct { .. } => self.structs(stored, kept, EnclosingField { owner: Some(mark), ..place }),
             Role::Map if self.has_only_fields(kept)? => {
-                self.structs(stored, kept, Place { owner: Some(mark), ..place })
+                self.structs(stored, kept, EnclosingField { owner: Some(mark), ..place })
             }
             Role::Map | Role::Sequence => self.collections(stored, kept, Some(mark), place),
         }
     }
 
-    fn variants(&mut self, stored: Item<'a>, kept: Item<'a>, mark: Mark, place: Place<'a>) -> Checked {
+    fn variants(
+        &mut self,
+        stored: Item<'a>,
+        kept: Item<'a>,
+        mark: ItemType,
+        place: EnclosingField<'a>,
+    ) -> Checked {
         let data = |item: Item<'a>| item.entries().map(|all| all.first().copied().filter(|_| item.is_map()));
         let (old, new) = (data(stored)?, data(kept)?);
         let name = old.map_or(stored, |entry| entry.key);
@@ -164,7 +170,9 @@ impl<'a> Comparison<'a> {
             }
         }
         let variant = self.kept.name_at(kept.at).unwrap_or_default();
-        old.zip(new).map_or(Ok(()), |(old, new)| self.items(old.value, new.value, Place { variant, ..place }))
+        old.zip(new).map_or(Ok(()), |(old, new)| {
+            self.items(old.value, new.value, EnclosingField { variant, ..place })
+        })
     }
 
     /// Serde writes a struct with a flattened field as a map of indefinite length.
@@ -174,7 +182,7 @@ impl<'a> Comparison<'a> {
         Ok(entries.iter().all(is_field) && (!entries.is_empty() || map.bytes.first() == Some(&BEGIN_MAP)))
     }
 
-    fn structs(&mut self, stored: Item<'a>, kept: Item<'a>, place: Place<'a>) -> Checked {
+    fn structs(&mut self, stored: Item<'a>, kept: Item<'a>, place: EnclosingField<'a>) -> Checked {
         if !stored.is_map() {
             return self.collections(stored, kept, None, place);
         }
@@ -183,7 +191,8 @@ impl<'a> Comparison<'a> {
         pairing.pair_by(|entry| entry.key.bytes);
         let tag = pairing.pairs.iter().find(|(_, new)| self.kept.is_literal(new.value));
         let variant = tag.and_then(|(_, new)| new.value.text()).unwrap_or(place.variant);
-        let place_of = |entry: &Entry<'a>| Place { variant, field: entry.key.text().unwrap_or("?"), ..place };
+        let place_of =
+            |entry: &Entry<'a>| EnclosingField { variant, field: entry.key.text().unwrap_or("?"), ..place };
         let vanished = pairing.stored.clone();
         pairing.pair_by_content();
         for (old, new) in pairing.pairs {
@@ -191,7 +200,7 @@ impl<'a> Comparison<'a> {
             if self.cleared.contains(&Question::Dropped(place)) {
                 continue;
             }
-            let Err(loss) = self.items(old.value, new.value, Place { variant: "", ..place }) else {
+            let Err(loss) = self.items(old.value, new.value, EnclosingField { variant: "", ..place }) else {
                 continue;
             };
             // That is what `skip_deserializing` does to a name that stays, and `skip_serializing` to one that vanishes.
@@ -215,8 +224,8 @@ impl<'a> Comparison<'a> {
         &mut self,
         stored: Item<'a>,
         kept: Item<'a>,
-        mark: Option<Mark>,
-        place: Place<'a>,
+        mark: Option<ItemType>,
+        place: EnclosingField<'a>,
     ) -> Checked {
         let unique = mark.filter(|mark| mark.is_set_or_map());
         let mut pairing = Pairing { pairs: Vec::new(), stored: stored.entries()?, kept: kept.entries()? };
@@ -244,7 +253,7 @@ impl<'a> Comparison<'a> {
             }
             // Outside of any struct, the key of a map is the best name for an error.
             let key = old.key.text().filter(|_| place.owner.is_none() && new.value.number().is_some());
-            self.items(old.value, new.value, Place { field: key.unwrap_or(place.field), ..place })?;
+            self.items(old.value, new.value, EnclosingField { field: key.unwrap_or(place.field), ..place })?;
         }
         Ok(())
     }

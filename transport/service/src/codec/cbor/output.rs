@@ -29,12 +29,12 @@ pub(super) enum Role {
 
 /// The role and the Rust type of an item.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
+pub(super) struct ItemType {
     pub(super) role: Role,
     pub(super) type_name: &'static str,
 }
 
-impl Mark {
+impl ItemType {
     pub(super) fn is_set_or_map(self) -> bool {
         self.role == Role::Map || (self.role == Role::Sequence && is_unordered(self.type_name))
     }
@@ -42,7 +42,7 @@ impl Mark {
 
 pub(super) trait Output: Write<Error = Infallible> {
     /// Describes the next item.
-    fn mark(&mut self, mark: Mark);
+    fn mark(&mut self, mark: ItemType);
 
     /// Reports a field that `skip_serializing_if` leaves out.
     fn skip(&mut self) {}
@@ -52,7 +52,7 @@ pub(super) trait Output: Write<Error = Infallible> {
 pub(in crate::codec) struct Encoded {
     pub(super) bytes: Vec<u8>,
     /// In the order of their offsets.
-    marks: Option<Vec<(usize, Mark)>>,
+    marks: Option<Vec<(usize, ItemType)>>,
     /// If the encoding is split, the chunks before `bytes`.
     chunks: Option<Vec<Vec<u8>>>,
 }
@@ -83,11 +83,11 @@ impl Encoded {
         }
     }
 
-    pub(super) fn marks(&self) -> &[(usize, Mark)] {
+    pub(super) fn marks(&self) -> &[(usize, ItemType)] {
         self.marks.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn mark_of(&self, item: Item<'_>) -> Option<Mark> {
+    pub(super) fn mark_of(&self, item: Item<'_>) -> Option<ItemType> {
         let index = self.marks().binary_search_by_key(&item.at, |(at, _)| *at).ok()?;
         self.marks().get(index).map(|(_, mark)| *mark)
     }
@@ -127,7 +127,7 @@ impl Encoded {
 
     fn copy_sorted(&self, item: Item<'_>, out: &mut Self) -> Result<(), CodecError> {
         let (mark, entries) = (self.mark_of(item), item.entries()?);
-        let is_unordered = mark.is_some_and(Mark::is_set_or_map);
+        let is_unordered = mark.is_some_and(ItemType::is_set_or_map);
         mark.into_iter().for_each(|mark| out.mark(mark));
         let head_end = entries.first().map_or(item.range().end, |first| first.key.at);
         let tail = entries.last().map_or(head_end, |last| last.value.range().end)..item.range().end;
@@ -173,7 +173,7 @@ impl Write for Encoded {
 
 impl Output for Encoded {
     #[inline]
-    fn mark(&mut self, mark: Mark) {
+    fn mark(&mut self, mark: ItemType) {
         if let Some(marks) = &mut self.marks {
             marks.push((self.bytes.len(), mark));
         }
@@ -200,7 +200,7 @@ impl Write for Summary {
 
 impl Output for Summary {
     #[inline]
-    fn mark(&mut self, mark: Mark) {
+    fn mark(&mut self, mark: ItemType) {
         if let Role::Variant { index, .. } = mark.role {
             self.variants = self.variants.wrapping_add(index);
         }

@@ -6,7 +6,7 @@ use minicbor::Encoder;
 use minicbor::data::Tag;
 use serde::ser::{self, Serialize};
 
-use super::output::{Mark, Output, Role};
+use super::output::{ItemType, Output, Role};
 use super::tags;
 use crate::codec::error::CodecError;
 
@@ -53,7 +53,7 @@ impl<W: Output> Writer<W> {
     }
 
     fn mark(&mut self, role: Role) -> &mut Self {
-        self.out.writer_mut().mark(Mark { role, type_name: self.current });
+        self.out.writer_mut().mark(ItemType { role, type_name: self.current });
         self
     }
 

@@ -86,7 +86,7 @@ impl Naive {
         self.changed.wait(state).unwrap()
     }
 
-    fn write_group<'a>(&'a self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    fn write_commit<'a>(&'a self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
         state.is_writing = true;
         let through = state.submitted;
         if self.mistake == Mistake::ReceiptBeforeSync {
@@ -152,7 +152,7 @@ impl Queue for Naive {
                 return Ok(());
             }
             check_alive(&state)?;
-            state = if state.is_writing { self.wait(state) } else { self.write_group(state) };
+            state = if state.is_writing { self.wait(state) } else { self.write_commit(state) };
         }
     }
 
@@ -176,7 +176,7 @@ impl Queue for Naive {
             if self.mistake == Mistake::EndsBeforeLastWrite && state.is_closing {
                 return;
             } else if state.submitted > state.durable && !state.is_writing && !state.failed {
-                state = self.write_group(state);
+                state = self.write_commit(state);
             } else if state.is_closing || state.failed {
                 return;
             } else {

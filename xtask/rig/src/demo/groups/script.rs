@@ -59,7 +59,7 @@ impl Script<'_> {
 
     async fn add(&mut self) -> anyhow::Result<()> {
         let id = self.cluster.add()? as u64 + 1;
-        self.admin().add(id).await.with_context(|| format!("node {id} can't join"))?;
+        self.admin().promote(id).await.with_context(|| format!("node {id} can't join"))?;
         self.stage.say(format_args!("added node {id}"));
         let census = Census::settled(self.groups, self.cluster).await?;
         let (replicas, leaders) = (census.replicas_on(id), census.leaders().get(&id).copied().unwrap_or(0));

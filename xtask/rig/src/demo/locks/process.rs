@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use synod::lease::holder::Reading;
 use synod::transport::time::{SystemTime, TimeSource as _};
-use synod::{Held, Locks, Protocol, Start};
+use synod::{Held, LockTable, Locks, Node, Protocol, Start};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The name of the lock.
 pub(super) const LOCK: &str = "file";
-pub(super) const TERM: Duration = Duration::from_secs(2);
+pub(super) const TTL: Duration = Duration::from_secs(2);
 
 /// A node of the lock service. Runs until it is killed.
 pub(crate) async fn serve(
@@ -22,12 +22,12 @@ pub(crate) async fn serve(
     address: &str,
     seeds: &[String],
 ) -> anyhow::Result<()> {
-    let start = if seeds.is_empty() { Start::Found } else { Start::join(seeds) };
-    let opening = Locks::open(folder).listen(address).options(|options| {
+    let start = if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) };
+    let builder = Node::builder(folder, LockTable::default()).listen(address).options(|options| {
         options.protocol = engine;
         options.consensus.election_timeout = Duration::from_millis(500);
     });
-    opening.start(start).await?.stopped().await;
+    builder.start(start).await?.stopped().await;
     Ok(())
 }
 
@@ -41,11 +41,10 @@ pub(crate) async fn work(number: &str, file: &str, nodes: &[String]) -> anyhow::
             jump.fetch_add(3600, Ordering::Relaxed);
         }
     });
-    let locks =
-        Locks::connect(nodes).named(format!("worker {number}")).with_term(TERM).with_clock(move || {
-            let raw = clock.monotonic();
-            Reading { raw, uptime: raw.plus(Duration::from_secs(jumped.load(Ordering::Relaxed))) }
-        });
+    let locks = Locks::connect(nodes).named(format!("worker {number}")).with_ttl(TTL).with_clock(move || {
+        let raw = clock.monotonic();
+        Reading { raw, uptime: raw.plus(Duration::from_secs(jumped.load(Ordering::Relaxed))) }
+    });
     let file = TcpStream::connect(file)?;
     file.set_nodelay(true)?;
     let mut file = BufReader::new(file);

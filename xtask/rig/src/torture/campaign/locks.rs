@@ -20,7 +20,7 @@ const FREEZE_EVERY: u64 = 4;
 
 #[tokio::main(flavor = "current_thread")]
 pub(super) async fn run(id: u64, remote: &Remote, plant: Option<Plant>, recorder: &Recorder) -> Result<()> {
-    let (locks, client) = (remote.locks().named(format!("client {id}")).with_term(TTL), remote.client());
+    let (locks, client) = (remote.locks().named(format!("client {id}")).with_ttl(TTL), remote.client());
     let (holder, mut tenures) = (Holder { client: client.with_timeout(TTL), plant, recorder }, 0);
     while !recorder.stage.is_over() {
         match timeout(TTL * 2, locks.lock("guard")).await {

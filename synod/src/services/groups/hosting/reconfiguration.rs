@@ -56,14 +56,14 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
             waiting.insert(key, Instant::now() + limit);
             let (host, stalls) = (&host, &stalls);
             running.push(async move {
-                (key, timeout(limit, steer(host, stalls, &replica)).await.unwrap_or(true))
+                (key, timeout(limit, reconfigure(host, stalls, &replica)).await.unwrap_or(true))
             });
         }
     }
 }
 
 /// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
-async fn steer(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
+async fn reconfigure(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
     let group = replica.key.group();
     // It leads only for a moment, and might remove the last replica that applies commands.
     while replica.handle.status().stalled.is_none() {

@@ -13,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::introduction::store_verdict;
 use crate::storage::copies::{Lineage, Tracker};
-use crate::storage::record::{Record, SharedRecord};
+use crate::storage::record::{NodeRecord, SharedRecord};
 
 /// How often a running node writes down what is committed.
-const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often it checks whether a peer refuses it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ pub(crate) async fn keep(
                 tracker.finish(&peers, update, saved).await;
             }
         }
-        if is_running && !is_outdated && noted_at.elapsed() < NOTE_INTERVAL {
+        if is_running && !is_outdated && noted_at.elapsed() < CHECKPOINT_INTERVAL {
             continue;
         }
         noted_at = Instant::now();
@@ -66,7 +66,7 @@ pub(crate) async fn keep(
     }
 }
 
-/// The incarnation is durable before a node connects. So if a peer has met a later one, this folder is an old copy. The protocol
+/// The incarnation is durable before a node connects. So if a peer has met a later one, this directory is an old copy. The protocol
 /// can only notice that as long as the leader stays the same.
 fn verdict(peers: &Peers) -> Option<Superseded> {
     let mut errors = peers.list().into_keys().filter_map(|peer| peers.last_error(peer));
@@ -75,7 +75,7 @@ fn verdict(peers: &Peers) -> Option<Superseded> {
 }
 
 /// Returns a reason to stop, if there is one.
-fn note(record: &mut Record, committed: LogIndex, verdict: Option<Superseded>) -> Option<String> {
+fn note(record: &mut NodeRecord, committed: LogIndex, verdict: Option<Superseded>) -> Option<String> {
     if let Some(verdict) = verdict {
         let reason = match store_verdict(record, verdict) {
             Ok(error) => error.to_string(),
@@ -87,5 +87,5 @@ fn note(record: &mut Record, committed: LogIndex, verdict: Option<Superseded>) -
     if let Err(error) = record.note_committed(committed) {
         tracing::warn!(%error, "cannot write down what is committed");
     }
-    (!record.exists()).then(|| "the data folder is gone".to_owned())
+    (!record.exists()).then(|| "the data directory is gone".to_owned())
 }

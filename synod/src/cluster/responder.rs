@@ -11,10 +11,10 @@ use crate::base::environment::wall_time;
 use crate::net::endpoint::Ports;
 use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, Stage, serve};
 use crate::services::permissions::authorize;
-use crate::storage::record::Book;
+use crate::storage::record::HostNames;
 
 /// Answers until it is dropped.
-pub(super) struct Lobby {
+pub(super) struct BootstrapResponder {
     answers: Arc<Answers>,
     _server: AbortOnDropHandle<()>,
 }
@@ -35,7 +35,7 @@ struct State {
     members: Vec<String>,
 }
 
-impl Lobby {
+impl BootstrapResponder {
     pub(crate) fn open(ports: &Ports, store: u64) -> Self {
         let answers = Arc::new(Answers { store, state: Mutex::default() });
         let server = Server {
@@ -101,7 +101,7 @@ impl Rpc for Answers {
             _ => return Response::NotDone("this node is starting".to_owned()),
         };
         state.is_outdated |= is_confirming && caller != self.store;
-        let names = Book::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
+        let names = HostNames::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
         let (store, stage, contender) = (self.store, state.stage.clone(), state.contender);
         let own = Description { store, names, time: wall_time(), stage, contender, ..Description::default() };
         Response::Description(Box::new(own))

@@ -14,12 +14,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::Instrument as _;
 
 use super::host::Host;
+use super::reconfiguration::Moving;
 use super::replica::{Factory, Failure, Replica};
-use super::steering::Moving;
 use super::upkeep::Upkeep;
 use super::{label, recovery};
 use crate::net::rpc::Response;
-use crate::services::groups::catalog::{Assignment, Catalog, Change, Key, Record};
+use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Change, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::groups::steps;
 use crate::services::redundancy::inventory::{Item, Membership};
@@ -36,7 +36,7 @@ pub(super) struct Examination {
     pub(super) done: oneshot::Sender<Result<Option<Position>, Response>>,
 }
 
-pub(super) struct Keeper {
+pub(super) struct ReplicaManager {
     host: Arc<Host>,
     factory: Arc<Factory>,
     moving: Moving,
@@ -53,7 +53,7 @@ pub(super) struct Keeper {
     examined: BTreeMap<Key, Examination>,
 }
 
-impl Keeper {
+impl ReplicaManager {
     pub(super) fn new(host: Arc<Host>, factory: Arc<Factory>, moving: Moving) -> Self {
         // Later, the stores may include a replica that is being restored, which the catalog doesn't list yet.
         let assigned = factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
@@ -150,7 +150,7 @@ impl Keeper {
         own
     }
 
-    fn update(&self, replica: &Replica, catalog: &Catalog, record: &Record) {
+    fn update(&self, replica: &Replica, catalog: &Catalog, record: &CatalogEntry) {
         let route = |it: &Assignment| Some((steps::id(it.member), NodeId::new(catalog.node_of(it)?)));
         replica.routes.set(record.replicas.iter().filter_map(route));
         let state = record.replica(replica.key.member()).map(|it| it.state);

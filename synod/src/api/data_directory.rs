@@ -11,20 +11,20 @@ use synod_transport::ids::{Incarnation, Position};
 
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
-use crate::base::protocol::{Mark, Protocol};
+use crate::base::protocol::{Protocol, ProtocolTag};
 use crate::storage::directory::{Directory, Recovered};
-use crate::storage::record::Place;
+use crate::storage::record::NodeIdentity;
 use crate::storage::recovery::RecoveryOptions;
 
 /// The data directory of a node with the default stores, for [`Node::start`](crate::Node::start). While it is open, no other process can use
 /// it. Its methods block.
-pub struct Folder {
+pub struct DataDirectory {
     path: PathBuf,
     directory: Mutex<Directory>,
 }
 
-impl Folder {
-    /// Opens a folder, or creates it. A new folder belongs to no cluster until it [founds](Self::found) or [joins](Self::join) one.
+impl DataDirectory {
+    /// Opens a directory, or creates it. A new directory belongs to no cluster until it [bootstraps](Self::bootstrap) or [joins](Self::join) one.
     ///
     /// # Errors
     /// [`StartError::Files`], [`StartError::Store`].
@@ -33,17 +33,17 @@ impl Folder {
         Ok(Self { directory: Mutex::new(Directory::open((&path).into(), Environment::default())?), path })
     }
 
-    /// Which node this is. `None` if the folder is new.
-    pub fn place(&self) -> Option<Place> {
+    /// Which node this is. `None` if the directory is new.
+    pub fn identity(&self) -> Option<NodeIdentity> {
         self.directory().record.place
     }
 
-    /// A random number that was created with the folder.
+    /// A random number that was created with the directory.
     pub fn store(&self) -> StoreId {
         self.directory().record.store()
     }
 
-    /// How often the folder was opened.
+    /// How often the directory was opened.
     pub fn incarnation(&self) -> Incarnation {
         self.directory().record.identity.incarnation
     }
@@ -52,31 +52,35 @@ impl Folder {
     /// it at this address.
     ///
     /// # Errors
-    /// [`StartError::Taken`] if the folder isn't new, and errors of the disk.
-    pub fn found(&mut self, address: SocketAddr) -> Result<Place, StartError> {
-        self.found_with(Protocol::default(), address)
+    /// [`StartError::Taken`] if the directory isn't new, and errors of the disk.
+    pub fn bootstrap(&mut self, address: SocketAddr) -> Result<NodeIdentity, StartError> {
+        self.bootstrap_with(Protocol::default(), address)
     }
 
-    /// Like [`found`](Self::found), with another protocol than Raft.
+    /// Like [`bootstrap`](Self::bootstrap), with another protocol than Raft.
     ///
     /// # Errors
-    /// Like [`found`](Self::found).
-    pub fn found_with(&mut self, protocol: Protocol, address: SocketAddr) -> Result<Place, StartError> {
-        self.directory().bootstrap(Mark::named(&protocol.to_string()), address)
+    /// Like [`bootstrap`](Self::bootstrap).
+    pub fn bootstrap_with(
+        &mut self,
+        protocol: Protocol,
+        address: SocketAddr,
+    ) -> Result<NodeIdentity, StartError> {
+        self.directory().bootstrap(ProtocolTag::named(&protocol.to_string()), address)
     }
 
-    /// Makes this a node of an existing cluster, which has given it this place: see [`Node::invite`](crate::Node::invite).
+    /// Makes this a node of an existing cluster, which has assigned it this identity: see [`Node::add_learner`](crate::Node::add_learner).
     ///
     /// # Errors
-    /// Like [`found`](Self::found).
-    pub fn join(&mut self, place: Place) -> Result<(), StartError> {
+    /// Like [`bootstrap`](Self::bootstrap).
+    pub fn join(&mut self, identity: NodeIdentity) -> Result<(), StartError> {
         let mut directory = self.directory();
         directory.prepare_join()?;
-        directory.set_place(place)
+        directory.set_place(identity)
     }
 
     /// Turns what is left of a cluster into a new cluster with a single node, if a majority of the old nodes is lost for good, or to
-    /// restore a backup of a folder. Use the node with the [longest log](Self::last). Then add new, empty nodes.
+    /// restore a backup of a directory. Use the node with the [longest log](Self::last). Then add new, empty nodes.
     ///
     /// Writes that only the lost nodes had are lost. [`Recovered::certain`] says from where on. Never start other nodes of the old cluster
     /// again: clients might use them. The lost writes may include grants of locks, so no lock is granted until
@@ -121,11 +125,11 @@ impl Folder {
     }
 }
 
-impl fmt::Debug for Folder {
+impl fmt::Debug for DataDirectory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Folder")
+        f.debug_struct("DataDirectory")
             .field("path", &self.path)
-            .field("place", &self.place())
+            .field("identity", &self.identity())
             .finish_non_exhaustive()
     }
 }
