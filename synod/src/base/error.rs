@@ -3,7 +3,7 @@ pub(crate) mod groups;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use synod_membership::configuration::ChangeError;
+use synod_membership::configuration::{ChangeError, ConfigurationError};
 use synod_raft::RestoreError;
 use synod_tcp::TcpError;
 use synod_transport::ids::{LogIndex, NodeId};
@@ -64,7 +64,7 @@ pub enum StartError {
     /// The cluster has another protocol than this node.
     #[error("this cluster uses {0}; set `NodeOptions::protocol`")]
     Protocol(&'static str),
-    /// The address can't be used.
+    /// The node can't listen at its address, or the address needs TLS.
     #[error(transparent)]
     Network(#[from] TcpError),
     /// The system's clock is wrong. A recovered cluster continues at an index that follows from the time, so that it never uses an
@@ -79,8 +79,8 @@ pub enum StartError {
         last: LogIndex,
     },
     /// The file for the trace can't be created.
-    #[error("the trace {0}: {1}")]
-    Trace(PathBuf, std::io::Error),
+    #[error("cannot create the trace {0}: {1}")]
+    Trace(PathBuf, #[source] std::io::Error),
     /// The system has no random numbers.
     #[error("the system has no random numbers")]
     Random,
@@ -122,6 +122,35 @@ pub enum StartError {
     /// The address for health checks and metrics can't be used. Nothing was changed.
     #[error(transparent)]
     Http(std::io::Error),
+    /// A step of the start has failed, for a cause that no other variant describes. The message ends with what to do next.
+    #[error("cannot {action}: {source}; {remedy}")]
+    #[non_exhaustive]
+    Step {
+        /// What the node tried to do.
+        action: &'static str,
+        /// The cause.
+        source: Box<dyn std::error::Error + Send + Sync>,
+        /// What to do next.
+        remedy: &'static str,
+    },
+}
+
+impl StartError {
+    /// Returns a function for `map_err` that keeps its argument as the source of a [`Self::Step`].
+    pub(crate) fn step<E>(action: &'static str, remedy: &'static str) -> impl Fn(E) -> Self + Copy
+    where
+        E: std::error::Error + Send + Sync + 'static,
+    {
+        move |error| Self::Step { action, source: Box::new(error), remedy }
+    }
+
+    /// The members of a new, restored or recovered cluster don't form a valid configuration.
+    pub(crate) fn invalid_members(error: ConfigurationError) -> Self {
+        Self::step(
+            "create the cluster's first configuration",
+            "check the addresses of this node and its peers",
+        )(error)
+    }
 }
 
 /// Lets `Debug` show the message, because `main` prints an error in that way if it returns one.

@@ -111,7 +111,11 @@ impl Directory {
 
     fn verify(&mut self, location: &Location) -> Result<(), StartError> {
         // Opening a log without segments would create one.
-        let file = location.last_segment().map_err(StoreError::from)?.ok_or(StartError::LogLost)?;
+        let unlisted = StartError::step(
+            "list the files in `log`",
+            "check that it is a directory that this user can read",
+        );
+        let file = location.last_segment().map_err(unlisted)?.ok_or(StartError::LogLost)?;
         self.check_complete()?;
         let (log, snapshots) = self.stores.both()?;
         if log.last_after(snapshots.end()?).ok_or(StartError::SnapshotLost)?.index < self.record.committed {
@@ -191,7 +195,7 @@ impl Directory {
         self.record.identity.store = self.environment.random().map_err(|_| StartError::Random)?;
         self.set_place(place)?;
         let survivor = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
-        let survivor = survivor.map_err(|error| StoreError::Fatal(error.to_string()))?;
+        let survivor = survivor.map_err(StartError::invalid_members)?;
         let (log, snapshots) = self.stores.both()?;
         replay.install(log, snapshots, &survivor.reserve_ids_below(next_id))?;
         Ok(recovered)
@@ -262,7 +266,7 @@ impl Directory {
         &mut self,
         members: Result<Configuration, ConfigurationError>,
     ) -> Result<(), StartError> {
-        let members = members.map_err(|error| StoreError::Fatal(error.to_string()))?;
+        let members = members.map_err(StartError::invalid_members)?;
         save(self.stores.snapshots()?, first_snapshot(Position::ZERO, &members), Box::new(|_| Ok(())))?;
         Ok(())
     }
@@ -273,9 +277,10 @@ impl Directory {
         let all = self.stores.log()?.summary().configurations.into_iter().chain(snapshot);
         let decoded =
             all.map(|(at, members)| Configuration::decode(&mut Reader::new(members)).map(|it| (at, it)));
-        Ok(decoded
-            .collect::<Result<_, _>>()
-            .map_err(|error| StoreError::Fatal(format!("a list of members: {error}")))?)
+        decoded.collect::<Result<_, _>>().map_err(StartError::step(
+            "read a configuration in the log or the snapshot",
+            "start the release that has written this data directory, or replace the node",
+        ))
     }
 }
 

@@ -19,6 +19,8 @@ const RECORD: &str = "node";
 pub(crate) const VERSION: u32 = 2;
 /// The first byte of a record whose value is in postcard.
 const VALUE_VERSION: u8 = 1;
+/// For a record that has a valid checksum, but can't be decoded.
+const REMEDY: &str = "start the program that has written this data directory, or replace the node";
 
 /// The identity of a node, and the store that keeps it.
 pub(crate) struct Identity {
@@ -45,7 +47,7 @@ impl Identity {
             let fields = (from.u64()?, Incarnation::new(from.u64()?), decode(&mut from)?);
             from.finish().map(|()| fields)
         };
-        let damaged = |error| StoreError::Fatal(format!("the identity is damaged: {error}"));
+        let damaged = |error| StoreError::Fatal(format!("the identity is damaged: {error}; {REMEDY}"));
         let (store, last, rest) = read(Reader::new(record)).map_err(damaged)?;
         Ok((Self { state, store, incarnation: last.next() }, Some(rest)))
     }
@@ -60,7 +62,8 @@ impl Identity {
 
     /// Reads a record from [`encode`]. An empty one has no value.
     pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StoreError> {
-        let unreadable = |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}"));
+        let unreadable =
+            |why: String| StoreError::Fatal(format!("the record `{key}` in `identity` {why}; {REMEDY}"));
         match self.state.get(key)?.as_deref() {
             None | Some([]) => Ok(None),
             Some([VALUE_VERSION, value @ ..]) => postcard::from_bytes(value)

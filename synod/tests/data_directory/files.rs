@@ -1,6 +1,8 @@
 //! Files that aren't ours, and files that a later release has written.
 
+use std::error::Error as _;
 use std::fs;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -63,6 +65,7 @@ async fn a_trace_replaces_only_an_earlier_trace() {
     fs::write(&notes, "mine").unwrap();
     let refused = found(dir.path(), Some(&notes)).await;
     assert!(matches!(refused, Err(StartError::Trace(..))), "{refused:?}");
+    assert_eq!(io_cause(&refused.unwrap_err()), Some(ErrorKind::AlreadyExists));
     assert_eq!(fs::read(&notes).unwrap(), b"mine");
     // As 9390a1f has begun its traces.
     fs::write(&trace, "{\"at\":0,\"node\":1,\"event\":\"Start\",\"life\":1,\"unix_nanos\":1}\n").unwrap();
@@ -70,6 +73,24 @@ async fn a_trace_replaces_only_an_earlier_trace() {
         found(dir.path(), Some(&trace)).await.unwrap().stop().await;
         assert_eq!(fs::read_to_string(&trace).unwrap().matches("\"Start\"").count(), 1);
     }
+}
+
+#[tokio::test]
+async fn a_failed_step_of_the_start_keeps_its_cause_and_names_a_remedy() {
+    let dir = tempfile::tempdir().unwrap();
+    DataDirectory::open(dir.path()).unwrap().join(place()).unwrap();
+    let log = dir.path().join("log");
+    fs::remove_dir_all(&log).unwrap();
+    fs::write(&log, "mine").unwrap();
+    let builder = Node::builder(dir.path(), Sum::default()).listen(ADDRESS);
+    let error = builder.start(Start::Existing).await.unwrap_err();
+    assert_eq!(io_cause(&error), Some(ErrorKind::NotADirectory), "{error}");
+    assert!(error.to_string().ends_with("a directory that this user can read"), "{error}");
+    assert_eq!(fs::read(&log).unwrap(), b"mine");
+}
+
+fn io_cause(error: &StartError) -> Option<ErrorKind> {
+    error.source()?.downcast_ref::<io::Error>().map(io::Error::kind)
 }
 
 /// No other test here depends on the working directory.

@@ -42,7 +42,7 @@ pub enum CallError {
     Unsupported,
     /// The node has ended with this error.
     #[error("the node has failed: {0}")]
-    Failed(NodeError),
+    Failed(#[source] NodeError),
 }
 
 impl From<machine::Refusal> for CallError {
@@ -67,7 +67,7 @@ pub enum NodeError {
     Network(#[from] Closed),
     /// The service failed or stalled. This driver doesn't retry a stalled service.
     #[error("the service has failed: {0}")]
-    Service(StoreError),
+    Service(#[source] StoreError),
     /// The service didn't return one reply for each command.
     #[error("the service returned {replies} replies to {commands} commands")]
     Replies {
@@ -81,7 +81,7 @@ pub enum NodeError {
     UsesTime,
     /// The snapshot store failed permanently, or its latest snapshot is damaged, or the service can't read it.
     #[error("a snapshot can't be stored or restored: {0}")]
-    Snapshots(StoreError),
+    Snapshots(#[source] StoreError),
     /// The protocol needs a snapshot, but the node has no store for it.
     #[error(
         "this node needs a snapshot from its leader, but has no snapshot store; add one with `NodeBuilder::snapshots`"
@@ -107,7 +107,7 @@ pub enum NodeError {
     },
     /// The node has lost entries that it had acknowledged, and its store failed to record that. Never start it from this store again.
     #[error("this node has lost entries and cannot record that; never start it again: {0}")]
-    VerdictNotStored(StoreError),
+    VerdictNotStored(#[source] StoreError),
     /// The service, a read, a store or the network panicked on the node's thread.
     #[error("the node's thread has panicked: {0}")]
     Panicked(String),

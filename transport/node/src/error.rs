@@ -126,10 +126,10 @@ pub enum NodeError {
     Network(#[from] Closed),
     /// The service failed.
     #[error("the service has failed: {}", cause(.0))]
-    Service(StoreError),
+    Service(#[source] StoreError),
     /// The snapshot store failed permanently, or its latest snapshot is damaged, or the service can't read it.
     #[error("a snapshot can't be stored or restored: {}", cause(.0))]
-    Snapshots(StoreError),
+    Snapshots(#[source] StoreError),
     /// The service or the snapshot store panicked.
     #[error("the service or the snapshot store has panicked: {0}")]
     Panicked(String),
@@ -165,7 +165,7 @@ pub enum NodeError {
     #[error(
         "this node has lost entries and cannot record that; never start it again, but replace it by a new member: {0}"
     )]
-    VerdictNotStored(StoreError),
+    VerdictNotStored(#[source] StoreError),
     /// The tokio runtime was shut down while the node was running. Nothing is wrong with the node.
     #[error("the runtime is shutting down")]
     RuntimeShutdown,

@@ -15,6 +15,7 @@ pub enum ConfigError {
         /// The file.
         path: PathBuf,
         /// The cause.
+        #[source]
         error: io::Error,
     },
     /// The file isn't TOML, or has an unknown key or an invalid value.

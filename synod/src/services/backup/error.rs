@@ -18,10 +18,10 @@ pub enum BackupError {
     Cluster(#[from] AdminError),
     /// The group with this name has refused the backup, or hasn't delivered its state. No file was left.
     #[error("cannot back up the group {0:?}: {1}")]
-    Group(String, AdminError),
+    Group(String, #[source] AdminError),
     /// A file or a directory can't be read or written.
     #[error("{0}: {1}")]
-    Io(PathBuf, io::Error),
+    Io(PathBuf, #[source] io::Error),
     /// There is something at the path of a new backup. It is unchanged.
     #[error("{0} exists, and a backup never replaces anything; choose another name")]
     Exists(PathBuf),
@@ -64,7 +64,7 @@ pub enum BackupError {
     NoSuchGroup(PathBuf, String),
     /// The restore of the group with this name was refused or interrupted. If only its last step timed out, it may still succeed.
     #[error("cannot restore the group {0:?}: {1}")]
-    Restore(String, GroupError),
+    Restore(String, #[source] GroupError),
 }
 
 impl BackupError {

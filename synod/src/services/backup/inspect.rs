@@ -8,7 +8,7 @@ use std::path::Path;
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::{Incarnation, LogIndex, Position};
 use synod_transport::machine::Message as _;
-use synod_transport::store::{HardState, LogSummary, SnapshotMeta, StateStore as _, StoreError};
+use synod_transport::store::{HardState, LogSummary, SnapshotMeta, StateStore as _};
 use synod_transport::wire::Reader;
 use synod_wal::{FileSnapshotStore, FileStateStore};
 
@@ -183,8 +183,10 @@ fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Re
     info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
     (info.identity, info.committed) = (record.place, record.committed);
     info.names = record.names()?.into_iter().filter_map(|(store, name)| Some((store, name?))).collect();
-    for entry in directory.join("identity").read_dir().map_err(StoreError::from)? {
-        let file = entry.map_err(StoreError::from)?.file_name();
+    let unlisted =
+        StartError::step("list the files in `identity`", "check that this user can read that directory");
+    for entry in directory.join("identity").read_dir().map_err(unlisted)? {
+        let file = entry.map_err(unlisted)?.file_name();
         if let Some(name) = file.to_str().and_then(|it| it.strip_suffix(".state")) {
             record.identity.state.get(name)?;
         }

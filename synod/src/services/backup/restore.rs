@@ -226,7 +226,7 @@ fn copy_default(
     advance: &mut dyn FnMut(u64),
 ) -> Result<(), BackupError> {
     let alone = Configuration::new([(FIRST, Member::voter(directory.record.store(), NO_ADDRESS))]);
-    let snapshot = first_snapshot(at, &alone.map_err(|error| StoreError::Fatal(error.to_string()))?);
+    let snapshot = first_snapshot(at, &alone.map_err(StartError::invalid_members)?);
     copy(backup, &backup.state, directory.stores.snapshots()?, snapshot, advance)
 }
 
