@@ -7,13 +7,13 @@
 //! 3. writes the record if it has changed, provided that the store still has the same value *and the same epoch*, or else starts again,
 //! 4. calls [`Observer::stored`].
 //!
-//! **A lease ends once a client has seen it unchanged for a whole term, on its own monotonic clock.** The store's wall clock only
+//! **A lease ends once a client has seen it unchanged for a whole TTL, on its own monotonic clock.** The store's wall clock only
 //! tells a request that doesn't queue whether that wait is worthwhile.
 //!
 //! **A store may lose acknowledged writes when a new [epoch](Moment::epoch) begins.** A lost write may have granted a lock, so a
-//! request isn't granted until the epoch is as old as its term plus its rest. Holders whose claims have survived keep their locks, and
+//! request isn't granted until the epoch is as old as the request's TTL plus lock delay. Holders whose claims have survived keep their locks, and
 //! tokens continue above the epoch's beginning in microseconds. Those two rules do rely on the store's wall clock, and the first one
-//! on all users of a lock having the same term.
+//! on all users of a lock having the same TTL.
 //!
 //! `spec/Cas.tla` specifies this.
 
@@ -24,8 +24,8 @@ use crate::clock::Reading;
 use crate::holder::{Holder, Options};
 use crate::table::{Acquire, Claim, Entry, Id, Operation, Refused, Table, Timer, Upkeep};
 
-/// How far the first token of a record is behind the store's clock at most. So tokens grow even if a record is deleted, and yet those of
-/// an old epoch don't look as if data had just been lost.
+/// How far the first token of a new record lags behind the store's clock, at most. Starting near the clock keeps tokens growing even if a record
+/// is deleted. The lag keeps the tokens of an old epoch from looking as if data had just been lost.
 const FIRST_TOKEN_LAG: Duration = Duration::from_secs(60);
 
 /// When a record was read.
@@ -41,7 +41,7 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// See the fields.
+    /// Creates a moment from the store's epoch, the store's clock and the client's clocks.
     pub fn new(epoch: Duration, store: Duration, client: Reading) -> Self {
         Self { epoch, store, client }
     }
@@ -56,17 +56,17 @@ pub type Record = StoredClaims;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename = "Record"))]
 pub struct StoredClaims {
     table: Table,
-    /// The last operation.
+    /// The index of the last operation.
     index: u64,
     epoch: Duration,
-    /// By the slot of their claim.
+    /// Bookkeeping for each claim, by its slot.
     notes: BTreeMap<u32, Note>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Note {
-    /// When the claim's term began, by the store's clock.
+    /// When the claim's TTL began, by the store's clock.
     renewed_at: Duration,
     /// The claim is from an earlier epoch, so a lost write may have ended it.
     is_doubtful: bool,
@@ -79,7 +79,7 @@ pub enum CasError {
     /// The operation was refused.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// An earlier lease may still be valid. Repeat the operation with the same observer: this ends within that lease's term and rest.
+    /// An earlier lease may still be valid. Repeat the operation with the same observer. The wait ends within that lease's TTL plus lock delay.
     #[error("an earlier lease may still be valid")]
     NotYet,
 }
@@ -90,7 +90,7 @@ impl StoredClaims {
         &self.table
     }
 
-    /// Whether a claim's term is over by the store's wall clock. That clock may be wrong, so this is no proof.
+    /// Whether a claim's TTL is over by the store's wall clock. That clock may be wrong, so this is no proof.
     pub fn seems_over(&self, id: Id, now: Moment) -> bool {
         let claim = self.table.get(id).zip(self.notes.get(&id.slot));
         claim.is_none_or(|(entry, note)| note.renewed_at.saturating_add(entry.term()) <= now.store)
@@ -110,7 +110,8 @@ impl StoredClaims {
         self.notes.get(&id.slot).is_some_and(|note| note.is_doubtful)
     }
 
-    /// A waiting claim may have been granted in a lost write, or could be granted too early now. Its owner will ask again.
+    /// Moves the record to the store's new epoch, marks granted claims as doubtful, and drops waiting ones, whose owners will ask again. A
+    /// waiting claim may have been granted in a lost write, or could be granted too early in the new epoch.
     fn enter_epoch(&mut self, now: Moment) {
         self.epoch = now.epoch;
         let waiting = self.claims().filter(|(_, entry)| entry.token().is_none());
@@ -120,7 +121,7 @@ impl StoredClaims {
         }
     }
 
-    /// From the end of each queue, so that the lock doesn't pass to a claim that is about to end.
+    /// Ends these claims in reverse queue order, so that a lock doesn't pass to a claim that is about to end.
     fn expire(&mut self, ids: Vec<Id>, now: Moment) {
         for id in ids.into_iter().rev() {
             let Some(entry) = self.table.get(id) else { continue };
@@ -128,7 +129,7 @@ impl StoredClaims {
             let upkeep = Upkeep::Elapsed { grantor: 0, left: vec![(timer, Duration::ZERO)] };
             let (index, mut changed) = (self.next_index(now), Vec::new());
             self.table.maintain(index, &upkeep, &mut changed);
-            // If the lock rests now, that seems to have begun when the lease seemed to end.
+            // If a lock delay begins here, date it back to when the lease ended by the store's clock.
             changed.retain(|slot| *slot != id.slot);
             if let Some(note) = self.notes.get_mut(&id.slot) {
                 note.renewed_at = note.renewed_at.saturating_add(term).min(now.store);
@@ -143,7 +144,7 @@ impl StoredClaims {
         self.index.max(floor).saturating_add(1)
     }
 
-    /// Notes that an operation has started the terms of these claims.
+    /// Records that the operation at `index` has started the TTLs of the claims in these slots.
     fn note(&mut self, index: u64, changed: Vec<u32>, now: Moment) {
         self.index = index;
         let note = Note { renewed_at: now.store, is_doubtful: false };
@@ -164,7 +165,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Looks at a record as the store had it, and ends the leases that have been unchanged for their term.
+    /// Looks at a record as the store had it, and ends the leases that have been unchanged for their TTL.
     pub fn observe(&mut self, record: &mut StoredClaims, now: Moment) {
         if self.epoch.is_none_or(|(epoch, _)| epoch != now.epoch) {
             self.epoch = Some((now.epoch, now.client));
@@ -216,7 +217,8 @@ impl Observer {
     /// Checks that a claim may still act, before you change data that is stored together with the record.
     ///
     /// # Errors
-    /// [`Refused::Ended`] if a lost write may have ended the claim. That is impossible only while its lease has been valid all the time.
+    /// [`Refused::Ended`] if a lost write may have ended the claim. A claim from an earlier epoch passes only if its lease has been valid
+    /// without a gap.
     pub fn check(&self, record: &StoredClaims, id: Id, now: Moment) -> Result<(), Refused> {
         let is_valid = self.own.get(&id).is_some_and(|holder| !holder.left(now.client).is_zero());
         if record.is_doubtful(id) && !is_valid { Err(Refused::Ended) } else { Ok(()) }
@@ -246,7 +248,8 @@ impl Observer {
         }
     }
 
-    /// Whether a lease like this one is over if an earlier epoch has granted it. The client's clock helps if the store's has stepped back.
+    /// Whether the epoch is old enough that a lease like `wanted`, granted in an earlier epoch, is over. The age is also measured on the
+    /// client's clock, in case the store's clock has stepped back.
     fn is_open(&self, wanted: &Acquire, now: Moment) -> bool {
         let known_for = self.epoch.map(|(_, since)| now.client.slowest_since(since)).unwrap_or_default();
         now.store.saturating_sub(now.epoch).max(known_for) >= wanted.term.saturating_add(wanted.rest)

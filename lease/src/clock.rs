@@ -17,7 +17,7 @@ pub struct Reading {
     pub uptime: Instant,
 }
 
-/// If there is only one clock. On a host that never sleeps, this is enough.
+/// Uses one clock for both readings. On a host that never sleeps, this is enough.
 impl From<Instant> for Reading {
     fn from(now: Instant) -> Self {
         Self { raw: now, uptime: now }
@@ -25,7 +25,7 @@ impl From<Instant> for Reading {
 }
 
 impl Reading {
-    /// The time since then, for a holder.
+    /// The time since `earlier`, on the clock that has advanced further. This is the safe measure for a holder.
     pub fn fastest_since(self, earlier: Self) -> Duration {
         self.raw.since(earlier.raw).max(self.uptime.since(earlier.uptime))
     }
@@ -39,7 +39,7 @@ impl Reading {
 /// ahead.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// The last reading that counts, and our time then.
+    /// The reading that elapsed time is measured from, and this clock's time at that reading.
     last: (Reading, Instant),
 }
 
@@ -54,8 +54,8 @@ impl Clock {
         let (last, then) = self.last;
         let passed = now.slowest_since(last);
         let time = then.plus(passed);
-        // After a while, an earlier jump is forgotten, and the other clock may jump too. Readings aren't quite simultaneous, so shorter
-        // periods would add up to an error.
+        // Move the baseline once per `PERIOD`, so that an earlier jump of one clock is forgotten and a later jump of the other is tolerated too.
+        // The two clocks aren't read at quite the same instant, so moving it more often would accumulate an error.
         if passed >= PERIOD {
             self.last = (now, time);
         }

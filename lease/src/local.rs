@@ -1,8 +1,8 @@
 //! Locks for the threads of one process, or for the clients of one server.
 //!
 //! [`Local`] has the same operations as a replicated table, but needs no cluster. Renewals stay in memory. After a restart, nobody
-//! knows who held a lock. So it grants nothing until a lease that was renewed just before the restart would be over. The longest term
-//! counts, so limit the terms that you accept from others. Only two numbers are stored for that, and they are written rarely.
+//! knows who held a lock. So `Local` grants nothing until a lease that was renewed just before the restart would be over. The longest TTL
+//! counts, so limit the TTLs that you accept from others. Only two numbers are stored for that, and they are written rarely.
 //!
 //! **A store belongs to one instance.** A [`StateStore`] has no compare-and-swap, so it can't arbitrate between several. An instance reads
 //! its record before each operation, and stops with [`LocalError::Superseded`] once another one has written it. That catches the mistake,
@@ -20,7 +20,7 @@ use synod_transport::wire::{Reader, WireError, Writer};
 use crate::grantor::{Grantor, Renewal};
 use crate::table::{Claim, Id, Operation, Refused, Table, Turn};
 
-/// The name under which its numbers are stored.
+/// The name under which `SavedLimits` is stored.
 const RECORD: &str = "synod-lease";
 /// The name under which the format version of that record is stored, as four little-endian bytes.
 ///
@@ -28,7 +28,7 @@ const RECORD: &str = "synod-lease";
 /// A later format must store its version before its data.
 const VERSION_RECORD: &str = "synod-lease-version";
 const VERSION: u32 = 2;
-/// How many operations can be counted before the next number has to be stored.
+/// How many operation indexes one write to the store reserves.
 const BLOCK: u64 = 1 << 16;
 
 /// A table with its grantor and a store for a few bytes.
@@ -59,10 +59,10 @@ pub struct Local<S: StateStore> {
     changed: Vec<u32>,
     /// Nothing is granted earlier, because leases of an earlier process may be valid.
     opens: Option<Instant>,
-    /// The last operation.
+    /// The index of the last operation.
     index: u64,
     stored: SavedLimits,
-    /// What the store may have instead, because the last write has failed. It may not be durable.
+    /// The value of the last write, if that write failed. The store may have this value instead of `stored`, but perhaps not durably.
     in_doubt: Option<SavedLimits>,
     /// Whether the store has the record of the version.
     has_version: bool,
@@ -71,9 +71,9 @@ pub struct Local<S: StateStore> {
 /// What survives a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct SavedLimits {
-    /// No operation had this number or a higher one.
+    /// An upper bound on operation indexes: all that were used are lower.
     next: u64,
-    /// No lease lasts longer.
+    /// An upper bound on the TTL plus lock delay of every lease.
     longest: Duration,
 }
 
@@ -210,7 +210,7 @@ impl<S: StateStore> Local<S> {
         Ok(())
     }
 
-    /// The number of the next operation, after which no lease lasts longer than this.
+    /// Returns the index of the next operation, and updates the stored limits if needed. `longest` bounds all leases after that operation.
     fn next_index(&mut self, longest: Duration) -> Result<u64, StoreError> {
         let index = self.index.saturating_add(1);
         if index >= self.stored.next || longest != self.stored.longest || self.in_doubt.is_some() {
@@ -242,7 +242,7 @@ impl<S: StateStore> Local<S> {
 impl<S: StateStore> Drop for Local<S> {
     fn drop(&mut self) {
         if self.table.is_empty() && self.opens.is_none() && self.check_store().is_ok() {
-            // If this fails, it only has to wait.
+            // If this write fails, the only cost is that the next process waits.
             let _ = self.next_index(Duration::ZERO);
         }
     }
@@ -262,7 +262,7 @@ impl SavedLimits {
         Ok(store.get(RECORD)?.map(Self::decode).transpose()?.unwrap_or_default())
     }
 
-    /// Differs from the record that the earlier instance knows, and promises the same.
+    /// The record that a new instance writes at startup. Its limits still hold, and it differs, so a running predecessor notices the takeover.
     fn taken_over(self) -> Self {
         Self { next: self.next.saturating_add(1), ..self }
     }

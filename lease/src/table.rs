@@ -49,7 +49,7 @@ pub use limits::{
 pub use operation::{Acquire, Claim, Id, Mode, Operation, Timer, Upkeep};
 use slots::Slots;
 
-/// All claims. Everything takes at most `O(log n)` for n names, and `O(q)` for the q claims on the same name.
+/// All claims on all locks. An operation takes at most `O(log n)` for n names, and `O(q)` for the q claims on the same name.
 ///
 /// A clone shares its memory with the original, and copies one pointer for 128 claims. So a snapshot doesn't pause a large table.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
@@ -65,9 +65,9 @@ pub struct Table {
 pub(crate) enum Turn {
     /// The owner already has this claim.
     Again(Id),
-    /// The lock is granted, with the token of those who share it.
+    /// The lock is granted at once.
     Now {
-        /// Their token, if there are any.
+        /// The token of the current holders, if the lock is already shared.
         shared: Option<u64>,
     },
     /// The owner waits.
@@ -97,7 +97,7 @@ impl Entry {
         &self.name
     }
 
-    /// Who claims it. Empty if it rests after its holder disappeared.
+    /// The owner of the claim. Empty during the lock delay after a holder has disappeared.
     pub fn owner(&self) -> &str {
         &self.owner
     }
@@ -112,7 +112,7 @@ impl Entry {
         self.mode
     }
 
-    /// The holder must renew the lease more often than this.
+    /// The TTL. The holder must renew the lease more often than this.
     pub fn term(&self) -> Duration {
         self.term
     }
@@ -122,7 +122,7 @@ impl Entry {
         self.items.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// How long the lock stays closed after the last renewal, if this claim is granted and asked for again like this.
+    /// The TTL plus lock delay that this claim would have after its owner repeated the request as `wanted`.
     pub(crate) fn closed_for(&self, wanted: &Acquire) -> Duration {
         self.term.max(wanted.term).saturating_add(self.rest.max(wanted.rest))
     }
@@ -132,7 +132,7 @@ impl Entry {
         self.left
     }
 
-    /// The last operation that changed when this claim ends.
+    /// The index of the last operation that restarted this claim's TTL.
     pub(crate) fn renewed(&self) -> u64 {
         self.renewed
     }
@@ -163,7 +163,7 @@ impl Entry {
 impl Table {
     /// Applies what a client asked for. `index` must grow from call to call: use the position in your replicated log.
     ///
-    /// The slots of claims whose time starts now are added to `changed`. [`Grantor::started`](crate::grantor::Grantor::started) takes them
+    /// The slots of claims whose TTL starts now are added to `changed`. [`Grantor::started`](crate::grantor::Grantor::started) takes them
     /// on the leader. Clear the list elsewhere.
     ///
     /// # Errors
@@ -305,7 +305,7 @@ impl Table {
         let token = match self.turn(wanted)? {
             Turn::Again(id) => {
                 self.renewable(id)?;
-                // The holder may rely on the earlier term, and this request may be a late copy of an even earlier one.
+                // Never shorten the TTL or the lock delay: the holder may rely on the earlier values, and this may be a late copy of an older request.
                 let entry = self.find_mut(id)?;
                 entry.term = entry.term.max(wanted.term);
                 entry.rest = entry.rest.max(wanted.rest);
@@ -358,7 +358,7 @@ impl Table {
         Ok(entry.claim(id.slot))
     }
 
-    /// Ends a claim whose owner has disappeared. If others should wait for requests that it may still have sent, the lock rests.
+    /// Ends a claim whose owner has disappeared. A granted claim with a lock delay becomes an ownerless claim that lasts for that delay.
     fn expire(&mut self, index: u64, slot: u32, changed: &mut Vec<u32>) {
         match self.entries.get_mut(slot) {
             Some(entry) if entry.token.is_some() && !entry.rest.is_zero() => {

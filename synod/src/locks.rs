@@ -69,7 +69,7 @@ pub struct Locks {
     alarm: Alarm,
     clock: Clock,
     environment: Environment,
-    /// A request for a lock, without its name.
+    /// The template for lock requests. Its lock name is empty.
     wanted: Acquire,
     /// Whether two holders would do no harm, so that the suspension of a restored cluster doesn't apply.
     is_exempt: bool,
@@ -164,7 +164,7 @@ impl Locks {
         work: impl FnOnce(Held) -> W,
     ) -> Result<W::Output, LockError> {
         let lock = self.lock(name).await?;
-        // This ends the work, too.
+        // Leaving the `select!` drops the work's future, so the work has ended before the lock is released.
         let done = tokio::select! {
             biased;
             () = lock.held.lost() => Err(LockError::Lost),
@@ -204,7 +204,7 @@ impl Locks {
             if let Ok(lock) = timeout(POLL, &mut lock).await {
                 return lock;
             }
-            // Somebody may have got the lock since the last time, because our request took longer.
+            // Revoke on every round: somebody else may have got the lock before our request reached the queue.
             for holder in self.holders(name).await?.iter().filter(|holder| holder.owner != own) {
                 match self.revoke(holder).await {
                     Ok(()) | Err(LockError::Refused(Refused::Ended)) => {}
@@ -214,7 +214,7 @@ impl Locks {
         }
     }
 
-    /// Who has a lock. If a holder has crashed, it's still here until its lease is over.
+    /// The current holders of a lock. A holder that has crashed is listed until its lease is over.
     ///
     /// # Errors
     /// If nobody answers.
@@ -264,7 +264,7 @@ impl Locks {
         }))
     }
 
-    /// Asks a holder to release a lock. It learns of this through [`Held::at_risk`], and loses the lock at the end of its term.
+    /// Asks a holder to release a lock. The holder learns of this through [`Held::at_risk`], and loses the lock at the end of its TTL.
     ///
     /// # Errors
     /// [`Refused::Ended`] if it doesn't have the lock any more. For other errors, see [`LockError`].
@@ -287,14 +287,14 @@ impl Locks {
         lock.map_err(|_| LockError::Unavailable("the runtime is shutting down".to_owned()))?
     }
 
-    /// A task of its own doesn't end when the caller stops waiting, so it can always tidy up.
+    /// Runs the request in its own task, which can still withdraw the claim if the caller stops waiting.
     fn spawn(&self, wanted: Acquire) -> oneshot::Receiver<Result<Lock, LockError>> {
         let (ready, lock) = oneshot::channel();
         tokio::spawn(self.clone().serve(wanted, ready));
         lock
     }
 
-    /// Gets a lock, renews its lease while somebody uses it, and returns it.
+    /// Acquires a lock, hands it to the caller, renews its lease while the lock is in use, and then releases it or lets it expire.
     async fn serve(self, wanted: Acquire, mut ready: oneshot::Sender<Result<Lock, LockError>>) {
         let mut id = None;
         let granted = tokio::select! {
@@ -322,7 +322,7 @@ impl Locks {
                     saves: AtomicU64::new(0),
                     on_drop: End::Release,
                 };
-                // Another thread knows nothing of simulated time.
+                // A simulation gets no watchdog, because the watchdog's thread doesn't follow simulated time.
                 let watch = || self.watchdog.watch(&wanted.name, &lease, Arc::clone(&self.alarm));
                 if let Some(Err(error)) = (!self.environment.is_simulated()).then(watch) {
                     tracing::warn!(%error, "nobody watches whether the holder of {:?} gets stuck", wanted.name);
@@ -334,7 +334,7 @@ impl Locks {
                     self.give_back(&wanted.name, claim.id).await;
                 }
                 drop(self);
-                // Somebody may wait for this, and then open the same directory.
+                // Signal only after dropping `self`: the caller of `release` may go on to reopen the directory of `Locks::local`.
                 let _ = returned.send(());
             }
             Some(Err(error)) => {
@@ -391,13 +391,13 @@ impl Locks {
                     }
                     *id = Some(claim.id);
                 }
-                // The service was out of reach for so long that it has forgotten us.
+                // Our waiting claim has expired while the service was unreachable, so queue again.
                 Ok(Err(Refused::Ended)) if id.is_some() => *id = None,
-                // Somebody has asked for the lock before we knew that we had it.
+                // Our claim was revoked before we learned that it was granted.
                 Ok(Err(Refused::Revoked)) => {
                     match id.take() {
                         Some(id) => self.give_back(&wanted.name, id).await,
-                        // The answer with the id was lost, so this has to end by itself.
+                        // We never received the claim's id, so we can't release it. Wait until it expires.
                         None => sleep(POLL).await,
                     }
                 }
@@ -439,7 +439,7 @@ impl Locks {
             let answer = tokio::select! {
                 () = lease.finished() => return,
                 answer = renewal => answer,
-                // The work must hear of this at once.
+                // Don't wait for the answer beyond the lease's next change of state, which the work must learn of at once.
                 () = sleep(lease.update().1) => continue,
             };
             match answer {
@@ -458,7 +458,7 @@ impl Locks {
         }
     }
 
-    /// If this fails, the lease ends by itself.
+    /// Releases a claim. If that fails, the lease expires by itself.
     async fn give_back(&self, name: &str, id: Id) {
         match retry(|| self.grants.ask(name, Operation::Release(id))).await {
             // An earlier attempt may have been successful.

@@ -75,14 +75,14 @@ impl fmt::Debug for Storage {
 }
 
 impl Location {
-    /// With the default stores.
+    /// A storage at this location, with the default stores.
     pub(crate) fn into_storage(self) -> Storage {
         Storage { location: self, log: None, snapshots: None }
     }
 }
 
 impl Storage {
-    /// `None` if a store was replaced, because nobody knows which files that one has.
+    /// The location, if a repair can handle its files. `None` with a custom store, whose files are unknown.
     pub(crate) fn repairable(&self) -> Result<Option<Location>, StoreError> {
         (self.log.is_none() && self.snapshots.is_none()).then(|| self.absolute()).transpose()
     }

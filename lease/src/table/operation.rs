@@ -21,7 +21,7 @@ pub enum Operation {
         /// The new owner.
         to: String,
     },
-    /// Keeps the owner from renewing its lease. It ends when its term is over, or when the owner releases it. A waiting claim ends at once.
+    /// Keeps the owner from renewing its lease. The lease ends when its TTL is over, or when the owner releases it. A waiting claim ends at once.
     Revoke(Id),
     /// Stores an item with the claim, or deletes it. Items disappear together with the claim.
     Attach {
@@ -66,10 +66,10 @@ pub struct Acquire {
     /// Whether to join the queue if somebody else has the lock. The answer comes at once, without a token. Repeat the request, or renew
     /// the claim, until there is one. Claims are granted in the order in which they were made.
     pub wait: bool,
-    /// How long the lease lasts after each renewal. A repeated request can lengthen it, and the rest too, but never shortens them.
+    /// The TTL: how long the lease lasts after each renewal. A repeated request can lengthen the TTL and the lock delay, but never shortens them.
     pub term: Duration,
-    /// How long the lock stays closed after a lease has ended without being released. This gives the holder's last requests time to
-    /// arrive. You don't need it if a [`Gate`](crate::fence::Gate) checks them.
+    /// The lock delay: how long the lock stays unavailable after a lease has ended without being released. This gives the holder's last requests
+    /// time to arrive. You don't need it if a [`Gate`](crate::fence::Gate) checks them.
     pub rest: Duration,
 }
 
@@ -120,12 +120,12 @@ impl Id {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Claim {
-    /// Its id.
+    /// The claim's id.
     pub id: Id,
     /// The fencing token: it is larger than those of all earlier holders. Those who share a lock have the same token. `None` if the
     /// lock isn't granted yet.
     pub token: Option<u64>,
-    /// How long the lease lasts, counted from the moment when you *sent* the request.
+    /// The TTL: how long the lease lasts, counted from the moment when you *sent* the request.
     pub term: Duration,
 }
 
@@ -139,7 +139,7 @@ pub enum Upkeep {
         grantor: u64,
     },
     /// Says how much time claims have left. Those with none end. The others keep this value for the next grantor, which would
-    /// otherwise start a long term from the beginning.
+    /// otherwise restart a long TTL from the beginning.
     Elapsed {
         /// The grantor's number.
         grantor: u64,

@@ -12,7 +12,7 @@ use super::holders::LockHolder;
 use super::list::LockPage;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 
-/// How often to look at something that nobody reports.
+/// The polling interval for changes that have no notification.
 pub(crate) const POLL: Duration = Duration::from_millis(50);
 
 /// The answer to an operation.
@@ -22,7 +22,7 @@ pub(crate) type Answer = Result<Result<Claim, Refused>, Unanswered>;
 #[derive(Clone, Debug)]
 pub(crate) struct Unanswered {
     pub(crate) error: LockError,
-    /// Whether that would be in vain.
+    /// Whether asking again is pointless.
     pub(crate) is_final: bool,
 }
 
@@ -58,7 +58,7 @@ pub(crate) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Re
 pub(crate) trait Grants: Send + Sync {
     /// Executes an operation on the lock with this name.
     async fn ask(&self, name: &str, operation: Operation) -> Answer;
-    /// Renews a claim. If it still waits, the answer can take half a second.
+    /// Renews a queued claim. If the claim is still waiting, the answer can take half a second.
     async fn wait(&self, name: &str, id: Id) -> Answer;
     /// Keeps a holder from renewing its lease.
     async fn revoke(&self, holder: &LockHolder) -> Answer {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use synod_lease::table::{Id, Mode, Table};
 use synod_service::Fence;
 
-/// The lock that stands for the suspension of a restored cluster. No client of a cluster can claim it, and no list shows it.
+/// The name of the lock whose claims suspend grants in a restored cluster. No client of a cluster can claim it, and no list shows it.
 pub(crate) const RESERVED: &str = "\0synod/suspension";
 /// Begins the random suffix of an owner for whom a second holder would do no harm. Other suffixes are hexadecimal.
 pub(super) const EXEMPT: char = 'n';
@@ -15,15 +15,15 @@ pub(super) const EXEMPT: char = 'n';
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LockHolder {
-    /// Its name; see [`Locks::named`](crate::Locks::named). Empty if the holder has disappeared and the lock stays closed for a while.
+    /// The holder's name; see [`Locks::named`](crate::Locks::named). Empty during the lock delay after a holder has disappeared.
     pub name: String,
-    /// The owner of its claim, which contains the name.
+    /// The owner string of the claim: `name`, followed by a random suffix.
     pub(super) owner: String,
-    /// Its fencing token.
+    /// The holder's fencing token.
     pub token: u64,
     /// Whether others can have the lock too.
     pub mode: Mode,
-    /// What it has attached to the lock.
+    /// The items that the holder has attached to the lock.
     pub items: BTreeMap<String, Vec<u8>>,
     pub(super) id: Id,
     /// The name of the lock, if `id` is unique only together with it.
@@ -31,7 +31,7 @@ pub struct LockHolder {
     pub(super) lock: Option<String>,
 }
 
-/// The owner is random, so no claim in another cluster matches.
+/// Encodes a claim as a fence. The owner has a random suffix, so the fence matches no claim in another cluster.
 pub(super) fn fence(id: Id, token: u64, owner: &str) -> Fence {
     Fence::from_bytes(postcard::to_stdvec(&(id, token, owner)).unwrap_or_default())
 }

@@ -23,16 +23,16 @@ pub(super) struct Lease {
 /// What happens to a claim that isn't used any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// It's released at once.
+    /// The claim is released at once.
     Release,
-    /// It expires, because somebody who can't be told relies on the rest of its term.
+    /// The claim is left to expire, because a user that can't be notified, such as an id generator, relies on the remaining TTL.
     #[cfg_attr(not(feature = "idgen"), allow(dead_code, reason = "only machine ids need it"))]
     Expire,
 }
 
 struct Shared {
     holder: Holder,
-    /// The state that everybody knows.
+    /// The last state that waiting tasks were woken for.
     told: State,
     /// Set once the lock isn't used any more. Invariant: the holder is lost then.
     end: Option<End>,
@@ -41,13 +41,13 @@ struct Shared {
     waited: u64,
 }
 
-/// Work can't end at the very moment when its lease does. So we consider a lease lost a little earlier.
+/// Subtracts a safety margin from a TTL, because work can't stop at the very moment when its lease ends.
 fn shorten(term: Duration) -> Duration {
     term - (term / 20).min(Duration::from_millis(100))
 }
 
 impl Lease {
-    /// A lease that was granted after a request that was sent then.
+    /// A lease with the TTL `term`, counted from `sent`, when its request was sent.
     pub(crate) fn new(clock: Clock, sent: Reading, term: Duration, seed: u64) -> Self {
         let holder = Holder::new(sent, shorten(term), Options { seed, ..Options::default() });
         let waiting = BTreeMap::new();
@@ -55,8 +55,8 @@ impl Lease {
         Self { clock, shared: Mutex::new(shared) }
     }
 
-    /// The clocks are read while the lock is held. Otherwise a thread with an older reading could consider a lease valid after another
-    /// one has seen its end.
+    /// Locks the shared state, and reads the clocks while the mutex is held. Otherwise a thread with an older reading could consider a lease
+    /// valid after another thread has seen its end.
     fn look(&self) -> (MutexGuard<'_, Shared>, Reading) {
         let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let now = (self.clock)();
@@ -73,7 +73,7 @@ impl Lease {
         shared.holder.check(now, needed)
     }
 
-    /// Tells everybody who waits if the state has become worse. Returns it, and how long it stays like this.
+    /// Wakes all waiting tasks if the lease's state has changed. Returns the state, and the time until it changes by itself.
     pub(super) fn update(&self) -> (State, Duration) {
         let (mut shared, now) = self.look();
         let state = shared.holder.state(now);
@@ -90,14 +90,14 @@ impl Lease {
         shared.holder.due_in(now)
     }
 
-    /// A request for a renewal is sent now.
+    /// Records that a renewal is being sent, and returns the current time.
     pub(super) fn sent(&self) -> Reading {
         let (mut shared, now) = self.look();
         shared.holder.sent(now);
         now
     }
 
-    /// The request that was sent then was successful.
+    /// Records that the renewal sent at `sent` has succeeded, with the TTL `term`.
     pub(super) fn renewed(&self, sent: Reading, term: Duration) {
         let (mut shared, now) = self.look();
         shared.holder.renewed(sent, now, shorten(term));
@@ -115,7 +115,7 @@ impl Lease {
         self.update();
     }
 
-    /// The lock isn't used any more. The lease is lost in the same step, so nobody believes in it when the release is sent.
+    /// Ends the use of the lock. The lease is marked as lost in the same step, so no task still relies on it when the release is sent.
     pub(super) fn finish(&self, end: End) {
         let (mut shared, _) = self.look();
         shared.holder.lost();
@@ -136,7 +136,7 @@ impl Lease {
         self.wait(|shared, _| shared.end.is_some()).await;
     }
 
-    /// Waits until the state is this bad.
+    /// Waits until the lease is in `state` or a worse one.
     pub(super) async fn until(&self, state: State) {
         self.wait(|shared, now| shared.holder.state(now) >= state).await;
     }
@@ -147,7 +147,7 @@ impl Lease {
     }
 }
 
-/// The place of a task that waits. If it stops waiting, nobody wakes it.
+/// A task's registration in `Shared::waiting`. Dropping it removes the task's waker.
 struct Waiter<'a> {
     lease: &'a Lease,
     number: u64,

@@ -39,7 +39,7 @@ pub(crate) fn page(table: &Table, after: Option<&str>, limit: usize) -> LockPage
     page_of(names.flat_map(holders), limit)
 }
 
-/// The claims are ordered by the names of their locks.
+/// Builds a page from `claims`, which must be ordered by lock name.
 pub(super) fn page_of<'a>(claims: impl IntoIterator<Item = &'a Entry>, limit: usize) -> LockPage {
     let mut locks = Vec::<LockInfo>::new();
     for entry in claims {

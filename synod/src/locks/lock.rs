@@ -19,8 +19,8 @@ use super::lease::{End, Lease};
 ///
 /// Once it is dropped or released, every clone of its [`Held`] reports it as lost, before anybody else can get it.
 ///
-/// Dropping it only starts to release the lock. Before your program exits, call [`release`](Self::release), or others have to wait for the end of
-/// its term.
+/// Dropping it only starts to release the lock. Before your program exits, call [`release`](Self::release), or others have to wait until its TTL
+/// is over.
 #[must_use = "the lock is released when this is dropped"]
 pub struct Lock {
     pub(super) held: Held,
@@ -45,7 +45,7 @@ impl Lock {
         }
     }
 
-    /// Renews the lease now, so that you have a full term for a long step.
+    /// Renews the lease now, so that you have a full TTL for a long step.
     ///
     /// # Errors
     /// If the lock was lost or revoked, or nobody answers.
@@ -146,7 +146,7 @@ impl Held {
         self.lease.left()
     }
 
-    /// Waits until you could soon lose the lock, because its lease wasn't renewed for two thirds of the term, or because somebody asks for it.
+    /// Waits until you could soon lose the lock, because its lease wasn't renewed for two thirds of the TTL, or because somebody asks for it.
     /// Finish or save your work then.
     pub async fn at_risk(&self) {
         self.lease.until(State::AtRisk).await;

@@ -13,11 +13,11 @@ use tokio::runtime::Handle;
 use super::lease::End;
 use super::{Lock, LockError, Locks};
 
-/// How far the stored ceiling of [`Snowflakes`](super::Snowflakes) is ahead of the clock at most, and so how long ids don't need the cluster.
+/// The most that the stored ceiling of [`Snowflakes`](super::Snowflakes) is ahead of the clock. Ids can be made for this long without the cluster.
 pub(super) const MAX_WINDOW: Duration = Duration::from_secs(10);
 /// How far the clocks of two holders may differ if the ceiling of the first one is lost.
 const MAX_SKEW: Duration = Duration::from_secs(5);
-/// For how long after its end a cluster's generators may still make ids.
+/// How long a cluster's generators may still make ids after the cluster is lost.
 const LOST_CEILINGS: Duration = MAX_WINDOW.saturating_add(MAX_SKEW);
 
 /// Gives each process a node number of its own, so that their Snowflake ids differ. In async code, use [`Locks::snowflakes`]. Otherwise a
@@ -43,7 +43,7 @@ const LOST_CEILINGS: Duration = MAX_WINDOW.saturating_add(MAX_SKEW);
 /// [restore](crate::backup::restore), that needs clocks within five seconds of each other. With a window of more than ten seconds, no number
 /// is granted until [locks resume](crate::Admin::resume_locks).
 ///
-/// Only [`release`](NodeGrants::release) frees a number at once. If this value is dropped, the number is free when its term is over,
+/// Only [`release`](NodeGrants::release) frees a number at once. If this value is dropped, the number is free when its TTL is over,
 /// because other threads may still use the generator until then.
 #[derive(Debug)]
 pub struct MachineIds {
@@ -65,7 +65,7 @@ impl MachineIds {
         work: impl Future<Output = Result<T, LockError>> + Send + 'static,
     ) -> Result<T, LockError> {
         let (done, result) = mpsc::channel();
-        // Nobody may wait any more.
+        // The send fails if the caller has timed out.
         self.runtime.spawn(async move { drop(done.send(work.await)) });
         let late = |error| LockError::Unavailable(format!("{error}"));
         result.recv_timeout(Duration::from_secs(30)).map_err(late)?
@@ -117,9 +117,9 @@ pub(super) async fn claim_number<L: Layout>(
     name: &str,
     wanted: Position<L>,
 ) -> Result<(Lock, Grant<L>), LockError> {
-    // The ceiling keeps ids unique after the lease has ended, so keeping the lock until then is no fault.
+    // Disable the overrun alarm. The ceiling keeps ids unique after the lease has ended, so holding the lock beyond its lease is harmless.
     let mut locks = locks.clone().on_overrun(|_| {});
-    // With a longer window, only the lease separates the ids from those of a lost cluster.
+    // Only a window up to `MAX_WINDOW` is exempt from a suspension. With a longer one, only the lease separates the ids from those of a lost cluster.
     locks.is_exempt = wanted <= Position::at(System.wall() + MAX_WINDOW);
     // Processes that start together begin at different numbers.
     let (asked, count) = (Instant::now(), 1 << L::NODE_BITS);
@@ -140,9 +140,9 @@ pub(super) async fn claim_number<L: Layout>(
     Err(LockError::Unavailable(format!("all {count} numbers are in use")))
 }
 
-/// The ids of a new holder are above those that earlier ones could make.
+/// Stores a new ceiling for the number, and returns a grant whose ids are above all that earlier holders could make.
 ///
-/// The caller chose `wanted`, and counts the term, from before it asked. That may be long ago, so both are extended by the wait.
+/// The caller computed `wanted` at `asked`, and counts the TTL from then. Getting the lock may have taken long, so both are extended by the wait.
 async fn start<L: Layout>(
     locks: &Locks,
     lock: Lock,
@@ -160,17 +160,17 @@ async fn start<L: Layout>(
     let floor = floor.max(outwait_lost_cluster(locks, lock.token()).await);
     let ceiling = wanted.plus_time(asked.elapsed()).max(floor.plus(1 << L::SEQUENCE_BITS));
     lock.save(&ceiling.as_u64().to_le_bytes()).await?;
-    // In this order, a pause between the two readings shortens the term.
+    // Read the elapsed time first, so that a pause between the two readings shortens the TTL instead of lengthening it.
     let term = asked.elapsed() + lock.left();
     let grant = Grant { node, turn: lock.token(), floor, ceiling, term };
     Ok((lock, grant))
 }
 
-/// A restored or recovered cluster doesn't know the last ceilings of the lost one. But its log began at the time of the restore in
-/// microseconds, so every token is at least that. The same holds for an epoch of a database.
-/// Returns a floor above those ceilings, once the clock has reached it.
+/// Returns a floor above the ceilings of a lost cluster, after waiting for the clock to reach that floor. A restored or recovered cluster
+/// doesn't know those ceilings. But its log began at the time of the restore in microseconds, so every token is at least that time. The same
+/// holds for an epoch of a database.
 ///
-/// An index grows more slowly than the time, so this waits only just after a restore. The tokens of other clusters are times in 1970.
+/// An index grows more slowly than the time, so this waits only just after a restore. In a cluster that was never restored, tokens are times in 1970.
 async fn outwait_lost_cluster<L: Layout>(locks: &Locks, token: u64) -> Position<L> {
     let lost_at = Duration::from_micros(token);
     let mut end = lost_at + LOST_CEILINGS;

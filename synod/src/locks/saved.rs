@@ -11,7 +11,7 @@ const MAX_SAVED: usize = 1 << 20;
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct SavedValues(CowMap<String, Saved>);
 
-/// The value, who saved it, and how many values the same holder had saved before.
+/// A saved value, with the claim that saved it and the number of values that the same claim had saved before.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Saved {
     by: Id,
@@ -56,7 +56,7 @@ impl SavedValues {
             return Ok(claim);
         }
         if before.is_none() && self.0.len() >= MAX_SAVED {
-            // Deleted values stay until now, so that late requests can't bring back earlier ones.
+            // Purge deleted values only when the map is full. Until then, they keep late requests from bringing back earlier values.
             let deleted = self.0.iter().filter(|(_, saved)| saved.value.is_empty());
             for name in deleted.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
                 self.0.remove(&name);

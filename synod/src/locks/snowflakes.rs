@@ -40,7 +40,7 @@ pub struct Snowflakes<L: Layout = Twitter> {
 
 struct Current<L: Layout> {
     generator: Generator<L>,
-    /// Why the ceiling wasn't raised the last time.
+    /// Why the last attempt to raise the ceiling, or to get a new number, has failed.
     failure: Option<LockError>,
 }
 
@@ -60,7 +60,7 @@ impl<L: Layout> Snowflakes<L> {
     /// # Errors
     /// See [`LockError`].
     pub async fn start(locks: &Locks, name: &str) -> Result<Self, LockError> {
-        // The ceiling has passed when the lease of a crashed holder ends, so the next one needn't wait.
+        // Keep the window below the TTL. Then a crashed holder's ceiling has passed when its lease ends, and the next holder needn't wait.
         let lease = NumberLease {
             window: MAX_WINDOW.min(locks.wanted.term * 2 / 3),
             locks: locks.clone(),

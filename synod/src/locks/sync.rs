@@ -1,4 +1,4 @@
-//! Locks: those of the standard library, or loom's under `--cfg synod_loom`.
+//! Mutexes: those of the standard library, or loom's under `--cfg synod_loom`.
 
 #[cfg(synod_loom)]
 pub(crate) use loom::sync::{Mutex, MutexGuard};

@@ -8,7 +8,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::time::Instant;
 
-/// What the leader knows about the others, and since when.
+/// Tracks on the leader which members are alive and since when, and derives membership changes from that.
 pub(super) struct Autopilot {
     goal: Goal,
     seen: BTreeMap<NodeId, (Liveness, Instant)>,
@@ -21,7 +21,8 @@ impl Autopilot {
 
     /// The steps towards the goal that are possible now. There are none unless this node leads.
     ///
-    /// Groups may need a dead learner for as long as it is down. That must keep neither a dead voter nor another dead learner in place.
+    /// Each dead learner gets its own advice, and the last advice ignores them all. Groups may need a dead learner for as long as it is down,
+    /// and its refused removal must not block the removal of a dead voter or of another dead learner.
     pub(super) fn advise(&mut self, now: Instant, leader: &impl ReplicatedLog<History>) -> Vec<Action> {
         let Some(situation) = leader.situation() else {
             self.seen.clear();

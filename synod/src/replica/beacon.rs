@@ -25,7 +25,7 @@ const MAX_SILENT: u32 = 8;
 /// How long an empty node waits for a beacon: two intervals, and some time to connect.
 pub(crate) const QUIET: Duration = Duration::from_millis(600);
 
-/// Sends beacons to the peers that may be empty. `list` is this node's own for `bootstrap`.
+/// Sends beacons to the peers that may be empty. `list` is the list of peers that this node was given for `bootstrap`.
 pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, list: Vec<String>) {
     let (mut probes, mut ticks) = (BTreeMap::<String, (Probe, u32)>::new(), interval(INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -43,7 +43,7 @@ pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, 
             let others = all.iter().filter(|it| *it != member).cloned().collect();
             let beacon =
                 Beacon { cluster: group.place.cluster.0, member: member.clone(), others, has_leader };
-            // Most beacons reach nobody, and `watch_peers` warns of that. A slow connection is ready for the next one.
+            // Ignore failures: most beacons reach nobody, and `watch_peers` warns of that. A slow connection is kept for the next beacon.
             let sent = timeout(INTERVAL, probe.request(Request::Beacon(Box::new(beacon)))).await;
             *silent = if sent.is_ok() { 0 } else { *silent + 1 };
         }))
@@ -64,7 +64,7 @@ fn receivers(group: &DefaultReplica, list: &[String]) -> (Vec<String>, Vec<Strin
         all.extend(peers.iter().cloned());
         return (peers, all);
     }
-    // Idle connections outlive a host that has lost power, so a sole founder gets beacons even while it seems to be connected.
+    // A node that bootstrapped the cluster alone gets beacons even while it seems connected: idle connections outlive a host that has lost power.
     let founder = match group.initial_cluster.as_ref().map(|it| it.founders.as_slice()) {
         Some([(_, address, name)]) => Some(name.clone().unwrap_or_else(|| address.to_string())),
         _ => None,

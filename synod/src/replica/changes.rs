@@ -26,7 +26,7 @@ use crate::net::rpc::{Roster, Target};
 /// How long the status may lag behind the protocol.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
 
-/// The members that are wanted instead of the current ones.
+/// Computes the wanted configuration from the current one.
 type Goal<'a> = dyn Fn(&Configuration) -> Result<Configuration, OperationError> + Sync + 'a;
 
 /// Who wants a member removed.
@@ -40,17 +40,17 @@ pub(crate) enum Removal {
     Forced,
 }
 
-/// Knows whether other groups need a member, and which members run.
+/// Checks a removal against the other groups: whether they need the member, and which members are running.
 #[async_trait]
 pub(crate) trait Guard: Send + Sync {
-    /// The answer holds until the result is dropped, or the members change.
+    /// Fails if groups need the node. The permission holds until the returned guard is dropped, or the members change.
     async fn permit(&self, node: NodeId, removal: Removal) -> Result<OwnedMutexGuard<()>, OperationError>;
 
     /// Asks these members, and returns those that answer.
     async fn running(&self, members: &Configuration) -> Vec<NodeId>;
 }
 
-/// Works with any protocol and any service.
+/// Changes the members and the leader of the default group, with any protocol and any service.
 pub(crate) struct Changes {
     pub(crate) id: NodeId,
     pub(super) control: Arc<dyn Operate>,
@@ -59,7 +59,7 @@ pub(crate) struct Changes {
     pub(crate) peers: Peers,
     pub(crate) names: Names,
     pub(crate) priorities: Priorities,
-    /// A bare service has none, and no other groups.
+    /// Unset for a bare `Service`, which has no other groups.
     pub(crate) guard: OnceLock<Weak<dyn Guard>>,
 }
 
@@ -73,12 +73,12 @@ impl Changes {
         self.view.borrow().members.0
     }
 
-    /// Waits for another configuration than this one. `None` if the node has stopped.
+    /// Waits until the latest configuration is no longer the one at `since`. `None` if the node has stopped.
     pub(crate) async fn changed(&self, since: Position) -> Option<()> {
         self.view.clone().wait_for(|view| view.members.0 != since).await.ok().map(drop)
     }
 
-    /// Where a member is, and its name. One with a name may have moved without telling the cluster.
+    /// A member's address and host name. A member with a name may have moved without telling the cluster, so its connected address is preferred.
     pub(crate) fn locate(&self, id: NodeId) -> Option<(SocketAddr, Option<String>)> {
         let member = *self.view.borrow().members.1.get(id)?;
         let name = self.names.of(member.store);
@@ -156,7 +156,7 @@ impl Changes {
             let members = self.members();
             match members.get(id).filter(|member| member.store == store) {
                 Some(member) if member.address != address => {
-                    // If so many nodes have moved that nobody leads, they find each other again in this way.
+                    // Use the new address before the change commits. If so many nodes have moved that nobody leads, this is how they reconnect.
                     if id != self.id {
                         point_to(&self.peers, id, address);
                     }
@@ -192,7 +192,7 @@ impl Changes {
         Ok(())
     }
 
-    /// The members that this one replaces. Whatever the names say, one that still runs is none.
+    /// The older members that member `id` replaces. A member that is still running never counts, even if its name matches.
     pub(crate) fn predecessors(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
         let mut found = self.names.predecessors(members, id);
         found.retain(|other| *other != self.id && self.peers.reached(*other).is_none());
@@ -200,7 +200,7 @@ impl Changes {
     }
 
     pub(crate) async fn remove(&self, id: NodeId, removal: Removal) -> Result<(), OperationError> {
-        // A former self loses its vote even if groups keep it a member.
+        // Demote a member that has a successor first, so that it loses its vote even if groups then block its removal.
         let members = self.members();
         if members.votes(id)
             && members.iter().any(|(other, _)| self.predecessors(&members, other).contains(&id))
@@ -264,7 +264,8 @@ impl Changes {
         }
     }
 
-    /// The change must be based on a configuration from before this call. Then two removals can't both count on the other's node.
+    /// Asks the guard whether `leaving` may be removed. The caller's change must be based on a configuration from before this call, so that two
+    /// concurrent removals can't each count on the node that the other removes.
     async fn permit(
         &self,
         leaving: Option<NodeId>,
@@ -274,8 +275,9 @@ impl Changes {
         guard.upgrade().ok_or(OperationError::Stopped)?.permit(node, removal).await.map(Some)
     }
 
-    /// The protocol takes a voter for alive until two election timeouts after its last message. If another voter left within that time after a
-    /// crash, the rest might have no quorum, and no further change could repair that.
+    /// Fails unless the voters that answer right now form a quorum of `goal`. The protocol considers a voter alive until two election timeouts
+    /// after its last message. If another voter were removed that soon after a crash, the rest might have no quorum, and no further change could
+    /// repair that.
     async fn require_running_quorum(&self, goal: &Configuration) -> Result<(), OperationError> {
         let Some(guard) = self.guard.get() else { return Ok(()) };
         let running = guard.upgrade().ok_or(OperationError::Stopped)?.running(goal).await;
@@ -299,7 +301,7 @@ impl Changes {
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             loop {
-                // Others may not know the current members.
+                // Only the leader plans changes, because other nodes may not know the current members.
                 let leader = self.leader();
                 if leader != Some(self.id) {
                     return Err(OperationError::NotLeader { leader });
@@ -316,7 +318,7 @@ impl Changes {
                     }
                     Some(step) => step,
                 };
-                // Before each step, so that a node whose removal is refused keeps its vote.
+                // Ask for permission before each step, not only the last, so that a node whose removal is refused keeps its vote.
                 let leaving = members.iter().map(|(id, _)| id).find(|id| goal.get(*id).is_none());
                 let _permit = self.permit(leaving, removal).await?;
                 if leaving.is_some_and(|id| members.votes(id)) {
@@ -341,7 +343,8 @@ impl Changes {
         }
     }
 
-    /// What this node knows may be outdated or not committed. Only the leader can say that nothing is left to do.
+    /// Confirms that nothing is left to do, by submitting a change that a leader refuses as a no-op. This node's own view may be outdated or
+    /// uncommitted.
     async fn confirm(&self) -> Result<(), OperationError> {
         match self
             .command(Command::Change(Request { based_on: self.version(), change: Change::LeaveJoint }))
@@ -373,7 +376,7 @@ fn find(members: &Configuration, id: NodeId) -> Result<(), OperationError> {
     }
 }
 
-/// The members after some have got a vote, some have lost theirs, and one may have gone.
+/// The configuration in which `voters` are promoted, `learners` are demoted, and `gone` is removed.
 fn goal(
     members: &Configuration,
     voters: &[NodeId],

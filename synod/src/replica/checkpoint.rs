@@ -1,4 +1,4 @@
-//! What a running node writes down about itself, outside its log.
+//! Periodic checkpoints of a running node's commit index and progress, stored outside its log.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,17 +15,17 @@ use super::introduction::store_verdict;
 use crate::storage::copies::{Lineage, Tracker};
 use crate::storage::record::{NodeRecord, SharedRecord};
 
-/// How often a running node writes down what is committed.
+/// How often a running node checkpoints its commit index.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often it checks whether a peer refuses it.
+/// How often the node checks whether a peer refuses it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Writes down from time to time what is committed. A cluster that loses its majority needs this. The next start expects those entries in
-/// the log, so it leaves out the `inherited` ones, which a joining node has only in its database.
+/// Periodically checkpoints the commit index, which a recovery needs after a cluster has lost its majority. The next start expects the
+/// checkpointed entries in the log. So indexes up to `inherited` are left out, because a joining node has those entries only in its database.
 ///
-/// Also gives a reason to stop if the data directory turns out to be a copy, or if somebody has deleted it: the log's files are still open
-/// then, but nobody will ever find what is written to them.
+/// Also sets `reason` and cancels `failed` if the data directory turns out to be a copy, or if somebody has deleted it. The log's files are
+/// still open after a deletion, but nobody will ever find what is written to them.
 pub(crate) async fn keep(
     record: SharedRecord,
     (status, other_writes): (watch::Receiver<Status>, Arc<AtomicBool>),
@@ -66,15 +66,15 @@ pub(crate) async fn keep(
     }
 }
 
-/// The incarnation is durable before a node connects. So if a peer has met a later one, this directory is an old copy. The protocol
-/// can only notice that as long as the leader stays the same.
+/// Whether peers have shown that this data directory is a copy. The incarnation is durable before a node connects, so a peer that has met a
+/// later one proves that the directory is old. The protocol itself can only notice that as long as the leader stays the same.
 fn verdict(peers: &Peers) -> Option<Superseded> {
     let mut errors = peers.list().into_keys().filter_map(|peer| peers.last_error(peer));
     let is_outdated = errors.any(|error| error == ConnectionError::RefusedByPeer(Refusal::Incarnation));
     peers.superseded().or(is_outdated.then_some(Superseded::Outdated))
 }
 
-/// Returns a reason to stop, if there is one.
+/// Stores the verdict if there is one, and otherwise the commit index. Returns a reason to stop, if there is one.
 fn note(record: &mut NodeRecord, committed: LogIndex, verdict: Option<Superseded>) -> Option<String> {
     if let Some(verdict) = verdict {
         let reason = match store_verdict(record, verdict) {

@@ -31,13 +31,13 @@ pub(crate) struct View {
     pub(crate) matched: BTreeMap<NodeId, LogIndex>,
     /// On a leader with an autopilot: what to do next, in the order of preference.
     pub(super) advice: Vec<Action>,
-    /// On a leader: the other voters that answer and have caught up. A change of these wakes nobody.
+    /// On a leader: the other voters that answer and have caught up. A change of this field alone doesn't notify watchers.
     pub(super) caught_up: Vec<NodeId>,
 }
 
 /// Tells the network where a member is.
 pub(crate) fn point_to(peers: &Peers, id: NodeId, address: SocketAddr) {
-    // The snapshot from a restore has no address for its node. The one that its connection has named stays.
+    // A restored snapshot has port 0 as a placeholder for its node. Keep the address that the node's connection has announced.
     if address.port() == 0 {
         return;
     }
@@ -46,7 +46,7 @@ pub(crate) fn point_to(peers: &Peers, id: NodeId, address: SocketAddr) {
     }
 }
 
-/// Who takes over from a stalled leader. That member may be stalled too, so the leadership goes round in the order of the ids.
+/// The voter that takes over from a stalled leader. That voter may be stalled too, so leadership rotates in the order of the ids.
 pub(crate) fn successor(protocol: &impl ReplicatedLog<History>) -> Option<NodeId> {
     caught_up(protocol).into_iter().min_by_key(|id| (*id < protocol.id(), *id))
 }
@@ -127,7 +127,7 @@ impl<L: ReplicatedLog<History>> Connected<L> {
         self.reach_members();
     }
 
-    /// Until a removal is committed, the removed member may still be the leader.
+    /// Disconnects removed members, but only once the removal is committed. Until then, a removed member may still be the leader.
     fn forget_former_members(&mut self) {
         if !self.leaving.is_empty() && self.protocol.history().latest().0.index <= self.protocol.commit() {
             self.leaving.drain(..).for_each(|id| self.peers.remove(id));

@@ -1,4 +1,4 @@
-//! Opens the database of a state, and lets a replica use it only if it is its own. All functions block.
+//! Opens the database of a state, and lets a replica use it only if it belongs to that replica. All functions block.
 
 use std::path::Path;
 
@@ -48,13 +48,13 @@ impl Unchecked {
         self.content().map_or(Ok(None), |content| content.origin())
     }
 
-    /// For a state that needs no owner, because it is thrown away.
+    /// For a throwaway state, whose database needs no owner. Fails unless the database is empty.
     pub(crate) fn into_empty(self) -> Result<(AnyService, Feed), StartError> {
         self.origin()?.map_or(Ok(()), |origin| origin.require(None))?;
         Ok((self.service, self.feed))
     }
 
-    /// Whether there is a database, but not in the directory that the state has got.
+    /// Whether the state has a database outside the directory that the node assigned to it.
     pub(crate) fn is_elsewhere(&self) -> bool {
         self.content().is_some_and(|content| !content.directory.exists())
     }
@@ -67,7 +67,7 @@ impl Unchecked {
     ) -> Result<(AnyService, Feed), StartError> {
         let Some(content) = self.content() else { return Ok((self.service, self.feed)) };
         let (owner, expected) = directory.owner()?;
-        // A database needn't sync, so it may still lose a note that it gets now, and keep its older commands.
+        // Require an owner at the next start only if that is safe: a database needn't sync, so it may lose a new owner but keep older commands.
         let stays_marked =
             content.applied == LogIndex::ZERO || (content.owner.is_some() && !expected.is_joining);
         let claimed = self.claim(if is_recovery { owner.recovering() } else { owner }, expected)?;
@@ -77,7 +77,8 @@ impl Unchecked {
         Ok(claimed)
     }
 
-    /// The caller must restore the snapshot before anything else if that is ahead of the result, as a driver does.
+    /// Checks the database against the replica's stores, and records `owner` in it. If the snapshot is ahead of the returned service, the caller
+    /// must restore the snapshot before anything else, as a driver does.
     pub(crate) fn claim(
         mut self,
         owner: Owner,
@@ -95,7 +96,8 @@ impl Unchecked {
     }
 }
 
-/// Adds the remedy. Damage of a database is no damage of the replica, whose log and snapshot are intact.
+/// Adds the remedy to an error from opening a database. A damaged database isn't reported as a damaged replica, because the log and snapshot are
+/// intact.
 fn explain(error: StoreError, slot: &Slot) -> StartError {
     match error {
         StoreError::Fatal(cause) | StoreError::Damaged(cause) if slot.path.exists() => StartError::Database(

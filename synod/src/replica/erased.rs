@@ -19,11 +19,11 @@ use crate::storage::databases::Slot;
 /// A [`Service`] of any type.
 pub(crate) struct AnyService {
     service: Box<dyn Downcast>,
-    /// The directory of its database. After `service`, which must be dropped first.
+    /// The directory of the service's database. Declared after `service`, which must be dropped first.
     pub(super) slot: Option<Slot>,
 }
 
-/// Rust 1.85 can't convert one trait object to another.
+/// Converts a service to `dyn Any`, because Rust 1.85 has no trait upcasting.
 trait Downcast: Service + Send {
     fn as_any(&self) -> &dyn Any;
 
@@ -103,7 +103,7 @@ pub(crate) trait AnyReplica: Service {
 
     fn has_database(&self) -> bool;
 
-    /// The owner that the database has named when it was opened.
+    /// The owner that was stored in the database when it was opened.
     fn owner(&self) -> Option<&[u8]>;
 
     fn check(&self) -> Bytes;
@@ -168,7 +168,7 @@ pub(crate) struct AppType {
     pub(crate) validate: fn(&Bytes) -> Result<(), String>,
     /// Whether a request may use the reserve of a full disk.
     pub(crate) frees_space: fn(&Bytes) -> bool,
-    /// What the node announces about it.
+    /// The application's version and command variants, which the node announces to its peers.
     pub(crate) version: fn() -> AppVersion,
     pub(crate) uses_time: bool,
 }

@@ -28,7 +28,7 @@ use crate::net::rpc::{
 };
 use crate::storage::record::NodeIdentity;
 
-/// The node stops when this and all clones of its handle are dropped.
+/// This node's running replica of the default group. The node stops when this and all clones of its handle are dropped.
 pub(crate) struct DefaultReplica {
     pub(crate) handle: Handle<AnyService>,
     pub(crate) status: watch::Receiver<Status>,
@@ -47,18 +47,18 @@ pub(crate) struct DefaultReplica {
     pub(crate) unready: watch::Sender<Option<String>>,
     /// Why the replica of another group on this node applies no commands.
     pub(crate) other_stall: watch::Sender<Option<String>>,
-    /// Why one has stopped until the node restarts.
+    /// Why the replica of another group on this node has stopped until the node restarts.
     pub(crate) other_failure: watch::Sender<Option<String>>,
-    /// If the cluster was created from a list of peers.
+    /// Set if the cluster was bootstrapped from a list of peers.
     pub(crate) initial_cluster: Option<InitialCluster>,
     #[cfg(feature = "process")]
     pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
     pub(super) shrinker: Arc<Shrinker>,
     pub(crate) versions: Versions,
-    /// Set when another group has written to this node's disk, so that an image from before is known to be old.
+    /// Set when another group has written to this node's disk. That advances the node's progress, so that peers recognise an earlier disk image as old.
     pub(crate) other_writes: Arc<AtomicBool>,
-    /// The latest one that has arrived.
+    /// The latest beacon that this node has received.
     pub(super) beacon: watch::Sender<Option<Box<Beacon>>>,
     /// Why the node was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
@@ -117,7 +117,7 @@ impl DefaultReplica {
         self.reason.get().cloned().or_else(|| self.status.borrow().failed.clone())
     }
 
-    /// Stops for this reason. Only the first one counts.
+    /// Stops the node, and records the reason unless an earlier one is recorded.
     pub(crate) async fn end(&self, reason: String) {
         self.reason.get_or_init(|| reason);
         self.handle.stop().await;
@@ -137,7 +137,7 @@ impl DefaultReplica {
             .map(|cause| format!("the default group's replica is stalled: {cause}"))
     }
 
-    /// The same for any replica on this node.
+    /// Why this replica, or the replica of another group on this node, applies no commands.
     pub(crate) fn stall(&self) -> Option<String> {
         self.own_stall().or_else(|| self.other_stall.borrow().clone())
     }
@@ -155,7 +155,7 @@ impl DefaultReplica {
         }
     }
 
-    /// Leaves out the snapshots of other groups.
+    /// The node's details. They include snapshot failures of the default group only.
     pub(crate) fn details(&self) -> NodeDetails {
         let failure = self.status.borrow().snapshot_failure.clone();
         NodeDetails {
@@ -185,13 +185,13 @@ impl DefaultReplica {
         })
     }
 
-    /// Another node may have taken over a member's address.
+    /// Fails unless this node has the id `node`. A request can reach the wrong node if that node has taken over a member's address.
     pub(crate) fn require_id(&self, node: u64) -> Result<(), Response> {
         let own = self.place.id.get();
         if node == own { Ok(()) } else { Err(Response::Refused(format!("node {own} has its address"))) }
     }
 
-    /// Leaves out the other groups.
+    /// Takes a snapshot of the default group only, if this node has the id `node`.
     pub(crate) async fn snapshot(&self, node: u64) -> Result<SnapshotReport, Response> {
         self.require_id(node)?;
         let taken = self.shrinker.shrink().await;

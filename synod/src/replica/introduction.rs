@@ -8,7 +8,7 @@ use crate::base::error::StartError;
 use crate::storage::copies::Lineage;
 use crate::storage::record::{NodeRecord, SharedRecord};
 
-/// The protocol must not run yet, and nobody may have heard of this node's address.
+/// Fails if this data directory turns out to be a copy. Call this before the protocol runs, and before any peer learns this node's address.
 pub(super) async fn introduce(group: &DefaultReplica, record: &SharedRecord) -> Result<(), StartError> {
     let (members, peers, address) = (group.members(), &group.changes.peers, group.address);
     group.changes.names.apply(&members, peers);
@@ -24,7 +24,7 @@ pub(super) async fn introduce(group: &DefaultReplica, record: &SharedRecord) -> 
     Ok(())
 }
 
-/// Makes all later starts fail, because the peers that know better may be down then. Returns the error to report.
+/// Stores the verdict so that all later starts fail too, even if the peers that noticed the copy are down then. Returns the error to report.
 pub(crate) fn store_verdict(record: &mut NodeRecord, verdict: Superseded) -> Result<StartError, StoreError> {
     match verdict {
         Superseded::Running(original) => {

@@ -77,15 +77,15 @@ impl Engine {
 /// A node that listens, and is about to run.
 pub(crate) struct BoundNode {
     pub(crate) endpoint: Endpoint,
-    /// Where others reach it.
+    /// The address at which others reach the node.
     pub(crate) address: SocketAddr,
-    /// The `host:port` from which that comes.
+    /// The advertised `host:port` that `address` was resolved from.
     pub(crate) name: Option<String>,
     /// What that name resolved to at the last start.
     pub(crate) last_address: Option<SocketAddr>,
-    /// Its list for `bootstrap`, if it has one.
+    /// The list of peers for `bootstrap`. Empty if there is none.
     pub(crate) list: Vec<String>,
-    /// Set if it is new, but its database isn't.
+    /// Set if the node is new, but its database already has data.
     pub(crate) origin: Option<Origin>,
     pub(crate) engine: Engine,
     pub(crate) options: NodeOptions,
@@ -111,7 +111,7 @@ impl BoundNode {
         self.name.is_some() || self.options.advertise.is_some()
     }
 
-    /// Fails unless the node's protocol and database fit this cluster, in which it has no place yet.
+    /// Fails unless the node's protocol and database fit this cluster, in which it has no node identity yet.
     pub(crate) fn check_cluster(&self, cluster: ClusterId) -> Result<(), StartError> {
         self.engine.mark.check(cluster)?;
         self.origin.as_ref().map_or(Ok(()), |origin| origin.require(Some(cluster)))
@@ -171,7 +171,7 @@ impl BoundNode {
         })
     }
 
-    /// After an error, the directory is unlocked and the address is free.
+    /// Starts the replica. After an error, the directory is unlocked and the address is free.
     pub(crate) async fn run(
         mut self,
         directory: Directory,
@@ -305,14 +305,14 @@ impl BoundNode {
     ) -> TcpOptions {
         let ports = self.endpoint.ports();
         let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
-        // The own name may resolve to a stale address here, or to loopback. For a wildcard, peers take the source of the connection.
+        // This node's name may resolve to a stale address here, or to loopback. So announce the wildcard, for which peers take the connection's source.
         let mut announced = self.address;
         if self.name.is_some() && ports.address.ip().is_unspecified() {
             announced.set_ip(ports.address.ip());
         }
         (tcp.store, tcp.advertise, tcp.progress) = (store.0, Some(announced), Some(lineage.progress()));
         tcp.plaintext = Security::of(&self.options).for_transport();
-        // Linux repeats a lost packet after 200 ms, and one loss must not end a connection.
+        // Linux retransmits a lost packet after 200 ms, and one loss must not end a connection.
         let (shortest, longest) = (Duration::from_millis(250), Duration::from_secs(60));
         tcp.silence_timeout = (self.options.consensus.election_timeout / 2).clamp(shortest, longest);
         tcp.max_frame_bytes = tcp.max_frame_bytes.max(self.options.driver.max_frame_bytes);
@@ -383,7 +383,7 @@ impl BoundNode {
 }
 
 impl StartedReplica {
-    /// Reaches the other members, and these seeds.
+    /// A router to the other members of this cluster, and to `seeds`.
     pub(crate) fn router(&self, seeds: Vec<String>) -> Router {
         Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.place.cluster))
     }
@@ -405,7 +405,7 @@ struct Assembled {
 }
 
 impl Assembled {
-    /// After an error, the directory is unlocked.
+    /// Checks that the data directory isn't a copy. After an error, the directory is unlocked.
     async fn introduce(self, environment: &Environment) -> Result<Self, StartError> {
         let Err(error) = introduction::introduce(&self.group, &self.record).await else { return Ok(self) };
         let Self { driver, threads, record, .. } = self;

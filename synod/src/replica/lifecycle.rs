@@ -17,7 +17,8 @@ use tokio_util::task::TaskTracker;
 /// How long a node that stops waits for open requests. Without a quorum, they would never end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Owned by the node's users. When the last of them drops it, the tasks are aborted, and with their handles the protocol stops.
+/// Owns a node's tasks, and is shared by the node's users. When the last user drops it, the tasks are aborted. That drops their handles, which
+/// stops the protocol.
 pub(crate) struct Lifecycle {
     pub(crate) gate: Arc<Gate>,
     /// Cancelled once the protocol has stopped.
@@ -27,7 +28,7 @@ pub(crate) struct Lifecycle {
     stopped: CancellationToken,
 }
 
-/// Owned by the task that outlives all others. Dropping it says that nothing runs any more.
+/// Owned by the task that outlives all others. Dropping it signals that the node has stopped completely.
 pub(super) struct Supervisor {
     gate: Arc<Gate>,
     shutdown: CancellationToken,
@@ -37,7 +38,7 @@ pub(super) struct Supervisor {
 
 /// Counts the open requests.
 pub(crate) struct Gate {
-    /// Each of them has a clone. `None` once the node stops.
+    /// Each open request holds a clone, and dropping the last clone cancels `drained`. `None` once the node stops.
     pass: Mutex<Option<Arc<DropGuard>>>,
     drained: CancellationToken,
 }
@@ -105,7 +106,7 @@ impl Gate {
         drop(self.pass.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 
-    /// A request is open as long as it has the result.
+    /// Admits a request, which counts as open until the result is dropped. Fails if the node is stopping.
     pub(crate) fn enter(&self) -> Result<Arc<DropGuard>, String> {
         let pass = self.pass.lock().unwrap_or_else(PoisonError::into_inner).clone();
         pass.ok_or_else(|| "the node is stopping, or has stopped".to_owned())

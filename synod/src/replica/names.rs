@@ -28,12 +28,12 @@ impl Names {
         self.host_names.subscribe()
     }
 
-    /// A node may be listed by its IP address, which doesn't count.
+    /// The host name of the member with this data directory. An IP address doesn't count as a name.
     pub(crate) fn of(&self, store: StoreId) -> Option<String> {
         self.host_names.borrow().get(&store.0)?.clone().filter(|name| name.parse::<SocketAddr>().is_err())
     }
 
-    /// Learns what the node with this data directory knows. It has the last word only about itself.
+    /// Merges the host names reported by the node with the data directory `from`. That node can replace only its own name; other names only fill gaps.
     pub(super) fn learn(&self, from: u64, told: HostNames, members: &Configuration) {
         let is_member = |store: u64| members.iter().any(|(_, member)| member.store.0 == store);
         let is_valid = |name: &Option<String>| name.as_deref().is_none_or(|name| parse_address(name).is_ok());
@@ -66,7 +66,7 @@ impl Names {
         self.host_names.borrow().contains_key(&store.0)
     }
 
-    /// Older members that have advertised the same `host:port`. That node must have lost their data, because it has joined again.
+    /// The older members that have advertised the same `host:port` as member `id`. The node there must have lost its data, because it has joined again.
     ///
     /// The address of a member with a name identifies nothing: it may have passed to another host, or be 127.0.1.1 on all of them. So an
     /// address counts only if the member is known to have no name, or if the cluster uses no names at all.

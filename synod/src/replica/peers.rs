@@ -15,7 +15,7 @@ pub(crate) const PEERS: &str = "peers";
 /// The pause after a write has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// It may lag behind the log, so it never decides anything that safety depends on.
+/// The last known members of this node's cluster. The record may lag behind the log, so safety must never depend on it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredPeers {
     /// The cluster's id.
@@ -30,7 +30,7 @@ pub(crate) struct StoredPeers {
 }
 
 impl StoredPeers {
-    /// `None` also if they are from before a recovery.
+    /// `None` if nothing is stored, or if the record belongs to the cluster from before a recovery.
     pub(crate) fn load(record: &NodeRecord) -> Result<Option<Self>, StoreError> {
         Ok(record
             .identity

@@ -16,9 +16,9 @@ use crate::net::rpc::Response;
 /// This node's priority, and what it knows about those of the others.
 pub(crate) struct Priorities {
     pub(super) own: u32,
-    /// Set by the groups, whose catalog says so.
+    /// Whether the catalog of groups marks this node as draining.
     pub(crate) is_draining: AtomicBool,
-    /// Raised when a node turns out to have a priority.
+    /// Notified when a member turns out to have a priority.
     pub(super) discovered: Notify,
     policy: Mutex<Preference>,
     origin: tokio::time::Instant,
@@ -48,7 +48,7 @@ impl Priorities {
         }
     }
 
-    /// Takes note of an answer. The node lags unless it has applied the entry `expected`.
+    /// Records a member's answer to a poll. The member counts as lagging unless it has applied the entry `expected`.
     pub(super) fn note(&self, id: NodeId, candidacy: Option<Candidacy>, expected: u64) {
         let Candidacy { priority, incarnation, can_lead, applied } = candidacy.unwrap_or_default();
         let health = match (can_lead, applied >= expected) {

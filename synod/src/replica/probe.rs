@@ -16,7 +16,7 @@ use crate::net::rpc::{Request, Response, Router};
 
 /// How many election timeouts pass between two probes.
 const PROBE_TIMEOUTS: u32 = 5;
-/// For how many a peer may be unreachable without a warning.
+/// For how many election timeouts a peer may be unreachable without a warning.
 const UNREACHABLE_TIMEOUTS: u32 = 3;
 /// How often the warning is repeated for each peer.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -50,7 +50,7 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
             report(SKEW, group.place.id, id, skew);
             group.space.note(peer.store, peer.is_full);
         }
-        // A new node must answer the leader before it gets the members.
+        // A new node must answer the leader before it receives the configuration, so register the names of peers that it doesn't know as members yet.
         let unknown =
             peer.id.map(NodeId::new).filter(|id| members.get(*id).is_none() && group.others().is_empty());
         if let Some((id, Some(name))) = unknown.zip(peer.names.get(&peer.store)) {
@@ -63,12 +63,12 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
     .await;
 }
 
-/// Repeats that from time to time, and whenever the members change.
+/// Runs a probe round periodically, and whenever the members change.
 pub(crate) async fn keep(group: Arc<DefaultReplica>, router: Arc<Router>) {
     loop {
         let version = group.changes.version();
         round(&group, &router).await;
-        // The leader may not be able to reach a new node without its name.
+        // A new node probes more often, because the leader may not be able to reach it before learning its name.
         let is_new = group.others().is_empty() && !group.members().votes(group.place.id);
         let pause = if is_new { group.election_timeout / 2 } else { group.election_timeout * PROBE_TIMEOUTS };
         if timeout(pause, group.changes.changed(version)).await == Ok(None) {
@@ -77,7 +77,8 @@ pub(crate) async fn keep(group: Arc<DefaultReplica>, router: Arc<Router>) {
     }
 }
 
-/// Consensus decides which of two processes stops. Until the other one has, peers may refuse this one's other transports.
+/// Repeats the introduction of a secondary transport (groups or gossip) whenever peers refuse it. If two processes run as the same node, the
+/// consensus transport decides which one stops. Until the duplicate has stopped, peers may refuse the survivor's other transports.
 pub(crate) async fn stay_introduced(peers: Peers, period: Duration) {
     loop {
         if let Err(verdict) = peers.introduce(&[]).await {
@@ -90,7 +91,8 @@ pub(crate) async fn stay_introduced(peers: Peers, period: Duration) {
     }
 }
 
-/// Each request changes the status, so a busy node only samples it. An idle one rarely needs a timer.
+/// How many status changes `log_leaders` handles between pauses. Each request changes the status, so a busy node only samples it, and an idle
+/// node rarely needs a timer.
 const CHANGES_PER_PAUSE: u32 = 16;
 
 /// Logs who leads.
@@ -133,7 +135,7 @@ pub(super) async fn watch_peers(group: Arc<DefaultReplica>) {
     }
 }
 
-/// When each peer is due for a warning. The gauges of one that is no longer watched have no value.
+/// When each peer is due for a warning. The gauges of a peer that is no longer watched are set to NaN.
 struct Watched {
     own: NodeId,
     peers: BTreeMap<NodeId, Instant>,

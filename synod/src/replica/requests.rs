@@ -23,7 +23,7 @@ pub(crate) trait Serve: Sync {
     /// The response that sends a client to this member, or says that there is no leader.
     fn redirect(&self, leader: Option<NodeId>) -> Response;
 
-    /// A client's request must be [validated](AppType::validate) first.
+    /// Proposes a request, and returns the response. A client's request must be [validated](AppType::validate) first.
     async fn propose(&self, request: Bytes) -> Response {
         match self.handle().propose(request).await {
             Ok(reply) => Response::Done(reply),
@@ -36,7 +36,7 @@ pub(crate) trait Serve: Sync {
         }
     }
 
-    /// Proposes a request of the session that belongs to the name in a client's certificate, if there is one.
+    /// Proposes a client's request. `owner` is the name in the client's certificate, if any, and the request's session belongs to that name.
     async fn call(&self, owner: Option<String>, request: Bytes) -> Response {
         match owned(owner.as_deref(), request) {
             Ok(request) => self.propose(request).await,
@@ -67,7 +67,8 @@ pub(crate) trait Serve: Sync {
         }
     }
 
-    /// Waits for the changes after an entry. An empty batch needs `confirmed`, unless a task tells the feed when it is cut off.
+    /// Waits for the changes after the entry `after`. If none come in time, a read with the consistency `confirmed` must succeed before the
+    /// client gets an empty batch. Pass `None` if another task tells the feed when this node is cut off from the quorum.
     async fn watch(&self, feed: &Feed, after: u64, confirmed: Option<Consistency>) -> Response {
         let waited = tokio::time::timeout(LONG_POLL, feed.wait(after)).await;
         // A stalled replica fails even a stale read.
@@ -94,7 +95,7 @@ pub(crate) trait Serve: Sync {
         let (check, diverged) = self.handle().read(Consistency::Stale, state).await.ok()??;
         let status = self.handle().status();
         if status.leader == Some(status.id) {
-            // If this fails, a later one will do.
+            // Ignore a failure, because the next round proposes another check.
             self.propose(check).await;
         }
         diverged

@@ -1,8 +1,8 @@
 //! What the members run, and which commands a node refuses for that reason.
 //!
 //! A replica that can't read a committed command stops applying until its upgrade. So a command is better refused before it enters the log.
-//! Each node's description includes its [`Program`]. A node stores the last one of each member, which therefore counts while that member is down,
-//! even across a restart of this node. A member that this node has never reached is assumed to read everything.
+//! Each node's description includes its [`Program`]. A node stores the last program of each member, so that program still counts while the
+//! member is down, even across a restart of this node. A member that this node has never reached is assumed to read everything.
 //!
 //! Safety doesn't depend on any of this, because a replica never skips an entry that it can't read.
 
@@ -29,13 +29,13 @@ const RECORD: &str = "versions";
 /// The first log format with the time, and with fences in groups.
 const FORMAT_4: u8 = 4;
 
-/// Each method takes the default group's members, which are the nodes of the cluster.
+/// The programs that the members are known to run. Methods take the members of the default group, which are all nodes of the cluster.
 #[derive(Default)]
 pub(crate) struct Versions {
-    /// Whether any member is known to run another program. Otherwise, a command costs only a look at this.
+    /// Whether any member is known to run another program. If none does, checking a command costs only a load of this flag.
     differ: AtomicBool,
     state: Mutex<State>,
-    /// Also how long a member gets to answer.
+    /// The router for asking members, and the timeout for their answers.
     router: OnceLock<(Arc<Router>, Duration)>,
     wake: Notify,
 }
@@ -48,7 +48,7 @@ struct State {
     due: BTreeSet<NodeId>,
 }
 
-/// By node id.
+/// The last announcement of each member, by node id.
 type Announcements = BTreeMap<u64, Announcement>;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,9 +62,9 @@ struct Announcement {
 /// What a client's request needs from the members.
 pub(crate) struct Needs<'a> {
     pub(crate) request: &'a [u8],
-    /// The kind of its group, and the nodes with a replica. `None` for the default group.
+    /// The kind of the request's group, and the nodes with a replica of that group. `None` for the default group.
     pub(crate) group: Option<(String, Vec<u64>)>,
-    /// Why it needs log format 4, if it does. That concerns all members, because a replica can move to any of them.
+    /// Why the request needs log format 4, if it does. That concerns all members, because a replica can move to any of them.
     pub(crate) format_4: Option<&'static str>,
 }
 
@@ -109,7 +109,8 @@ impl Versions {
         self.lock().own.clone()
     }
 
-    /// A member has asked for this node's description. Every release does that when it starts, so it may run another program now.
+    /// Schedules a check of a member that has asked for this node's description. Every release asks when it starts, so the member's program may
+    /// have changed.
     pub(crate) fn met(&self, members: &Configuration, store: u64) {
         if let Some((id, _)) = members.iter().find(|(_, it)| it.store.0 == store) {
             self.lock().due.insert(id);
@@ -123,7 +124,7 @@ impl Versions {
         let (id, store, program) = match response {
             // A node that is still starting has no id, and says nothing about its program.
             Response::Description(peer) => (peer.id.map(NodeId::new), Some(peer.store), peer.program.clone()),
-            // Release 9fda05c.
+            // Release 9fda05c doesn't know this request.
             Response::Unsupported(_) => (
                 members.iter().map(|(id, _)| id).find(|id| changes.target(*id).as_ref() == Some(from)),
                 None,
@@ -186,7 +187,7 @@ impl Versions {
             if suspects.is_empty() {
                 return Ok(());
             }
-            // They may have been upgraded a moment ago.
+            // Ask these members again before refusing, because they may have been upgraded a moment ago.
             join_all(suspects.iter().map(|(id, _)| self.ask(changes, NodeId::new(*id)))).await;
             obstacles().into_iter().next().map_or(Ok(()), |(id, why)| {
                 Err(Response::Refused(format!("node {id} {why}; upgrade or remove that node first")))
@@ -194,7 +195,7 @@ impl Versions {
         })
     }
 
-    /// A member that doesn't answer keeps its last announcement.
+    /// Asks a member for its program. A member that doesn't answer keeps its last announcement.
     async fn ask(&self, changes: &Changes, id: NodeId) {
         let Some(((router, limit), target)) = self.router.get().zip(changes.target(id)) else { return };
         // The request is anonymous, so the member doesn't ask back.

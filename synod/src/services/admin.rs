@@ -15,7 +15,7 @@ use crate::net::rpc::{
     MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, Target, until_final,
 };
 
-/// An operation gets this long in any case, so that a timeout of zero means a single attempt or a few.
+/// The shortest timeout of an operation, so that a timeout of zero still allows one attempt or a few.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Operates a cluster: finds the leader, and repeats what isn't possible yet, such as replacing a node while another change is in
@@ -99,7 +99,7 @@ impl Admin {
     /// What the members run, as far as one node knows, and whether the snapshots of that node fail. Like [`status`](Self::status), it needs no leader.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] if the node runs release d5204a4 or an earlier one, and others.
+    /// [`AdminError::Refused`] if the node runs release d5204a4 or an earlier one. For other errors, see `AdminError`.
     pub async fn details(&self) -> Result<NodeDetails, AdminError> {
         read_cbor(self.until_done(&Request::Details).await?)
     }
@@ -125,13 +125,14 @@ impl Admin {
     /// Removes a node. When this returns, you can shut it down. Its id is never used again.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] names the [groups](crate::groups) that would lose their quorum or their last good copy, and others.
+    /// [`AdminError::Refused`] names the [groups](crate::groups) that would lose their quorum or their last good copy. For other errors, see
+    /// `AdminError`.
     pub async fn remove(&self, id: u64) -> Result<(), AdminError> {
         let forced = Request::ForceRemove { id, successor: None };
         self.until_done(&if self.is_forced { forced } else { Request::Remove { id } }).await.map(drop)
     }
 
-    /// Makes this node the leader, or whichever has the longest log.
+    /// Transfers leadership to the node `to`. With `None`, the node with the longest log takes over.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -198,7 +199,7 @@ impl Admin {
         }
     }
 
-    /// Each operation describes a goal, so it can be repeated.
+    /// Repeats a request until it has a final response or times out. That is safe because each operation describes a goal.
     pub(crate) async fn until_done(&self, request: &Request) -> Result<Response, AdminError> {
         match until_final(&*self.cluster, request, self.timeout).await {
             Response::Refused(why)
@@ -229,10 +230,10 @@ fn read_cbor<T: DeserializeOwned>(response: Response) -> Result<T, AdminError> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// It wasn't possible in time. Part of it may be done, and it may still happen. You can repeat it.
+    /// The operation didn't finish in time. Part of it may be done, and it may still complete. You can repeat it.
     #[error("not possible in time: {0}")]
     Unavailable(String),
-    /// It isn't possible, and waiting for the timeout wouldn't help.
+    /// The operation isn't possible, and waiting for the timeout wouldn't help.
     #[error("{0}")]
     Refused(String),
 }

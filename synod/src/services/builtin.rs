@@ -20,7 +20,7 @@ use crate::replica::erased::AnyReplica;
 
 /// The version of commands and of the state.
 const VERSION: u8 = 1;
-/// The version of a state that the catalog follows. A cluster without groups doesn't use it.
+/// The version of a state that is followed by the catalog. A cluster without groups doesn't use it.
 const WITH_CATALOG: u8 = 2;
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ pub(crate) struct Builtins {
     pub(crate) registers: CowMap<Bytes, Bytes>,
     #[serde(skip)]
     catalog: Catalog,
-    /// If this is the default group of a running node.
+    /// Where changes of the catalog are published. Set only in the default group of a running node.
     #[serde(skip)]
     mirror: Option<Arc<Mirror>>,
 }
@@ -75,7 +75,7 @@ pub(crate) enum Command {
     Lock(LockCommand),
     Register(Operation),
     Catalog(Vec<Change>),
-    /// Only as the condition of a command in another group than the default one.
+    /// The condition of a fenced command. Used only in groups other than the default one.
     Fence(Permit),
 }
 
@@ -116,7 +116,7 @@ impl Extension for Builtins {
             };
             let bytes = bytes.map_err(std::io::Error::other)?;
             drop(state);
-            // The log is purged on the strength of it.
+            // Check that the state decodes, because the log is purged once this snapshot is stored.
             decode_state(&bytes).map_err(std::io::Error::other)?;
             out.write_all(&bytes)
         })

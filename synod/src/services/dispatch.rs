@@ -101,7 +101,7 @@ impl Services {
             ));
         }
         self.group.require_leader()?;
-        // A replica that can't read an entry stalls.
+        // Validate before proposing, because a replica that can't read an entry stalls.
         (self.log.app.validate)(&request).map_err(Response::Refused)?;
         if self.group.versions.differ() {
             let needs = Needs {
@@ -126,7 +126,7 @@ impl Services {
         details
     }
 
-    /// One group's failure doesn't keep the others from their snapshots.
+    /// Takes snapshots of all groups on this node. One group's failure doesn't keep the others from their snapshots.
     async fn snapshot(&self, node: u64) -> Result<Response, Response> {
         self.group.require_id(node)?;
         let default = self.group.snapshot(node).await;
@@ -139,7 +139,7 @@ impl Services {
     }
 
     async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
-        // A mistake must not drain a node.
+        // Don't drain the node for a replacement that will be refused because its successor is invalid.
         let is_valid = !matches!(request, Request::Replace { new, .. } if new == node || self.group.members().get(new.into()).is_none());
         if let Some(groups) = self.groups.as_ref().filter(|_| is_valid) {
             groups.before_removal(node).await?;
@@ -186,8 +186,8 @@ pub(crate) async fn count_failing_snapshots(services: Arc<Services>) {
     }
 }
 
-/// Tells watches whether this node is cut off from the quorum. Only a linearizable read proves that it isn't: a learner never suspects its
-/// leader, and that may have been deposed. A node that nobody has watched doesn't check.
+/// Tells watches whether this node is cut off from the quorum. Only a linearizable read proves contact: a learner never suspects its leader, and
+/// that leader may have been deposed. A node that nobody has watched doesn't check.
 pub(crate) async fn guard_watches(group: Arc<DefaultReplica>, feed: Feed) {
     let (period, mut contact) = (group.election_timeout, Instant::now());
     loop {
@@ -207,7 +207,7 @@ async fn reaches_quorum(group: &DefaultReplica) -> bool {
     if let Ok(read) = timeout(period, &mut read).await {
         return read.is_ok();
     }
-    // The application may be busy, which is no fault of the network.
+    // The read may be slow because the application is busy, and not the network. Wait for the application, then give the read more time.
     group.handle.read(Consistency::Stale, |_| ()).await.is_ok()
         && timeout(period / 4, read).await == Ok(Ok(()))
 }

@@ -27,7 +27,7 @@ use queue::Queue;
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often an updater that waits looks at the queue.
 const POLL: Duration = Duration::from_millis(2);
-/// Updates of a register wait for each other in this process. With this many lines, those of different registers rarely do.
+/// The number of mutexes that serialize this client's updates, chosen by a hash of the key. With this many, different registers rarely share one.
 const LINES: usize = 64;
 
 /// Linearizable registers: small values by key. Get it from [`Node::registers`](crate::Node::registers) or
@@ -46,7 +46,7 @@ const LINES: usize = 64;
 pub struct RegisterClient {
     backend: Arc<dyn Backend>,
     environment: Environment,
-    /// Each has its id as a writer, once it was used.
+    /// Each mutex guards a writer id, which is chosen at its first use.
     lines: Arc<[Mutex<Option<u64>>]>,
 }
 
@@ -107,7 +107,7 @@ impl RegisterClient {
             if value_of(found.clone()) != expect {
                 return Ok(false);
             }
-            // The history goes on, so that concurrent updates still learn their outcomes.
+            // Keep an existing envelope, so that concurrent updates can still learn their outcomes.
             let next = match Envelope::decode(found.as_ref()) {
                 Some(envelope) => envelope.succeed((0, 0), Some(new.clone())).encode(),
                 None => self.plain(new.clone())?,
@@ -164,7 +164,8 @@ impl RegisterClient {
         updated
     }
 
-    /// Puts a plain value into an envelope first. That changes nothing for readers, so its outcome needn't be known. `None` after a conflict.
+    /// Reads a register's envelope, or returns `None` after a conflict. A plain value is first replaced by an envelope with the same value. That
+    /// changes nothing for readers, so the outcome of that write needn't be known.
     async fn read_envelope(&self, key: &Bytes) -> Result<Option<Envelope>, ChangeError> {
         let (found, _) = self.execute(key, Change::Read).await?;
         if let Some(envelope) = Envelope::decode(found.as_ref()) {
@@ -176,7 +177,8 @@ impl RegisterClient {
         Ok(if is_applied { Some(envelope) } else { Envelope::decode(found.as_ref()) })
     }
 
-    /// Repeats the same compare-and-set until there is a response. No envelope ever returns, so after that no earlier attempt can take effect.
+    /// Repeats the same compare-and-set until there is a response. A register never has the same envelope twice, so after a response no earlier
+    /// attempt can take effect.
     async fn swap(
         &self,
         key: &Bytes,
@@ -202,7 +204,8 @@ impl RegisterClient {
         }
     }
 
-    /// Waits for earlier updates of this client. A writer has one update at a time, and that makes its last write the one in question.
+    /// Waits for this client's earlier updates with the same hash, and returns their writer id. A writer has one update at a time, so its last
+    /// write in an envelope tells the outcome of that update.
     async fn line(&self, key: &[u8]) -> Result<(MutexGuard<'_, Option<u64>>, u64), ChangeError> {
         let mut line =
             self.lines.get(crc32c(0, key) as usize % LINES).ok_or(ChangeError::Unavailable)?.lock().await;

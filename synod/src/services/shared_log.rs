@@ -17,7 +17,7 @@ use crate::replica::erased::{AnyReplica, AppType, migration};
 use crate::replica::group::DefaultReplica;
 use crate::replica::requests::Serve as _;
 
-/// Each method's error is the response for the caller.
+/// The application's log, as the built-in services use it. Each method's error is the response for the caller.
 pub(crate) struct SharedLog {
     pub(crate) group: Arc<DefaultReplica>,
     pub(crate) app: AppType,
@@ -107,7 +107,7 @@ impl SharedLog {
                 if !self.awaits_migration() {
                     return Ok(self.is_migrated.load(Ordering::Relaxed));
                 }
-                // The caller's own request has had no effect yet.
+                // Even if the migration is in doubt, the caller's own request has had no effect, so report it as not done.
                 done(self.group.propose(migration()).await).map_err(|failure| match failure {
                     Response::InDoubt(why) => Response::NotDone(why),
                     failure => failure,

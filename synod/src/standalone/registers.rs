@@ -49,7 +49,7 @@ const OVERHEAD: usize = 256;
 /// Small values that several nodes share. Each node can read and change them, as long as it reaches a majority. There is no leader, so nobody waits for an
 /// election after a crash. Other processes use [`Remote::registers`](crate::Remote::registers).
 ///
-/// All nodes must start with the same list of addresses: that of the nodes that founded the cluster. Others can [`join`](Self::join) later.
+/// All nodes must start with the same list of addresses: that of the nodes that bootstrapped the cluster. Others can [`join`](Self::join) later.
 ///
 /// If a node loses its disk, it forgets its promises. Every node that has met it before refuses it from then on. After the first refusal it stops,
 /// and never starts from that directory again, so [replace](Self::replace_node) it. To move a node, stop it and then copy its directory. A copy of a running
@@ -80,8 +80,8 @@ impl Registers {
     /// Starts a node, and waits until it reaches a majority. `number` says which address in the list is its own, counting from 1. Call this inside a
     /// tokio runtime.
     ///
-    /// With an empty directory, this founds the cluster. So if a majority of the listed nodes lose their disks, they found a second, empty one. That
-    /// matters most if the list has a single node. To rule it out, use [`join`](Self::join) for all later starts.
+    /// With an empty directory, this bootstraps the cluster. So if a majority of the listed nodes lose their disks, they bootstrap a second,
+    /// empty cluster. That matters most if the list has a single node. To rule it out, use [`join`](Self::join) for all later starts.
     ///
     /// All addresses must be on this host, unless [`open_with`](Self::open_with) sets up TLS. Host names are resolved again whenever a connection fails.
     ///
@@ -118,10 +118,11 @@ impl Registers {
         Ok(registers)
     }
 
-    /// Starts a node that isn't one of the founders. It needs a `number` above those of all earlier nodes, and listens at `address`. `nodes` is the
-    /// list that the founders were opened with, even if some of them are gone. Start the node in the same way after a restart.
+    /// Starts a node that isn't one of the initial members. It needs a `number` above those of all earlier nodes, and listens at `address`.
+    /// `nodes` is the list that the initial members were opened with, even if some of them are gone. Start the node in the same way after a
+    /// restart.
     ///
-    /// A founder can also restart in this way, with its own number. It then fails with [`RegistersError::Lost`] if its directory is empty.
+    /// An initial member can also restart in this way, with its own number. It then fails with [`RegistersError::Lost`] if its directory is empty.
     ///
     /// This returns at once. Until another node calls [`add_node`](Self::add_node) or [`replace_node`](Self::replace_node), all calls on this one
     /// fail with [`ChangeError::NotMember`].
@@ -177,7 +178,7 @@ impl Registers {
     async fn run(opened: Opened, nodes: &[String]) -> Result<Started, RegistersError> {
         let Opened { id, own, founders, folder, store, syncing, tcp } = opened;
         let (cluster, max_frame_bytes) = (tcp.cluster, tcp.max_frame_bytes);
-        // A message that lists registers contains two keys.
+        // Allow half a frame, because a message that lists registers contains two keys.
         let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
         let listed = founders.get(id).map(|it| it.address);
         let (network, endpoint, folder) = match network::connect(tcp, listed, nodes, folder).await {
@@ -206,14 +207,14 @@ impl Registers {
         let task = tokio::spawn(async move {
             let mut following = std::pin::pin!(following);
             let lost = tokio::select! {
-                // The driver logs errors, and the next command fails. The other task may still be writing to the directory.
+                // The driver logs its errors, and the next command fails. Wait for `following`, which may still be writing to the directory.
                 _ = driver.run() => following.await,
                 lost = &mut following => lost,
                 never = warning => match never {},
             };
             shutdown.cancel();
             if let Some((serving, endpoint)) = serving.zip(endpoint) {
-                // It has nothing to report.
+                // The server task has no result to report.
                 drop(serving.await);
                 endpoint.close().await;
             }
@@ -304,7 +305,7 @@ impl Registers {
     /// Replaces the value by what `f` makes of it, exactly once and in turn with other nodes: see [`RegisterClient::update`].
     ///
     /// # Errors
-    /// The same.
+    /// See `RegisterClient::update`.
     pub async fn update<V: Into<Bytes>>(
         &self,
         key: impl Into<Bytes>,
@@ -402,7 +403,8 @@ fn server(
     }
 }
 
-/// The name of a founder that is gone may no longer exist. If that node does connect, it says where it is.
+/// The initial configuration. A name that doesn't resolve gets a placeholder address, because that node may be gone. If it does connect, it says
+/// where it is.
 async fn founders(nodes: &[String]) -> Result<Configuration, RegistersError> {
     let mut members = Vec::new();
     for (id, node) in (1..).map(NodeId::new).zip(nodes) {
@@ -418,7 +420,7 @@ async fn founders(nodes: &[String]) -> Result<Configuration, RegistersError> {
     Ok(Configuration::new(members)?)
 }
 
-/// Nodes with different lists must not talk to each other. This hash (FNV-1a) is the same in every release.
+/// Derives the cluster id from the list, so that nodes with different lists refuse each other. This hash (FNV-1a) is the same in every release.
 fn cluster_id(nodes: &[String]) -> ClusterId {
     let mix = |hash: u128, byte| (hash ^ u128::from(byte)).wrapping_mul((1 << 88) + 0x13b);
     ClusterId(nodes.join(",").bytes().fold(u128::from_be_bytes(*b"synod registers\0"), mix))

@@ -13,7 +13,7 @@ pub(crate) struct Chown {
 }
 
 impl Chown {
-    /// Call it before anything is created. `names` are the node's entries in the directory, whose path must be absolute.
+    /// Call this before anything is created. `names` are the node's entries in the directory, whose path must be absolute.
     pub(crate) fn new(directory: &Path, names: &'static [&'static str]) -> Self {
         let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(directory);
         let created = directory.strip_prefix(existing).unwrap_or(Path::new(""));
@@ -30,7 +30,7 @@ impl Drop for Chown {
     }
 }
 
-/// New files inherit the access control list of their directory.
+/// Nothing to do: new files inherit the access control list of their directory.
 #[cfg(not(unix))]
 mod os {
     use std::path::Path;
@@ -41,7 +41,8 @@ mod os {
     }
 }
 
-/// The owner can change the directory at any moment. So every step is relative to an open directory, and no link leads to files of others.
+/// The directory's owner can change its contents at any moment. So every step is relative to an open directory, and no link is followed to files
+/// of other users.
 #[cfg(unix)]
 mod os {
     use std::ffi::OsStr;
@@ -67,11 +68,11 @@ mod os {
             opened => opened?,
         };
         let owner = directory.metadata()?;
-        // A sticky directory is shared, so its owner has no claim to what others create in it.
+        // Skip sticky directories: they are shared, so their owner has no claim to what others create in them.
         if owner.uid() == 0 || owner.mode() & STICKY != 0 {
             return Ok(());
         }
-        // The directories above `existing` may be root's own.
+        // Refuse `..`, because the directories above `existing` may be root's own.
         if created.components().any(|it| it == Component::ParentDir) {
             return Err(io::Error::other("its path contains `..`"));
         }
@@ -90,13 +91,13 @@ mod os {
         Ok(())
     }
 
-    /// A store may be a link to another disk, if that directory has the same owner.
+    /// Opens the directory that a store's symbolic link points to, as on another disk. `None` unless it has the same owner as the data directory.
     fn linked(directory: &File, name: &OsStr, owner: &Metadata) -> Option<File> {
         let target = File::from(openat(directory, name, READ | OFlags::DIRECTORY, Mode::empty()).ok()?);
         target.metadata().is_ok_and(|it| it.uid() == owner.uid()).then_some(target)
     }
 
-    /// `None` unless it is a regular file or a directory.
+    /// Opens an entry without following links. `None` unless it is a regular file or a directory.
     fn open(directory: &File, name: &OsStr) -> io::Result<Option<File>> {
         let opened = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW).and_then(|found| {
             let kind = FileType::from_raw_mode(found.st_mode);
@@ -109,7 +110,8 @@ mod os {
         }
     }
 
-    /// A link may lead to any directory of the owner, such as a home directory. What root keeps in subdirectories there is not the node's.
+    /// Changes the owner recursively. Behind a link, subdirectories of other users are skipped: the link may lead to any directory of the owner,
+    /// such as a home directory, and what root keeps there is not the node's.
     fn give_all(entry: &File, owner: &Metadata, depth: usize, is_linked: bool) -> io::Result<()> {
         let metadata = entry.metadata()?;
         if metadata.is_dir() {
@@ -133,7 +135,7 @@ mod os {
         give(entry, owner)
     }
 
-    /// A file with a second name may be anybody's.
+    /// Changes the owner of an entry that belongs to root. A file with several hard links is skipped, because it may be anybody's.
     fn give(entry: &File, owner: &Metadata) -> io::Result<()> {
         let found = entry.metadata()?;
         if found.uid() == 0 && (found.is_dir() || found.nlink() == 1) {

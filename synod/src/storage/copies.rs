@@ -14,19 +14,19 @@ use super::identity::{Identity, encode};
 
 /// Contains a version, and a [`Lineage`] in postcard.
 const RECORD: &str = "lineage";
-/// How often a node that writes counts its progress up. After a crash, a backup that is younger than this passes for the directory itself.
+/// How often a node that writes increments its progress counter. After a crash, a copy that is younger than this passes for the original.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Lineage {
-    /// The data directory that this is about. Recovery gives it a new id, and so a new lineage.
+    /// The id of the data directory. Recovery gives the directory a new id, and so a new lineage.
     store: u64,
     /// Where the node has run last.
     pub(crate) address: Option<SocketAddr>,
-    /// Where the same node was running when this directory was refused. It has gone on since, so this one stays out.
+    /// Where the original was running when this directory was refused as a copy. The original has moved on since, so this directory never starts again.
     original: Option<SocketAddr>,
     own: u64,
-    /// Id, data directory and progress.
+    /// The node id, data directory id and last reported progress of each peer.
     peers: Vec<(u64, u64, u64)>,
 }
 
@@ -53,8 +53,9 @@ impl Lineage {
         Self { original: Some(original), ..Self::load(identity)? }.save(identity)
     }
 
-    /// Call this before the directory gets another node id. A peer knows by id whom it has told its progress. If a new id already remembers
-    /// some, the peer concludes that an earlier process has told it, takes itself for an old copy, and stops for good.
+    /// Forgets the peers' progress. Call this before the directory gets another node id. A peer tracks by node id whom it has told its progress.
+    /// If a new id already remembers some, the peer concludes that it comes from an earlier process, takes itself for an old copy, and stops for
+    /// good.
     pub(crate) fn forget_peers(identity: &mut Identity) -> Result<(), StoreError> {
         Self { peers: Vec::new(), ..Self::load(identity)? }.save(identity)
     }
@@ -92,7 +93,7 @@ pub(crate) struct Tracker {
     pub(crate) other_writes: u64,
 }
 
-/// Store the lineage, and then pass this to [`Tracker::finish`].
+/// A lineage that is due to be stored. Store it, and then pass this to [`Tracker::finish`].
 pub(crate) struct Update {
     pub(crate) lineage: Lineage,
     writes: u64,
@@ -108,7 +109,7 @@ impl Tracker {
         if peers.superseded().is_some() || (!is_ending && Instant::now() < self.due_at) {
             return None;
         }
-        // A backup that runs alone must not catch up with the number that it lacks.
+        // Count writes only once a peer has been heard from. Otherwise an old copy that runs alone could catch up with the original's progress.
         let writes = if status.counters.frames_in > 0 {
             status.counters.receipts + self.other_writes
         } else {
@@ -124,7 +125,7 @@ impl Tracker {
         })
     }
 
-    /// Tells the peers what is durable.
+    /// Records whether the update was saved, and reports the durable progress to the peers.
     pub(crate) async fn finish(&mut self, peers: &Peers, update: Update, saved: Result<(), StoreError>) {
         match saved {
             Ok(()) => (self.stored, self.writes) = (update.lineage, update.writes),

@@ -34,11 +34,11 @@ pub(crate) struct Databases {
     is_used: AtomicBool,
     /// The keys of the replicas that may have a directory.
     groups: Mutex<BTreeSet<u64>>,
-    /// Each [`Slot`] has a clone.
+    /// Counts the open slots: each [`Slot`] has a clone.
     slots: Arc<()>,
 }
 
-/// The directory of one database. Drop the state first.
+/// The directory of one database. Drop the state that uses it before this slot.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) path: PathBuf,
@@ -56,7 +56,7 @@ impl Databases {
 
     /// Chooses a name in the system's temporary directory, and creates nothing.
     pub(crate) fn temporary() -> io::Result<Arc<Self>> {
-        // A seed would give parallel tests the same name.
+        // Use the system's randomness, because a seeded environment would give parallel tests the same name.
         let system = Environment::default();
         let name = format!("synod-{:016x}{:016x}", system.random()?, system.random()?);
         Ok(Self::new(std::env::temp_dir().join(name), true))
@@ -75,7 +75,7 @@ impl Databases {
         self.slot(&name(key), Some(key), false)
     }
 
-    /// For a state that is thrown away afterwards.
+    /// A slot for a throwaway state. Its directory is removed when the slot is dropped.
     pub(crate) fn scratch(self: &Arc<Self>, key: Key) -> Slot {
         self.slot(&(name(key) + SCRATCH), None, true)
     }
@@ -119,7 +119,7 @@ impl Databases {
         self.groups().iter().copied().collect()
     }
 
-    /// The key must never be used again, because a crash can leave a part of the files.
+    /// Removes a replica's database. The key must never be used again, because a crash can leave some of the files.
     pub(super) fn remove_group(&self, key: u64) -> io::Result<()> {
         if self.groups().contains(&key) {
             erase(&self.root.join(name(Key(key))))?;
@@ -133,7 +133,7 @@ impl Databases {
         self.set_aside(DEFAULT, incident)
     }
 
-    /// The same for all other groups.
+    /// Moves the directories of all other groups into an incident of the quarantine.
     pub(super) fn set_groups_aside(&self, incident: &Path) -> io::Result<()> {
         self.find_groups()?;
         for key in self.keys() {
@@ -153,7 +153,7 @@ impl Databases {
         }
         quarantine::create(&kept)?;
         match fs::rename(&path, kept.join(name)) {
-            // A copy might not fit.
+            // The quarantine is on another file system, where a copy might not fit. Rename the directory in place instead.
             Err(error) if error.kind() == ErrorKind::CrossesDevices => orphan(&path)?,
             moved => moved.and_then(|()| os::sync(&kept))?,
         }
@@ -185,7 +185,7 @@ impl Slot {
         Ok(())
     }
 
-    /// For a state in memory, which has nothing to remove.
+    /// Gives up the slot without removing anything, for a state in memory.
     pub(crate) fn release(mut self) {
         self.is_scratch = false;
     }
@@ -217,7 +217,7 @@ fn orphan(directory: &Path) -> io::Result<()> {
     fs::rename(directory, kept)
 }
 
-/// Follows no symbolic link.
+/// Removes a directory recursively, if it exists. Follows no symbolic link.
 fn erase(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -9,7 +9,7 @@
 //! | `replica-state` | the [databases](super::databases) of states that have one |
 //! | `damaged` | files that were found damaged |
 //!
-//! Only the log and the snapshot decide who the members are. A new cluster begins with a snapshot of nothing, which lists its founders. To
+//! Only the log and the snapshot decide who the members are. A new cluster begins with an empty snapshot, which lists its initial members. To
 //! recover a cluster, a survivor makes a snapshot in which it is the only member, far above all indexes used before.
 
 use std::net::SocketAddr;
@@ -57,7 +57,7 @@ pub struct Recovered {
 
 /// A locked data directory, on any stores. All methods block.
 pub(crate) struct Directory {
-    /// Before `record`, so that the lock is released last.
+    /// Declared before `record`, so that the directory's lock is released last.
     pub(crate) stores: Stores,
     pub(crate) record: NodeRecord,
     pub(crate) environment: Environment,
@@ -67,7 +67,7 @@ pub(crate) struct Directory {
 pub(crate) struct Parts {
     pub(crate) log: Log,
     pub(crate) snapshots: Snapshots,
-    /// Of both.
+    /// The summary of the log and the snapshot together.
     pub(crate) summary: LogSummary,
     pub(crate) record: NodeRecord,
     pub(crate) monitor: Monitor,
@@ -110,7 +110,7 @@ impl Directory {
     }
 
     fn verify(&mut self, location: &Location) -> Result<(), StartError> {
-        // Opening a log without segments would create one.
+        // Look for a segment first, because opening a log without segments would create one.
         let unlisted = StartError::step(
             "list the files in `log`",
             "check that it is a directory that this user can read",
@@ -132,7 +132,7 @@ impl Directory {
         address: SocketAddr,
     ) -> Result<NodeIdentity, StartError> {
         let place = NodeIdentity { cluster: mark.new_cluster(&self.environment)?, id: FIRST };
-        // What an interrupted attempt has left names the same store, so it is as good as a new snapshot.
+        // A snapshot left by an interrupted attempt names the same store, so it is as good as a new one.
         self.prepare()?;
         let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
         self.save_founders(members)?;
@@ -140,7 +140,7 @@ impl Directory {
         self.set_place(place).map(|()| place)
     }
 
-    /// Takes this directory's seat in a cluster that is created from a list of peers.
+    /// Makes this directory one of the initial members of a cluster that is bootstrapped from a list of peers.
     pub(crate) fn bootstrap_with_peers(
         &mut self,
         initial_cluster: &InitialCluster,
@@ -206,7 +206,7 @@ impl Directory {
         Ok(self.stores.log()?.summary().last().max(self.stores.snapshots()?.end()?))
     }
 
-    /// The replica of the default group, and which database fits its stores.
+    /// The owner that the default group's database should name, and what the stores expect of that database.
     pub(crate) fn owner(&mut self) -> Result<(Owner, Expected), StartError> {
         let may_be_unmarked = !self.record.is_database_marked()?;
         let expected = Expected {
@@ -249,7 +249,7 @@ impl Directory {
         })
     }
 
-    /// Creates an empty log. It contains a hard state, so a log without one is a lost one. Returns whether there is no snapshot.
+    /// Creates an empty log with a hard state, so that a log without one can be recognised as lost. Returns whether there is no snapshot.
     fn prepare(&mut self) -> Result<bool, StartError> {
         if let Some(place) = self.record.place {
             return Err(StartError::Taken(place.id));
@@ -261,7 +261,7 @@ impl Directory {
         Ok(self.stores.snapshots()?.clear()?)
     }
 
-    /// Stores the snapshot of nothing with which a cluster begins.
+    /// Stores the empty snapshot that lists a new cluster's initial members.
     fn save_founders(
         &mut self,
         members: Result<Configuration, ConfigurationError>,
@@ -289,7 +289,7 @@ pub(crate) fn is_restoring(state: &dyn StateStore) -> Result<bool, StoreError> {
     Ok(state.get(RESTORING)?.is_some_and(|stage| !stage.is_empty()))
 }
 
-/// Of a log that was never purged.
+/// Whether the log contains a command. The log must never have been purged.
 fn has_command(log: &Log) -> Result<bool, StoreError> {
     for index in (1..=log.summary().last().index.get()).map(LogIndex::new) {
         let mut entries = Vec::new();

@@ -19,14 +19,14 @@ const RECORD: &str = "node";
 pub(crate) const VERSION: u32 = 2;
 /// The first byte of a record whose value is in postcard.
 const VALUE_VERSION: u8 = 1;
-/// For a record that has a valid checksum, but can't be decoded.
+/// The advice in the error for a record that has a valid checksum, but can't be decoded.
 const REMEDY: &str = "start the program that has written this data directory, or replace the node";
 
 /// The identity of a node, and the store that keeps it.
 pub(crate) struct Identity {
-    /// Has room for other small records. While it is open, no other process can use the directory.
+    /// The store of the identity and of other small records. While it is open, no other process can use the directory.
     pub(crate) state: Box<dyn StateStore + Send>,
-    /// A random number that was created with the directory. Peers notice by it that a node has lost its disk.
+    /// A random id that was created with the directory. Peers use it to notice that a node has lost its disk.
     pub(crate) store: u64,
     /// How often the directory was opened. It must be saved before the node connects to anybody.
     pub(crate) incarnation: Incarnation,
@@ -81,7 +81,7 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
     postcard::to_extend(value, vec![VALUE_VERSION]).map_err(|error| StoreError::Fatal(error.to_string()))
 }
 
-/// The process may change its working directory. An empty path means the current one.
+/// Makes a path absolute, because the process may change its working directory. An empty path means the current directory.
 pub(crate) fn absolute(directory: &Path) -> Result<PathBuf, StoreError> {
     std::path::absolute(Path::new(".").join(directory))
         .map_err(|error| StoreError::Fatal(format!("{}: {error}", directory.display())))

@@ -15,7 +15,7 @@ use super::volume::Volume;
 use crate::base::error::StartError;
 use crate::base::os;
 
-/// A directory is absolute once its stores are open.
+/// Where a node's data is. A directory's path is absolute once its stores are open.
 #[derive(Clone, Debug)]
 pub(crate) enum Location {
     Directory(PathBuf),
@@ -47,14 +47,14 @@ impl Location {
         }
     }
 
-    /// Keeps a file that a running node is about to replace or purge.
+    /// Saves a damaged file in the quarantine, before a running node replaces or purges it.
     pub(crate) fn keep(&self, damage: &Damage) {
         if let Self::Directory(directory) = self {
             quarantine::keep(directory, damage);
         }
     }
 
-    /// Creates no file.
+    /// The databases of the states at this location. Creates no file.
     pub(super) fn databases(&self) -> io::Result<Arc<Databases>> {
         match self {
             Self::Directory(directory) => Ok(Databases::in_directory(directory)),
@@ -62,7 +62,8 @@ impl Location {
         }
     }
 
-    /// Keeps all files of the default stores, and says where. The default group's database moves there, so it never outlasts its log.
+    /// Saves all files of the default stores in the quarantine, and returns where. The default group's database is moved there, so it never
+    /// outlasts its log.
     pub(crate) fn keep_all(&self) -> io::Result<PathBuf> {
         let incident = match self {
             Self::Directory(directory) => quarantine::link(directory, &self.files(&[])?)?,
@@ -71,8 +72,8 @@ impl Location {
         self.databases()?.set_default_aside(&incident).map(|()| incident)
     }
 
-    /// Removes these files, except for some records. If that is interrupted, the rest never looks like an intact node that has lost data:
-    /// the log goes first, from its oldest segment on, and the identity last.
+    /// Removes the files of the default stores, except for `records`. If that is interrupted, the rest never looks like an intact node that has
+    /// lost data: the log goes first, from its oldest segment on, and the identity last.
     pub(crate) fn clear(&self, records: &[&str]) -> io::Result<()> {
         match self {
             Self::Directory(_) => quarantine::remove(&self.files(records)?),
@@ -90,7 +91,7 @@ impl Location {
         Ok([measure(&directory.join("log"))?, measure(&directory.join("snapshot"))?])
     }
 
-    /// The smaller of these file systems. One that can't be measured counts as large; the upkeep warns of that.
+    /// The smaller of the file systems of the log and the snapshots. If they can't be measured, the volume counts as large, and the upkeep task warns.
     pub(super) fn volume(&self) -> Volume {
         Volume::new(self.space().map_or(0, |[(_, log), (_, snapshots)]| log.min(snapshots)))
     }

@@ -1,4 +1,4 @@
-//! A log store that is written to before a protocol gets it.
+//! Wraps a log store, so that the node can write to it before a protocol takes it over.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,10 +17,10 @@ use super::meter::LogMeter;
 use super::scrub::Integrity;
 use super::slow::{SlowSyncs, SyncTime};
 
-/// How long a real disk can hold up virtual time. One that is full may never finish.
+/// The longest that a real disk may hold up virtual time. A write to a full disk may never finish.
 const LONGEST_HOLD: Duration = Duration::from_secs(10);
 
-/// Any log store. A protocol numbers its writes from 1, so this shifts them past the earlier ones.
+/// Any log store. A protocol numbers its writes from 1, so this wrapper offsets their ids by the number of `earlier` writes.
 pub(crate) struct Log {
     store: Box<dyn LogStore + Send>,
     earlier: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Log {
     pub(super) wait: SpaceWait,
     pub(super) segments: Segments,
     pub(super) growth: Option<Arc<Growth>>,
-    /// After `store`, which must be dropped first.
+    /// Declared after `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
 
@@ -89,7 +89,7 @@ impl Log {
             purge_through,
         })?;
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
-        // A timer could never fire while this blocks the runtime.
+        // Bypass the simulated sync time, whose timer could never fire while this blocks the runtime.
         let slow = self.slow.take();
         while self.poll_durable(&mut Context::from_waker(&waker))?.is_pending() {
             thread::park();
@@ -98,7 +98,7 @@ impl Log {
         Ok(())
     }
 
-    /// Blocks until there is a receipt, but not for ever.
+    /// Blocks until there is a receipt, for at most `LONGEST_HOLD`.
     fn hold_time(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
         let (waker, begun) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
         while let Some(left) = LONGEST_HOLD.checked_sub(begun.elapsed()) {
@@ -169,7 +169,7 @@ impl LogStore for Log {
     }
 }
 
-/// Wakes a task each time that some logs together have grown by a number of bytes.
+/// Wakes a task each time the logs that share this counter have together grown by `step` bytes.
 pub(crate) struct Growth {
     step: u64,
     bytes: AtomicU64,

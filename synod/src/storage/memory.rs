@@ -32,16 +32,16 @@ struct Contents {
     writes: u64,
     sync_time: SyncTime,
     snapshots: MemSnapshotStore,
-    /// Takes the place of a damaged snapshot once it is complete.
+    /// An incoming snapshot that replaces a damaged one once it is complete.
     replacement: Option<MemSnapshotStore>,
     /// The damaged entry, and whether the snapshot is damaged.
     damaged: (Option<LogIndex>, bool),
-    /// The parts in which the node has found that.
+    /// The parts in which the node has noticed the damage.
     noticed: Vec<Part>,
     is_full: bool,
     /// The replicas of other groups.
     groups: BTreeMap<u64, MemoryStorage>,
-    /// `None` until a node asks for them.
+    /// The databases of the states. `None` until a node asks for them.
     databases: Option<Arc<Databases>>,
     /// The lock of the node that uses it.
     owner: Weak<()>,
@@ -79,7 +79,7 @@ impl Contents {
         is_damaged.then(|| Damage { file: file.into(), from: 0, to: 0, reason: "simulated damage" })
     }
 
-    /// Reads a part.
+    /// Simulates a read of a part. If the part is damaged, this fails and records the damage as noticed.
     fn check(&mut self, part: Part) -> Result<(), StoreError> {
         self.noticed.retain(|it| *it != part);
         let Some(damage) = self.damage(part) else { return Ok(()) };
@@ -162,8 +162,8 @@ impl MemoryStorage {
         self.lock().sync_time.set(time);
     }
 
-    /// Damages an entry until that is purged, or undoes the damage. It is the last one that the snapshot includes, or else the first one in
-    /// the log. A node notices it as it would on a disk.
+    /// Damages a log entry until the entry is purged, or undoes the damage. The entry is the last one that the snapshot includes, or else the
+    /// first one in the log. A node notices the damage as it would on a disk.
     pub fn set_log_damaged(&self, is_damaged: bool) {
         let mut contents = self.lock();
         let (base, last) = (contents.log.summary().base, contents.log.last());
@@ -173,7 +173,7 @@ impl MemoryStorage {
         contents.noticed.retain(|part| *part != Part::Log);
     }
 
-    /// Damages the snapshot until that is replaced, or undoes the damage.
+    /// Damages the snapshot until it is replaced, or undoes the damage.
     pub fn set_snapshot_damaged(&self, is_damaged: bool) {
         let mut contents = self.lock();
         contents.damaged.1 = is_damaged && contents.snapshots.newest().is_ok_and(|it| it.is_some());
@@ -185,7 +185,7 @@ impl MemoryStorage {
         self.lock().damaged != (None, false)
     }
 
-    /// Fills the disk, or frees it. A full one takes no snapshots, while the log lives on its preallocated space.
+    /// Simulates a full disk, or frees it. A full disk refuses snapshots, but the log still accepts writes, as if into preallocated space.
     pub fn set_full(&self, is_full: bool) {
         self.lock().is_full = is_full;
     }
@@ -214,7 +214,7 @@ impl MemoryStorage {
         Ok(Arc::clone(contents.databases.insert(databases)))
     }
 
-    /// Whether a node that has crashed still has a database open. Unlike the other stores, that can't be taken away from it.
+    /// Whether a node that has crashed still has a database open. Unlike the other stores, a database can't be taken away from a node.
     pub(super) fn has_open_database(&self) -> bool {
         let contents = self.lock();
         contents.owner.strong_count() == 0 && contents.databases.as_ref().is_some_and(|it| it.is_open())
@@ -252,7 +252,7 @@ impl GroupDisks {
         Ok(contents.groups.entry(key).or_insert_with(|| MemoryStorage(Arc::new(Mutex::new(new)))).clone())
     }
 
-    /// Returns false while it is open.
+    /// Removes a replica's storage. Returns false, and removes nothing, while that storage is open.
     pub(super) fn remove(&self, key: u64) -> Result<bool, StoreError> {
         let groups = &mut self.contents()?.groups;
         let is_open = groups.get(&key).is_some_and(|it| it.lock().owner.strong_count() > 0);

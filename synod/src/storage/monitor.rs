@@ -9,14 +9,14 @@ use super::location::Location;
 use super::scrub::Scrub;
 use super::volume::Volume;
 
-/// It keeps no store open.
+/// A view of a running node's stores: their space, segments and scrubbing. It keeps no store open.
 #[derive(Clone)]
 pub(crate) struct Monitor {
     pub(crate) location: Location,
     /// The lock of a `MemoryStorage`.
     pub(super) owner: Weak<()>,
     pub(crate) identity: Option<Arc<dyn Scrub>>,
-    /// As it was at the start.
+    /// The size of the file system when the node started.
     pub(crate) volume: Volume,
     /// Empty unless the default group has the default log.
     pub(crate) segments: Segments,

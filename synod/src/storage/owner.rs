@@ -1,7 +1,7 @@
 //! Whose database a state has, and whether it fits the log.
 //!
-//! A replica continues after the last command in its database, so a database from another history would be served unnoticed. Each therefore names
-//! its owner in a note. The first row that applies decides:
+//! A replica continues after the last command in its database, so a database from another history would be served unnoticed. Each database
+//! therefore stores a note that names its owner. The first row that applies decides:
 //!
 //! | The database | The replica |
 //! |---|---|
@@ -27,7 +27,7 @@ use crate::base::message::catalog_change::Key;
 
 const VERSION: u8 = 1;
 
-/// A replica.
+/// The replica that a database belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Owner {
     cluster: ClusterId,
@@ -45,7 +45,7 @@ pub(crate) struct Owner {
 pub(crate) struct Content<'a> {
     pub(crate) applied: LogIndex,
     pub(crate) owner: Option<&'a [u8]>,
-    /// The directory that its state has got.
+    /// The directory that the node assigned to the state.
     pub(crate) directory: &'a Path,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Content<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Expected {
     pub(crate) snapshot: LogIndex,
-    /// Of the log and the snapshot.
+    /// The last index in the log or the snapshot.
     pub(crate) last: LogIndex,
     /// Whether an earlier release may have written the database, without an owner.
     pub(crate) may_be_unmarked: bool,
@@ -61,7 +61,7 @@ pub(crate) struct Expected {
     pub(crate) is_joining: bool,
 }
 
-/// A new node whose database has data can only join the cluster that the data comes from.
+/// The cluster that the data in a new node's database comes from. The node can join only that cluster.
 pub(crate) struct Origin {
     cluster: ClusterId,
     refusal: String,
@@ -71,7 +71,7 @@ pub(crate) struct Origin {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
     Keep,
-    /// It becomes the replica's own once the snapshot has replaced its content.
+    /// The database becomes the replica's own once the snapshot has replaced its content.
     Rebuild,
 }
 
@@ -113,7 +113,7 @@ impl Owner {
             }
             _ => {}
         }
-        // A recovery gives up the log, and keeps as much as it can.
+        // A database may be ahead of the log only in a recovery, which gives up the log and keeps as much data as it can.
         if content.applied > expected.last && !self.is_recovering {
             return Err(self.ahead(content, expected.last, found.is_some()));
         }
@@ -125,7 +125,8 @@ impl Owner {
         (self.group == 0 && !self.is_recovering).then_some(self.cluster)
     }
 
-    /// Whether an earlier release may have taken this note from a snapshot, or kept it in a recovery. It copies notes like sessions.
+    /// Whether an earlier release may have taken the owner `found` from a snapshot, or kept it in a recovery. Such a release copies owner notes
+    /// like sessions.
     fn may_inherit(&self, found: &Self) -> bool {
         let is_related = found.cluster == self.cluster || is_recovered(self.cluster);
         is_related && found.group == self.group && !found.is_recovering && !self.continues(found)
@@ -187,7 +188,7 @@ impl fmt::Display for Owner {
 }
 
 impl Content<'_> {
-    /// For a new node. `None` if the database is empty, and an error if it is of no use in any cluster.
+    /// Where the data in a new node's database comes from. `None` if the database is empty, and an error if it is of no use in any cluster.
     pub(crate) fn origin(&self) -> Result<Option<Origin>, StartError> {
         if self.applied == LogIndex::ZERO {
             return Ok(None);
@@ -223,7 +224,7 @@ impl Content<'_> {
 }
 
 impl Origin {
-    /// `cluster` is the one that the node is about to join, or `None` for a new one.
+    /// Fails unless the data comes from `cluster`, which is the one that the node is about to join, or `None` for a new one.
     pub(crate) fn require(&self, cluster: Option<ClusterId>) -> Result<(), StartError> {
         if cluster == Some(self.cluster) { Ok(()) } else { Err(StartError::Database(self.refusal.clone())) }
     }

@@ -16,7 +16,7 @@ use crate::net::rpc::InitialCluster;
 
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
 const OUTDATED: &str = "outdated";
-/// These contain a version and a value in postcard, or nothing.
+/// The names of records that contain a version and a value in postcard, or nothing.
 pub(crate) const JOINING: &str = "joining";
 const INITIAL_CLUSTER: &str = "charter";
 const NAMES: &str = "names";
@@ -45,13 +45,13 @@ pub(crate) struct Joining {
     pub(crate) has_data: bool,
 }
 
-/// All methods block.
+/// A node's identity and its other small records. All methods block.
 pub(crate) struct NodeRecord {
     pub(crate) identity: Identity,
     pub(crate) place: Option<NodeIdentity>,
     /// Everything up to here is committed. While a node runs, this is a few seconds old.
     pub(crate) committed: LogIndex,
-    /// A path in the data directory, if there is one.
+    /// A path that exists as long as nobody has deleted or moved the data. `None` without a data directory.
     pub(crate) sentinel: Option<PathBuf>,
 }
 
@@ -145,7 +145,7 @@ impl NodeRecord {
     }
 
     pub(crate) fn set_names(&mut self, mut names: HostNames) -> Result<(), StoreError> {
-        // That another member has no name must outlast a restart, because only then does its address identify it.
+        // Keep `None` for other members across restarts: an address identifies a member only if the member is known to have no name.
         names.retain(|store, name| name.is_some() || *store != self.identity.store);
         self.set(NAMES, Some(&names).filter(|names| !names.is_empty()))
     }
@@ -168,8 +168,8 @@ impl NodeRecord {
         self.set(RIVALS, Some(&rivals).filter(|rivals| !rivals.is_empty()))
     }
 
-    /// Whether the default group's database must name its owner. An earlier release may drop that note, but it also begins an incarnation
-    /// without renewing this record.
+    /// Whether the default group's database must name its owner. The record contains the current incarnation. An earlier release may drop the
+    /// owner, but it also begins an incarnation without renewing the record, which lifts the requirement.
     pub(crate) fn is_database_marked(&self) -> Result<bool, StoreError> {
         Ok(self.identity.get(DATABASE)? == Some(self.identity.incarnation.get()))
     }
@@ -186,7 +186,7 @@ impl NodeRecord {
         if was_marked { self.set_database_marked() } else { Ok(()) }
     }
 
-    /// Writes only what has changed.
+    /// Sets or clears a record. Writes nothing if the value is unchanged.
     pub(crate) fn set(&mut self, key: &str, value: Option<&impl Serialize>) -> Result<(), StoreError> {
         let encoded = value.map(encode).transpose()?.unwrap_or_default();
         if self.identity.state.get(key)?.unwrap_or_default() == encoded {

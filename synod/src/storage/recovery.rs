@@ -24,7 +24,7 @@ use crate::base::protocol::ProtocolTag;
 /// The last bits of the id of a restored or recovered cluster. Every node knows the id, whatever its state contains and whenever it joins.
 const RECOVERED: u128 = 0x005e_c04d;
 const RECOVERED_MASK: u128 = 0x00ff_ffff;
-/// A thousand years. Backups of indexes much further ahead count as damaged.
+/// The largest clock offset: a thousand years. Backups of indexes much further ahead count as damaged.
 const MAX_OFFSET: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
 /// How many bytes of entries are applied at a time.
 const BATCH_BYTES: usize = 1 << 20;
@@ -65,7 +65,7 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Changes neither store. Fails unless `first_index` is above all stored entries.
+    /// Applies all stored entries to `service`, and changes neither store. Fails unless `first_index` is above all stored entries.
     pub(crate) fn of(
         log: &Log,
         snapshots: &Snapshots,
@@ -87,7 +87,7 @@ impl Replay {
         members: &Configuration,
     ) -> Result<(), StoreError> {
         save(snapshots, first_snapshot(self.at, members), self.frozen)?;
-        // An empty one fits any protocol.
+        // Fall back to an empty hard state, which fits any protocol.
         let hard_state =
             log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
         log.write(Some(hard_state), Some(self.at))
@@ -125,7 +125,7 @@ pub(crate) fn successor(lost: ClusterId, environment: &Environment) -> Result<Cl
     Ok(ClusterId(ProtocolTag::of(lost).new_cluster(environment)?.0 & !RECOVERED_MASK | RECOVERED))
 }
 
-/// Whether the id comes from [`successor`]. One random id in 16 million looks like that too, and its cluster is only more careful.
+/// Whether the id comes from [`successor`]. One random id in 16 million matches by chance, which only makes its cluster more cautious.
 pub(crate) fn is_recovered(cluster: ClusterId) -> bool {
     cluster.0 & RECOVERED_MASK == RECOVERED
 }

@@ -22,7 +22,7 @@ impl SyncTime {
     }
 }
 
-/// One sync at a time, which covers the writes from before its start.
+/// Simulates slow syncs. One runs at a time, and covers the writes from before its start.
 pub(super) struct SlowSyncs {
     time: SyncTime,
     running: Option<(Receipt, Pin<Box<Sleep>>)>,

@@ -24,10 +24,10 @@ pub(crate) struct Snapshots {
     len: u64,
     room: Arc<AtomicU64>,
     pub(crate) latest: Arc<Latest>,
-    /// Without any, the snapshots appear in no metric.
+    /// The labels of the snapshot metrics. If there are none, no metrics are recorded.
     pub(crate) labels: Vec<Label>,
     begun: Option<Instant>,
-    /// After `store`, which must be dropped first.
+    /// Declared after `store`, which must be dropped first.
     pub(crate) threads: Threads,
 }
 
@@ -148,7 +148,7 @@ impl SnapshotStore for Snapshots {
     }
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
-        // Any snapshot replaces a damaged one, and not only one that was taken for that reason.
+        // Quarantine a damaged snapshot here, because any new snapshot replaces it, not only one that was taken as a repair.
         if let Some(damage) = self.integrity.damage().first().filter(|_| !self.is_kept) {
             damage.file.ancestors().nth(2).inspect(|data_directory| quarantine::keep(data_directory, damage));
             self.is_kept = true;

@@ -25,10 +25,10 @@ pub(super) struct StateFiles(Arc<Mutex<Files>>);
 
 struct Files {
     directory: PathBuf,
-    /// Before `store`, so that the directory is still locked.
+    /// Declared before `store`, so that ownership is restored while the directory is still locked.
     _chown: Chown,
     store: FileStateStore,
-    /// What was read or written.
+    /// A cache of all values that were read or written.
     values: BTreeMap<String, Option<Bytes>>,
     /// Whether every damaged value counts as missing.
     is_salvage: bool,
@@ -42,12 +42,12 @@ impl StateFiles {
         Ok(Self(Arc::new(Mutex::new(files))))
     }
 
-    /// For a directory that is known to be damaged.
+    /// Opens a directory that is known to be damaged. Damaged records count as missing.
     pub(super) fn salvage(directory: &Path) -> Result<Self, WalError> {
         Ok(Self(Arc::new(Mutex::new(Files::open(directory, true)?))))
     }
 
-    /// It repairs what it finds.
+    /// A scrubber that rewrites damaged or missing files from the cached values.
     pub(super) fn scrubber(&self) -> Arc<dyn Scrub> {
         Arc::new(StateScrubber(Arc::downgrade(&self.0)))
     }
@@ -104,7 +104,7 @@ impl StateStore for StateFiles {
 struct StateScrubber(Weak<Mutex<Files>>);
 
 impl Scrub for StateScrubber {
-    /// These few bytes take one step.
+    /// Checks all files in one step, because they are small.
     fn step(&self, _: usize) -> Result<Option<u64>, WalError> {
         let Some(files) = self.0.upgrade() else { return Ok(None) };
         let mut files = lock(&files);

@@ -16,7 +16,7 @@ use crate::base::options::NodeOptions;
 const MIB: u64 = 1 << 20;
 /// Smaller file systems get the same settings as one of this size.
 const SMALLEST: u64 = 16 * MIB;
-/// Entries that the default log keeps in memory. Followers that are current need only those in flight, which are 2 MiB.
+/// How many bytes of entries the default log caches. Followers that are up to date need only the 2 MiB that are in flight.
 const CACHE_BYTES: usize = 4 << 20;
 
 /// The size of a file system in bytes.
@@ -24,7 +24,7 @@ const CACHE_BYTES: usize = 4 << 20;
 pub(crate) struct Volume(u64);
 
 impl Volume {
-    /// A file system of size zero doesn't report its space.
+    /// A size of zero means that the file system doesn't report its space, and counts as unlimited.
     pub(crate) fn new(size: u64) -> Self {
         Self(if size == 0 { u64::MAX } else { size.max(SMALLEST) })
     }

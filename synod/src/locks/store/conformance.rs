@@ -25,7 +25,7 @@ pub async fn conformance(
         swaps(stores, key).await?;
     }
     for round in 0..20 {
-        // Half of them race for a missing key.
+        // Each key is used twice, so half of the rounds race for a missing key.
         race(stores, 2 + round / 2, round).await?;
     }
     let [store, other] = stores;

@@ -22,7 +22,7 @@ pub(super) struct Reconnecting<C> {
 
 enum State<C> {
     Closed,
-    /// A task outlasts the call that has started it, because a heartbeat may be cancelled sooner than a handshake takes.
+    /// Connecting runs in a task that outlives the call that started it, because a heartbeat may be cancelled before a handshake completes.
     Connecting(AbortOnDropHandle<Result<C, LockError>>),
     Open(Arc<OpenClient<C>>),
 }
@@ -33,11 +33,12 @@ struct OpenClient<C> {
     succeeded_at: std::sync::Mutex<Instant>,
 }
 
-/// A call on the connection. If it is dropped, and no call has [succeeded](Self::succeeded) in the second half of its time, the next one gets a
-/// new connection. That includes a cancelled call, which is the only sign of a connection whose packets disappear. A busy connection stays.
+/// A call on the connection. Dropping it before it has [succeeded](Self::succeeded) marks the connection as broken, unless another call
+/// succeeded during the second half of this call's duration. So a busy connection stays. Cancelled calls count too, because a cancellation is
+/// the only sign of a connection whose packets are silently dropped.
 pub(super) struct Call<C> {
     connection: Arc<OpenClient<C>>,
-    /// `None` once it has succeeded.
+    /// When the call began. `None` once it has succeeded.
     begun: Option<Instant>,
 }
 
@@ -113,7 +114,7 @@ pub(super) fn from_micros(micros: i64) -> Result<Duration, LockError> {
     u64::try_from(micros).map(Duration::from_micros).map_err(before_1970)
 }
 
-/// A time that [`from_micros`] has returned. Any other one matches no epoch.
+/// The inverse of [`from_micros`]. A time that is out of range becomes -1, which matches no epoch.
 pub(super) fn to_micros(time: Duration) -> i64 {
     i64::try_from(time.as_micros()).unwrap_or(-1)
 }

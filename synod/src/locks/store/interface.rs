@@ -10,7 +10,7 @@ use crate::locks::error::LockError;
 /// and test it with [`conformance`](super::conformance). Implementations need the attribute `#[async_trait::async_trait]`.
 ///
 /// A store may lose acknowledged writes, but must then begin a new [epoch](Stored::new). Return [`LockError::Unavailable`] for failures
-/// that may pass: those calls are repeated. A call can be cancelled at any point, and is after five seconds.
+/// that may be temporary: those calls are repeated. A call can be cancelled at any point, and times out after five seconds.
 #[async_trait]
 pub trait LockStore: Send + Sync + 'static {
     /// Reads the value of a key. Values are never empty, and never deleted.
@@ -39,8 +39,8 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// `epoch` is a time by the same clock as `now`, since which the store has lost no acknowledged write. All clients must see the same
-    /// one. A store that never loses writes passes zero, and one without a clock the client's time.
+    /// `epoch` is the time since which the store has lost no acknowledged write, by the same clock as `now`. All clients must see the same
+    /// epoch. A store that never loses writes passes zero. A store without a clock passes the client's time as `now`.
     pub fn new(value: Option<Vec<u8>>, epoch: Duration, now: Duration) -> Self {
         Self { value, epoch, now }
     }

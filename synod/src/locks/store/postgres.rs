@@ -15,27 +15,28 @@ use super::interface::{LockStore, Stored};
 use super::shards::in_time;
 use crate::locks::error::LockError;
 
-/// `if not exists` alone fails if two clients create a table at the same time.
+/// Creates the tables under an advisory lock, because `if not exists` alone fails if two clients create a table at the same time.
 const CREATE: &str = "
     select pg_advisory_xact_lock(hashtext('synod_locks'));
     create table if not exists synod_locks (key smallint primary key, value bytea not null);
     create table if not exists synod_lock_epochs (server text primary key, began bigint not null);";
 
-/// Changes with each restart, and so with each failover, and when the table is truncated or replaced.
+/// Identifies the server for its epoch. The value changes with each restart, and so with each failover, and when the table is truncated or replaced.
 const SERVER: &str =
     "extract(epoch from pg_postmaster_start_time()) || '/' || pg_relation_filenode('synod_locks')";
 
 /// The time in microseconds. An epoch begins with its first request: even a server that has been up for long may just have replaced another.
 const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 
-/// The default for each host. Without one, a silent host would keep the client from trying the next.
+/// The default connect timeout for each host. Without one, a silent host would keep the client from trying the next.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The parser's own error can quote the URL with its password.
+/// Replaces the error of the URL parser, which can quote the URL with its password.
 const BAD_URL: &str = "the URL must look like `postgres://user:password@host:5432/database`, with special characters percent-encoded, \
     and have only options that tokio-postgres knows; `sslrootcert` and `sslmode=verify-full` are not among them";
 
-/// Makes this transaction wait for the disk. After the crash of a backend, the server recovers without beginning an epoch.
+/// Overrides `synchronous_commit = off` for this transaction. After a backend crash, the server recovers within the same epoch, so no
+/// acknowledged write may be lost.
 const DURABLY: &str = "case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'on', true) = 'on' else true end";
 
 /// A [`LockStore`] in PostgreSQL 12 or later. It uses one connection, reconnects by itself, and keeps no state in its session.
@@ -164,7 +165,7 @@ impl Found {
     fn check(&self) -> Result<(), LockError> {
         let unusable = |why: &str| Err(LockError::Unusable(why.to_owned()));
         match self {
-            // A failover may be under way.
+            // Report a temporary error, because a failover may be under way.
             Self { is_standby: true, .. } => Err(LockError::Unavailable(
                 "this PostgreSQL server is a standby, and locks need the primary".to_owned(),
             )),
@@ -179,7 +180,7 @@ impl Found {
     }
 }
 
-/// The statement has no name, so it works through a pooler in transaction mode.
+/// Reads a key, the epoch and the server's settings. The statement is unnamed, so it works through a pooler in transaction mode.
 async fn select(client: &Client, key: u8) -> Result<Found, Error> {
     let sql = format!(
         "select (select value from synod_locks where key = $1), (select began from synod_lock_epochs where server = {SERVER}),
@@ -197,7 +198,7 @@ async fn select(client: &Client, key: u8) -> Result<Found, Error> {
     })
 }
 
-/// That is how a concurrent write looks if the default isolation level is above read committed.
+/// Whether the error is a serialization failure, which a concurrent write causes if the default isolation level is above read committed.
 fn is_conflict(error: &Error) -> bool {
     error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
 }
@@ -210,7 +211,7 @@ fn failure(error: &Error) -> LockError {
     if error.code().is_some_and(is_final) { LockError::Unusable(why) } else { LockError::Unavailable(why) }
 }
 
-/// It leaves out the URL, which may contain a password.
+/// Leaves out the URL, which may contain a password.
 impl fmt::Debug for Postgres {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Postgres").finish_non_exhaustive()

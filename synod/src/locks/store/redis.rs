@@ -16,7 +16,7 @@ const HASH: &str = "synod:locks";
 /// A [`LockStore`] in Redis 6 or later, or in Valkey. It uses one connection, and reconnects by itself.
 pub struct Redis {
     connection: Reconnecting<MultiplexedConnection>,
-    /// It checks the server in the same atomic step as each read and write.
+    /// The Lua script, which checks the server's role and settings in the same atomic step as each read and write.
     script: Script,
 }
 
@@ -85,7 +85,7 @@ const CLUSTER: &str = "Redis Cluster isn't supported: use a single primary";
 fn check(status: &str) -> Result<(), LockError> {
     let why = match status {
         "read" | "swapped" | "conflict" => return Ok(()),
-        // A failover may be under way.
+        // Report a temporary error, because a failover may be under way.
         "replica" => {
             return Err(LockError::Unavailable(
                 "this Redis server is a replica, and locks need the primary".to_owned(),
@@ -111,7 +111,7 @@ fn failure(error: &RedisError) -> LockError {
     }
 }
 
-/// It leaves out the URL, which may contain a password.
+/// Leaves out the URL, which may contain a password.
 impl fmt::Debug for Redis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Redis").finish_non_exhaustive()

@@ -1,7 +1,7 @@
 //! Drives [`synod_lease::cas`] on a store.
 //!
-//! Locks are hashed to 256 keys. A key must outlive its locks, because it carries their tokens on. With a key for each lock, a program that
-//! locks every order would therefore fill its database.
+//! Locks are hashed to 256 keys. A key can never be deleted, because it keeps the fencing tokens of its locks growing. With a key for each lock,
+//! a program that locks a new name for every customer order would therefore fill its database.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -26,9 +26,9 @@ use crate::locks::grants::{Answer, Grants, POLL, Unanswered};
 use crate::locks::holders::{LockHolder, holders, is_exempt};
 use crate::locks::list::{LockPage, page_of};
 
-/// How long a call to the store may take. Clients try for ten seconds, so they get a second connection.
+/// How long a call to the store may take. Clients retry for ten seconds, which leaves time for an attempt on a new connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How large new claims and values may make a key.
+/// The size in bytes beyond which new claims, items and saved values may not grow a key's value.
 const MAX_SIZE: usize = 256 << 10;
 /// How often an operation starts again because others were faster, before the caller has to pause.
 const MAX_CONFLICTS: u32 = 16;
@@ -86,7 +86,7 @@ impl Shards {
         in_time(self.store.read(key)).await
     }
 
-    /// Reads a key for a question.
+    /// Reads and decodes a key for a read-only request. Retries while the store is unavailable.
     async fn look(&self, key: u8) -> Result<(Contents, Moment), LockError> {
         let mut retry = Retry::within(DEFAULT_TIMEOUT);
         loop {
@@ -109,7 +109,7 @@ impl Shards {
                         tracing::info!("the lock {name:?} has to wait for one TTL: {why}");
                         Instant::now()
                     });
-                    // After a restart, all locks of the process may be here.
+                    // Back off as the wait grows: after a restart of the store, all locks of this process may be polling here.
                     sleep((since.elapsed() / 16).clamp(POLL, 10 * POLL)).await;
                 }
             }
@@ -131,7 +131,7 @@ impl Shards {
             let before = contents.record.clone();
             known.observer.observe(&mut contents.record, now);
             let answer = change(&mut known.observer, &mut contents, now);
-            // Even after a refusal, the end of other leases is stored, because their lock delay begins with that.
+            // Write even after a refusal if other leases have expired, because their lock delay begins only when the expiry is stored.
             if answer.is_err() && contents.record == before {
                 return Ok(answer);
             }
@@ -159,7 +159,7 @@ impl Shards {
         )))
     }
 
-    /// How long a claim can just wait. `None` if something has to be written: its grant, its renewal, or the end of another lease.
+    /// How long a queued claim can sleep. `None` if something has to be written: its grant, its renewal, or the end of another lease.
     async fn pause(&self, key: u8, shard: &Shard, id: Id) -> Result<Option<Duration>, LockError> {
         let mut known = shard.known.lock().await;
         if known.observer.is_due(id, clock::read()) {

@@ -18,7 +18,7 @@ impl Admin {
     ///
     /// The file has mode 0600, and gets its name only after it was synced and read back. The leader freezes its state as for a snapshot, and
     /// streams it while commands continue. If the leader fails, the backup begins again, twice at most. The
-    /// [timeout](Self::with_timeout) limits the wait for each beginning, and not the transfer.
+    /// [timeout](Self::with_timeout) limits the wait for each attempt to start, and not the transfer.
     ///
     /// The file also has all [groups](crate::groups) that exist when the default group is frozen. Each is frozen later, on its own leader and
     /// with attempts of its own, so groups aren't consistent with each other. One that is deleted before its turn isn't restored.

@@ -47,7 +47,7 @@ const WITH_GROUPS: u32 = 2;
 const HEAD_BYTES: u64 = 68;
 const COUNT_BYTES: u64 = 8;
 const GROUP_HEAD_BYTES: usize = 40;
-/// No cluster gets this far with a term, an index or a time, and the restored one needs room to continue.
+/// A term, index or time at or above this counts as damage. No cluster gets this far, and the restored one needs room to continue.
 const IMPOSSIBLE: u64 = 1 << 57;
 const READ_BYTES: usize = 256 << 10;
 
@@ -63,7 +63,7 @@ pub struct BackupInfo {
     pub taken: SystemTime,
     /// The size of the default group's state, in bytes.
     pub state_bytes: u64,
-    /// Of how many other [groups](crate::groups) it has the state.
+    /// How many other [groups](crate::groups) have their state in the backup.
     pub groups: u64,
     /// The size of those states together, in bytes.
     pub group_bytes: u64,
@@ -80,7 +80,7 @@ pub(crate) struct BackupFile {
     path: PathBuf,
     file: File,
     pub(crate) state: Section,
-    /// By id.
+    /// The states of the other groups, by group id.
     pub(crate) groups: BTreeMap<u64, Section>,
     pub(crate) info: BackupInfo,
 }
@@ -129,7 +129,7 @@ impl BackupFile {
         Ok(backup)
     }
 
-    /// `progress` gets the bytes of all states that are done.
+    /// Verifies the checksums of all states. `progress` gets the total bytes verified so far.
     pub(crate) fn verify(&self, progress: &mut dyn FnMut(u64)) -> Result<(), BackupError> {
         let mut done = 0;
         for section in [&self.state].into_iter().chain(self.groups.values()) {
@@ -161,7 +161,7 @@ impl BackupFile {
         }
     }
 
-    /// Part of a state, without a check.
+    /// Reads part of a state, without verifying a checksum.
     pub(super) fn chunk(
         &self,
         section: &Section,
@@ -243,7 +243,7 @@ impl Saved {
 #[derive(Clone, Copy)]
 pub(super) struct End {
     groups: u64,
-    /// Of all states together.
+    /// The total size of all states so far.
     pub(super) state_bytes: u64,
 }
 
@@ -287,7 +287,7 @@ impl Unfinished {
         Ok(Self { file: file.map_err(failed)?, path: absolute, temporary })
     }
 
-    /// The default group's state has the offset 0.
+    /// Writes a chunk at `offset`, which counts from the start of the default group's state.
     pub(super) fn write(&self, offset: u64, chunk: &[u8]) -> Result<(), BackupError> {
         os::write_all_at(&self.file, chunk, HEAD_BYTES + offset).map_err(BackupError::io(&self.path))
     }
@@ -307,7 +307,7 @@ impl Unfinished {
                 self.write(default.len, &count.to_le_bytes()).map(|()| (WITH_GROUPS, end.next_group()))?
             }
         };
-        // An earlier attempt may have been longer.
+        // Truncate the file, because a failed attempt may have written more.
         self.file.set_len(HEAD_BYTES + len).map_err(&failed)?;
         os::write_all_at(&self.file, &encode(version, default), 0).map_err(&failed)?;
         self.file.sync_all().map_err(&failed)?;
@@ -333,7 +333,8 @@ impl Drop for Unfinished {
     }
 }
 
-/// Fails if the new name exists. The old name remains on file systems that can promise this only for a link, such as NFS, and on Windows.
+/// Renames a file, and fails if the new name exists. Falls back to a hard link, which leaves the old name in place, where there is no such
+/// rename (NFS, Windows).
 fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     #[cfg(any(target_os = "linux", target_os = "macos"))]
     {
@@ -381,7 +382,7 @@ fn decode_group(head: &[u8], offset: u64) -> Option<(u64, Section)> {
     (is_possible && own == crc32c(0, head.get(4..)?)).then_some((id, section))
 }
 
-/// Also returns the checksum of the state, and the format version. The groups aren't counted yet.
+/// Decodes the file header, and also returns the checksum of the state and the format version. The groups aren't counted yet.
 fn decode(path: &Path, head: &[u8]) -> Result<(BackupInfo, u32, u32), BackupError> {
     let damaged = |why: &str| BackupError::Damaged(path.to_owned(), why.to_owned());
     let truncated = |_: WireError| damaged("it is truncated within its header");

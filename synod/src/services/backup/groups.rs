@@ -49,7 +49,7 @@ pub(super) async fn save(
     Ok(end)
 }
 
-/// `unwritten` is the state, unless that is in the file already.
+/// Adds a group to the file. `unwritten` is the group's state, or empty if the state was already streamed to the file.
 async fn add(
     file: &Arc<Unfinished>,
     end: End,
@@ -66,7 +66,7 @@ async fn add(
 struct Source<'a> {
     admin: &'a Admin,
     groups: Groups,
-    /// Listed after the default state was frozen. So a group of that state is missing only if it was deleted.
+    /// The group names by id, listed after the default state was frozen. So a group in that state is missing here only if it was deleted.
     names: BTreeMap<u64, String>,
 }
 
@@ -89,7 +89,7 @@ impl<'a> Source<'a> {
         match transfer.collect(MAX_SMALL_BYTES).await {
             Ok(state) => Ok((id, state)),
             Err(error) => {
-                // If it fails for good, the next attempt says so.
+                // Leave the group to the streaming pass, which reports the error if it persists.
                 tracing::debug!(group = id, %error, "the backup of a group is put off");
                 Ok((id, None))
             }
@@ -129,7 +129,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Only a linearizable read of the catalog excuses a group.
+    /// Fails with `error` unless a linearizable read of the catalog shows that the group was deleted.
     async fn fail_unless_deleted(&self, id: u64, error: AdminError) -> Result<(), BackupError> {
         let Some(name) = self.names.get(&id) else { return Ok(()) };
         match self.groups.get(name).await {

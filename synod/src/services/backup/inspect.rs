@@ -151,7 +151,7 @@ fn check_groups(directory: &Path, info: &mut DirectoryInfo) -> Result<(), Backup
     Ok(())
 }
 
-/// Keeps nodes out. A copy of a directory may have no lock file.
+/// Takes a shared lock on the directory, so that no node can start on it. `None` if there is no lock file, as in some copies.
 fn lock_shared(directory: &Path) -> Result<Option<File>, BackupError> {
     let path = directory.join("identity/LOCK");
     let file = match File::open(&path) {
@@ -165,7 +165,7 @@ fn lock_shared(directory: &Path) -> Result<Option<File>, BackupError> {
     }
 }
 
-/// Returns whether the node is a founder.
+/// Reads the identity into `info`. Returns whether the node is one of the cluster's initial members.
 fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Result<bool, StartError> {
     let mut state = FileStateStore::open_read_only(directory.join("identity"))?;
     if is_restoring(&state)? {
@@ -174,12 +174,12 @@ fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Re
     if !exists {
         return Err(StartError::IdentityLost);
     }
-    // Without one, the check would try to write it.
+    // Check the version only if one is stored, because the check would write a missing one.
     if state.get("format-version")?.is_some() {
         state.check_version(identity::VERSION)?;
     }
     let record = NodeRecord::load(Box::new(state), None, &Environment::default())?;
-    // Loading counts the incarnation that a start would save.
+    // `load` has incremented the incarnation, as for a start. Report the stored one.
     info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
     (info.identity, info.committed) = (record.place, record.committed);
     info.names = record.names()?.into_iter().filter_map(|(store, name)| Some((store, name?))).collect();

@@ -69,7 +69,7 @@ impl Groups {
     }
 }
 
-/// The leader finishes the last step even if its caller has given up.
+/// Adds to a timeout error that the restore may still succeed. The leader finishes the last step even if its caller has given up.
 fn may_continue(error: GroupError) -> GroupError {
     let GroupError::Unavailable(why) = error else { return error };
     GroupError::Unavailable(format!(

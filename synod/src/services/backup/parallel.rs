@@ -1,4 +1,4 @@
-//! Restoring a small group is mostly waiting for syncs, and concurrent ones share the disk's work.
+//! Runs blocking work on several threads. Restoring a small group is mostly waiting for syncs, and concurrent syncs share the disk's work.
 
 use std::panic::resume_unwind;
 use std::thread::{self, Builder};

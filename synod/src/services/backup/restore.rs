@@ -40,9 +40,9 @@ const WRITING: &[u8] = &[2];
 /// How many small groups are written between two reports of progress. Larger ones report each chunk.
 const BATCH: usize = 256;
 const MAX_SMALL_BYTES: u64 = 1 << 20;
-/// Every group has had this member, so no later replica gets its id.
+/// The member id of a group's restored replica. Every group has already used this id, so no later replica gets it.
 const FIRST_MEMBER: MemberId = 1;
-/// No replica has this id. A snapshot of it says that the group was deleted during the backup.
+/// A member id that no replica has. A snapshot stored under it says that the group was deleted during the backup.
 pub(crate) const TOMBSTONE: MemberId = 0;
 
 /// Restores a backup of any application into a new or empty data directory. The result is a new cluster with the same protocol and this one
@@ -70,7 +70,7 @@ pub fn restore(
     restore_with(backup, directory, &RecoveryOptions::default(), progress)
 }
 
-/// Like [`restore`], after a clock was wrong.
+/// Like [`restore`], with options for the case that a clock was wrong.
 ///
 /// # Errors
 /// Like [`restore`].
@@ -97,7 +97,7 @@ pub(crate) fn run_restore(
     let index = first_index(&backup, options)?;
 
     let mut directory = claim(storage, environment)?;
-    // What an interrupted attempt has left must not be ahead.
+    // The new log must also start above anything that an interrupted restore has left.
     let earlier = directory.last()?;
     require_above(index, earlier.index.get(), options)?;
     let at = Position { term: last.term.max(earlier.term), index };
@@ -122,7 +122,7 @@ pub(crate) async fn take_address(group: &DefaultReplica) -> bool {
         || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
 }
 
-/// Fails if the backup shows that the lost cluster may have got further.
+/// The index at which the restored log continues. Fails if the backup shows that the lost cluster may have reached that index.
 fn first_index(backup: &BackupFile, options: &RecoveryOptions) -> Result<LogIndex, BackupError> {
     let (now, index) = (wall_time(), options.first_index()?);
     let last =
@@ -134,7 +134,7 @@ fn first_index(backup: &BackupFile, options: &RecoveryOptions) -> Result<LogInde
     } else if last < now {
         last.max(taken)
     } else {
-        // The log was ahead of the time, and has grown since the backup.
+        // The lost cluster's index was ahead of the clock, and may have grown by one per microsecond since the backup.
         taken.max(last.saturating_add(now.saturating_sub(taken)))
     };
     require_above(index, reached, options).map(|()| index)
@@ -148,7 +148,7 @@ fn require_above(index: LogIndex, reached: u64, options: &RecoveryOptions) -> Re
     }
 }
 
-/// Accepts what an interrupted restore has left, and changes nothing.
+/// Fails unless the directory is empty, or has only what an interrupted restore has left. Changes nothing.
 fn require_empty(directory: &Path) -> Result<(), BackupError> {
     let (found, identity) = (names(directory)?, directory.join("identity"));
     let is_preliminary = |name: &OsString| {
@@ -165,7 +165,7 @@ fn require_empty(directory: &Path) -> Result<(), BackupError> {
     Err(BackupError::NotEmpty(directory.to_owned()))
 }
 
-/// Without `lost+found`, which a new volume has.
+/// Lists a directory, without the `lost+found` that a new volume has. A missing directory is empty.
 pub(super) fn names(directory: &Path) -> Result<Vec<OsString>, BackupError> {
     // An empty path means the current directory.
     let entries = match Path::new(".").join(directory).read_dir() {
@@ -191,7 +191,7 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
             return Err(BackupError::NotEmpty(path));
         }
         directory.record.identity.state.set(RESTORING, CLAIMED)?;
-        // Replaced stores may keep their data elsewhere.
+        // Check the stores as well as the directory, because custom stores may keep their data elsewhere.
         if directory.last()? > Position::ZERO || has_groups(&mut directory)? {
             return Err(BackupError::NotEmpty(format!("a store of {}", path.display()).into()));
         }
@@ -200,7 +200,7 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
     Ok(directory)
 }
 
-/// Creates no file.
+/// Whether the storage has the data of any group. Creates no file.
 fn has_groups(directory: &mut Directory) -> Result<bool, BackupError> {
     match directory.stores.monitor()?.location {
         Location::Directory(path) => Ok(!names(&path.join(groups::SNAPSHOTS))?.is_empty()),
@@ -208,7 +208,7 @@ fn has_groups(directory: &mut Directory) -> Result<bool, BackupError> {
     }
 }
 
-/// Returns once the stores are closed again.
+/// Runs `work` on the stores of the groups, and returns once they are closed again.
 fn with_groups<T>(
     directory: &mut Directory,
     work: impl FnOnce(&GroupStores) -> Result<T, BackupError>,
@@ -241,7 +241,7 @@ fn copy_groups(
     }
     let environment = directory.environment.clone();
     with_groups(directory, |stores| {
-        // An interrupted attempt may have restored another backup.
+        // Remove all existing groups first, because an interrupted attempt may have restored another backup.
         for key in stores.keys() {
             if !stores.remove(key)? {
                 return Err(StoreError::Misuse("the store of a group is in use").into());
@@ -279,7 +279,7 @@ fn copy(
     })?;
     let snapshot = SnapshotMeta { len: section.len, checksum: section.checksum, ..snapshot };
     store.install(snapshot.clone())?;
-    // With this snapshot installed, it only reads.
+    // Verify the snapshot. It is already installed, so `save` only reads it back.
     synod_node::saving::save(
         store,
         snapshot,

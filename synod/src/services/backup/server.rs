@@ -31,14 +31,14 @@ use crate::services::shared_log::SharedLog;
 
 /// How many backups a node serves at a time. Each may hold a copy of the state.
 const MAX_BACKUPS: usize = 2;
-/// The same for the states of other groups, of which a backup fetches several at a time.
+/// How many states of other groups a node serves at a time. One backup fetches several of them concurrently.
 const MAX_GROUP_BACKUPS: usize = 8;
 const CHUNK_BYTES: usize = 256 << 10;
 /// How many chunks wait for the client.
 const QUEUE: usize = 2;
 /// A backup ends if its client asks for nothing for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request waits for a chunk. A node that stops waits for its requests.
+/// How long a request waits for a chunk. It is short because a stopping node waits for its open requests.
 const LONG_POLL: Duration = Duration::from_secs(1);
 
 /// A request for the next chunk.
@@ -62,7 +62,7 @@ pub(crate) struct BackupServer {
 }
 
 impl BackupServer {
-    /// Also returns a task that ends after the shutdown, once all frozen states are released. They may keep a database open.
+    /// Also returns a task that ends after the shutdown, once all frozen states are released. A frozen state may keep a database open.
     pub(crate) fn new(
         cluster: ClusterId,
         environment: Environment,
@@ -88,7 +88,7 @@ impl BackupServer {
         if let Some(answered) = self.resume(request).await {
             return answered;
         }
-        // All of a client's requests find their way to the leader, so that is where its reads will arrive.
+        // Freeze only on the leader, because the client's requests for chunks will be routed there.
         log.group.require_leader()?;
         self.begin(request, &*log.group, log.app, Scope::Default).await
     }
@@ -107,7 +107,7 @@ impl BackupServer {
         }
     }
 
-    /// Answers the other requests, on the leader of a group. It freezes the state after a linearizable read.
+    /// Answers a request that `resume` didn't, on the leader of a group. A new backup freezes the state after a linearizable read.
     pub(crate) async fn begin(
         &self,
         request: BackupRequest,
@@ -134,7 +134,7 @@ impl BackupServer {
                     "the backup would lack the group {name:?}, whose restore hasn't finished; finish or repeat that, or delete the group"
                 )));
             }
-            // A state in memory arrives in one write, which shows its size. One in a database is cheap to freeze twice.
+            // To measure a state in a database, freeze a second copy, which is cheap. A state in memory arrives in one write, which shows its size.
             let twin = (measure && replica.applied() > LogIndex::ZERO).then(|| replica.snapshot());
             Ok((
                 replica.last(),
@@ -152,7 +152,7 @@ impl BackupServer {
         let id = self.environment.random().map_err(|error| Response::Refused(error.to_string()))?;
         let origin = Origin { cluster: self.cluster.0, term, index, time_us: wall_time() };
 
-        // A simulation writes the whole state before anybody reads.
+        // In a simulation, the whole state is written before anybody reads, so the queue must be unbounded.
         let queue = if self.environment.is_simulated() { Semaphore::MAX_PERMITS } else { QUEUE };
         let ((sender, chunks), (puller, pulls)) = (mpsc::channel(queue), mpsc::channel(1));
         let (environment, shutdown) = (self.environment.clone(), self.shutdown.clone());
@@ -205,7 +205,7 @@ async fn hand_out(mut chunks: mpsc::Receiver<io::Result<Chunk>>, mut pulls: mpsc
     }
 }
 
-/// Blocks until the whole state is in the queue, or that is closed. `twin` is the same state, to be measured.
+/// Blocks until the whole state is in the queue, or the queue is closed. `twin` is a second copy of the state, which is only measured.
 fn produce(frozen: Frozen, twin: Option<Frozen>, queue: &mpsc::Sender<io::Result<Chunk>>) {
     let mut out = Chunker { queue, is_measuring: true, chunk: Vec::new(), written: 0, total: 0, checksum: 0 };
     let written = twin.map_or(Ok(()), |twin| twin(&mut out)).and_then(|()| {

@@ -32,7 +32,7 @@ impl Transfer {
         measure: bool,
         timeout: Duration,
     ) -> Result<Self, AdminError> {
-        // Every release knows the first request.
+        // Try `Begin` first, which every release knows. A cluster with groups answers it with `Unsupported`.
         let request = Request::Backup(BackupRequest::Begin { measure });
         let mut response = until_final(&*cluster, &request, timeout).await;
         if matches!(response, Response::Unsupported(_)) {
@@ -67,7 +67,7 @@ impl Transfer {
         }
     }
 
-    /// Returns the state, or `None` as soon as it turns out to be longer than this.
+    /// Returns the state, or `None` as soon as it turns out to be longer than `max_bytes`.
     pub(super) async fn collect(mut self, max_bytes: u64) -> Result<Option<(Saved, Vec<u8>)>, AdminError> {
         let mut state = Vec::new();
         loop {
@@ -125,7 +125,7 @@ impl Failures {
     }
 }
 
-/// `prefix` is for one that is temporary.
+/// Converts a failed response to an error. Only the message of a temporary failure gets `prefix`.
 fn failure(response: &Response, prefix: &str) -> AdminError {
     match response.is_temporary() {
         true => AdminError::Unavailable(format!("{prefix}{response}")),

@@ -19,10 +19,10 @@ use crate::net::rpc::{Link, Response, Rpc, until_final};
 
 /// How many requests may wait for the next message.
 const QUEUE: usize = 1024;
-/// How many messages can wait for locks at the same time.
+/// How many long polls for queued claims can be in flight at once.
 const WAITING: usize = 8;
 
-/// The leader of a cluster grants locks.
+/// The client's side of locks that the leader of a cluster grants.
 pub(super) struct Cluster {
     rpc: Arc<dyn Rpc>,
     client: Client<LockTable>,
@@ -66,7 +66,7 @@ impl Cluster {
 #[async_trait]
 impl Grants for Cluster {
     async fn ask(&self, _name: &str, operation: Operation) -> Answer {
-        // The service would refuse the whole message.
+        // Check the operation here, because the service would refuse the whole batch that contains it.
         if let Err(refused) = operation.check() {
             return Ok(Err(refused));
         }
@@ -112,13 +112,13 @@ impl Grants for Cluster {
     }
 }
 
-/// Sends requests to the leader. While a message is under way, the next requests gather and then share one.
+/// Sends requests to the leader in batches. While the limit of messages is in flight, new requests queue up and then share one message.
 struct Outbox<T> {
     rpc: Arc<dyn Rpc>,
     combine: fn(Vec<T>) -> LockRequest,
-    /// How many messages can be under way.
+    /// How many messages can be in flight.
     messages: usize,
-    /// The task that sends them ends with its runtime. The next runtime starts a new one.
+    /// The queue of the sender task. That task ends with its tokio runtime, and a request from the next runtime starts a new one.
     queue: Mutex<Option<mpsc::Sender<Queued<T>>>>,
 }
 

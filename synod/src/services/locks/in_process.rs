@@ -26,7 +26,7 @@ use crate::locks::saved::SavedValues;
 /// This process grants locks to itself.
 pub(super) struct InProcess {
     state: Arc<Mutex<State>>,
-    /// A lock may have passed to somebody who waited for it.
+    /// Notified when a lock may have passed to a waiter.
     passed_on: Notify,
 }
 
@@ -66,7 +66,7 @@ impl InProcess {
         Ok(Self { state: Arc::new(Mutex::new(state)), passed_on: Notify::new() })
     }
 
-    /// Any operation may write to the disk, or wait for one that does.
+    /// Runs `work` on a blocking thread, because any operation may write to the disk, or wait for one that does.
     async fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut State, Time) -> T + Send + 'static) -> T {
         let state = Arc::clone(&self.state);
         let work = move || {

@@ -22,7 +22,7 @@ use crate::services::shared_log::SharedLog;
 
 /// How many renewals share one confirmation that this node leads.
 const MOST: usize = 4096;
-/// The longest pause between two looks at the table. Leases end this much later at most.
+/// The longest pause between two checks of the lock table. Leases end this much later at most.
 const TICK: Duration = Duration::from_millis(100);
 
 /// A renewal.
@@ -43,7 +43,7 @@ pub(super) async fn measure(
     while let Some(term) = log.group.elected().await {
         let reign = Reign::new(term, log.group.status.borrow().id, environment.clone());
         if let Some(Err(failure)) = log.group.during(term, lead(&log, reign, &in_use, &mut asked)).await {
-            // A new grantor begins. It gives every lease a full TTL, so nothing is lost.
+            // Start over with a new grantor. It gives every lease a full TTL, so no lease ends early.
             tracing::debug!("leases aren't measured at the moment: {failure}");
             sleep(TICK).await;
         }
@@ -57,7 +57,7 @@ async fn lead(
     in_use: &CancellationToken,
     asked: &mut mpsc::Receiver<Asked>,
 ) -> Result<Infallible, Response> {
-    // The read sees the claims from all earlier leaders, and later ones pass through this node.
+    // Write nothing until locks are in use. The read sees the claims from all earlier leaders, and later claims pass through this node.
     if !in_use.is_cancelled()
         && log.read_locks(Consistency::Linearizable, |locks| locks.table.is_empty()).await?
     {
@@ -97,11 +97,11 @@ struct Reign {
     environment: Environment,
     clock: Clock,
     grantor: Grantor,
-    /// Those who want to know when their claim is granted.
+    /// The requests that wait until their claim is granted.
     waiting: BTreeMap<Id, oneshot::Sender<Result<Renewal, Refused>>>,
-    /// When to look again.
+    /// The time until the next check for expired leases.
     pause: Duration,
-    /// How much too late the last look was.
+    /// How long after its due time the last check ran.
     late: Duration,
 }
 
@@ -135,7 +135,7 @@ impl Reign {
         self.clock.advance(self.environment.lease_clock())
     }
 
-    /// Renews claims, and returns those that have ended. Renewals need a confirmation that this node leads.
+    /// Renews claims, and returns the command that expires overdue ones. If there are renewals, the caller must have confirmed that this node leads.
     fn look(&mut self, locks: &LockTable, renewals: Vec<Asked>) -> Option<Upkeep> {
         let (now, table) = (self.now(), &locks.table);
         if let Some(mut changed) = locks.changes.take() {
@@ -155,7 +155,7 @@ impl Reign {
                 Ok(Renewal::Renewed(claim)) if waits && claim.token.is_none() => {
                     self.waiting.insert(id, answer);
                 }
-                // Somebody who doesn't wait any more asks again.
+                // If the request has gone, its client asks again.
                 renewed => drop(answer.send(renewed)),
             }
         }
@@ -170,7 +170,7 @@ impl Reign {
     fn answer(&mut self, claim: Claim) {
         if claim.token.is_some() {
             if let Some(answer) = self.waiting.remove(&claim.id) {
-                // Somebody who doesn't wait any more asks again.
+                // If the request has gone, its client asks again.
                 let _ = answer.send(Ok(Renewal::Renewed(claim)));
             }
         }

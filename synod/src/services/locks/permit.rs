@@ -18,7 +18,8 @@ use super::table::LockTable;
 use crate::locks::holders::RESERVED;
 use crate::storage::recovery::is_recovered;
 
-/// The register with the cluster and its highest token. No client can reach the registers of a group, and release d5204a4 keeps them in snapshots.
+/// The key of the register with the cluster id and the highest admitted token. A register is used because no client can reach the registers of a
+/// group, and release d5204a4 keeps them in snapshots.
 const HIGHEST: &[u8] = b"fence";
 
 /// Says that a fence was valid at one point in the default group's log.
@@ -30,9 +31,10 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// `locks` includes exactly the commands up to `checked_at`. `None` if the lock is lost.
+    /// Issues a permit for `fence`, or `None` if its lock is lost. `locks` must include exactly the commands up to `checked_at`.
     ///
-    /// A grant from before a restore counts as lost, because a group may have been saved later than the locks, and have seen its successor.
+    /// A grant from before a restore counts as lost. A group may have been backed up later than the locks, and so may have seen a later grant of
+    /// that lock.
     pub(crate) fn issue(
         locks: &LockTable,
         checked_at: u64,
@@ -43,7 +45,7 @@ impl Permit {
         Some(Self { cluster: cluster.0, token, checked_at })
     }
 
-    /// Whether its command may be executed. Doing this twice is the same as doing it once.
+    /// Whether the command behind this permit may be executed. Also raises the group's highest token. Idempotent.
     pub(crate) fn admit(self, registers: &mut CowMap<Bytes, Bytes>) -> postcard::Result<bool> {
         let key = Bytes::from_static(HIGHEST);
         let stored = registers.get(&key).map(|it| postcard::from_bytes::<(u128, u64)>(it)).transpose()?;

@@ -36,5 +36,5 @@ impl LockRequest {
     }
 }
 
-/// The answers to the first three, in order. `None` if an outcome is unknown, or if a claim still waits. It's safe to ask again.
+/// The answers to `Do`, `Wait` and `Save`, in order. `None` if an outcome is unknown, or if a claim still waits. It's safe to ask again.
 pub(super) type Answers = Vec<Option<Result<Claim, Refused>>>;

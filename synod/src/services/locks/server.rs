@@ -28,7 +28,7 @@ use crate::services::shared_log::SharedLog;
 const QUEUE: usize = 4096;
 /// How long a request waits for a grant or for other holders.
 const LONG_POLL: Duration = Duration::from_millis(500);
-/// How often it looks at the holders meanwhile.
+/// How often a request that waits for other holders checks them.
 const HOLDERS_TICK: Duration = Duration::from_millis(20);
 
 type Answer = Option<Result<Claim, Refused>>;
@@ -38,7 +38,8 @@ pub(crate) struct LockServer {
     renewals: mpsc::Sender<Asked>,
     /// Cancelled by the first request. A cluster that has no locks writes nothing about them.
     in_use: CancellationToken,
-    /// A lease has two thirds of its TTL left when it should have been renewed, and an election usually takes less than two timeouts.
+    /// The shortest TTL that is accepted: three election timeouts. Two thirds of a TTL are left when a renewal is due, and an election usually
+    /// takes less than two timeouts.
     min_ttl: Duration,
     suspension: Suspension,
 }
@@ -94,7 +95,7 @@ impl LockServer {
                     // Only claims from the lost cluster can be waiting.
                     return Ok(Response::postcard(&vec![Answer::Some(Err(Refused::Ended)); ids.len()]));
                 }
-                // A waiting claim expires too, and only the next request renews it.
+                // End the long poll well within the TTL: a waiting claim expires too, and only the next request renews it.
                 match timeout(LONG_POLL.min(self.min_ttl / 3), self.first_grants(&ids)).await {
                     Ok(answers) => answers,
                     Err(_) => return Ok(Response::postcard(&vec![Answer::None; ids.len()])),
@@ -109,14 +110,14 @@ impl LockServer {
                 )));
             }
         };
-        // Another node may know more.
+        // If no outcome is known, fail the whole request, so that the client can try another node.
         if answers.iter().all(Option::is_none) {
             return Err(Response::InDoubt("the outcome is unknown".to_owned()));
         }
         Ok(Response::postcard(&answers))
     }
 
-    /// Waits for the first of these claims that is granted or refused. Returns the answers for all that are by then.
+    /// Waits until one of these claims is granted or refused. Returns the answers of all claims that are decided by then.
     async fn first_grants(&self, ids: &[Id]) -> Answers {
         let waits = ids.iter().enumerate().map(|(at, id)| async move { (at, self.renew(*id, true).await) });
         let ready = waits.collect::<FuturesUnordered<_>>().ready_chunks(MAX_OPERATIONS).next().await;
@@ -139,7 +140,8 @@ impl LockServer {
         }
     }
 
-    /// Leaves requests for locks unanswered, so that clients repeat them, and renews no claim from the lost cluster.
+    /// Executes operations during a suspension. Requests for locks stay unanswered, so that clients repeat them, and no claim from the lost
+    /// cluster is renewed.
     async fn execute_suspended(&self, operations: Vec<Operation>) -> Result<Answers, Response> {
         let is_withheld =
             |it: &Operation| matches!(it, Operation::Acquire(wanted) if !is_exempt(&wanted.owner));

@@ -44,13 +44,13 @@ impl Admin {
     }
 }
 
-/// Its methods are for the leader.
+/// Begins, checks and ends the suspension of grants. Call its methods only on the leader.
 pub(super) struct Suspension {
     log: Arc<SharedLog>,
     environment: Environment,
-    /// Starts the task that measures leases.
+    /// Cancelling this token starts the task that measures leases.
     in_use: CancellationToken,
-    /// A suspension that is over never returns.
+    /// Set once the suspension is over, or if the cluster was never restored. It is never cleared.
     is_over: AtomicBool,
     /// Held during changes.
     changing: Mutex<()>,
@@ -73,7 +73,7 @@ impl Suspension {
         Ok(!self.begin().await?.is_empty())
     }
 
-    /// Replaces the time that is left.
+    /// Makes the suspension end after `time`, instead of the time that was left.
     pub(super) async fn end_after(&self, time: Duration) -> Result<(), Response> {
         if self.is_over.load(Ordering::Relaxed) {
             return Ok(());
@@ -85,7 +85,7 @@ impl Suspension {
             tracing::warn!("an operator lets grants of locks resume in {time:?}");
         }
         for id in earlier {
-            // A claim that has just expired is as good.
+            // Ignore a refusal, which means that the claim has just expired.
             self.log.propose_lock(LockCommand::Do(Operation::Release(id))).await?;
         }
         Ok(())
@@ -94,7 +94,7 @@ impl Suspension {
     /// Whether this claim may be renewed during a suspension. Any other one is from the lost cluster.
     pub(super) async fn exempts(&self, id: Id) -> Result<bool, Response> {
         let read = move |locks: &LockTable| locks.table.get(id).is_some_and(|it| is_exempt(it.owner()));
-        // The caller has just made a linearizable read.
+        // A stale read is enough, because the caller has just made a linearizable one.
         self.log.read_locks(Consistency::Stale, read).await
     }
 

@@ -22,16 +22,16 @@ pub struct LockTable {
     pub(super) changes: Changes,
 }
 
-/// What clients ask for with [`Operation`]s, the leader with [`Upkeep`], and everybody with a question.
+/// A command for the lock table: a client's [`Operation`] or saved value, the leader's [`Upkeep`], or a read-only query.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum LockCommand {
     Do(Operation),
     Maintain(Upkeep),
-    /// A question: who has the lock with this name?
+    /// A query: who has the lock with this name?
     Find(String),
     /// Leaves a value for the next holders.
     Save(Id, u64, Vec<u8>),
-    /// A question: what was saved for the lock with this name?
+    /// A query: what was saved for the lock with this name?
     Saved(String),
 }
 
@@ -70,7 +70,7 @@ impl App for LockTable {
         match command {
             LockCommand::Do(operation) => {
                 let done = self.table.apply(index, &operation, &mut changed);
-                // These start the caller's own claim, and nobody else waits for that.
+                // These operations start only the caller's own claim, so there is no waiter to wake.
                 let is_own = matches!(operation, Operation::Acquire(_) | Operation::Renew(_));
                 self.changes.add(changed, !is_own);
                 LockReply::Done(done)
@@ -96,13 +96,13 @@ impl App for LockTable {
     }
 }
 
-/// The claims whose time has started since the leader looked at them. All copies of a table share this.
+/// The slots of the claims whose TTL has started since the leader last took them. All clones of a table share this.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Changes(Arc<Shared>);
 
 #[derive(Default, Debug)]
 struct Shared {
-    /// `None` if there were too many, or if nobody has ever asked.
+    /// `None` if the list has overflowed, or if `take` was never called.
     slots: Mutex<Option<Vec<u32>>>,
     passed_on: Notify,
 }
@@ -122,7 +122,7 @@ impl Changes {
         }
     }
 
-    /// Returns them, and remembers the next ones. `None` if some are missing.
+    /// Returns the changed slots, and starts a new list. `None` if some changes weren't recorded.
     pub(super) fn take(&self) -> Option<Vec<u32>> {
         self.0.slots.lock().unwrap_or_else(PoisonError::into_inner).replace(Vec::new())
     }

@@ -15,7 +15,7 @@ const MAX_WRITERS: usize = 32;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
-    /// Random. A blind write ends a history, and the next one has another number.
+    /// A random id of this chain of versions. A blind write ends the chain, and the next chain gets another id.
     history: u64,
     version: u64,
     /// The last write of each recent writer, the oldest first.
@@ -28,7 +28,7 @@ pub(super) struct Envelope {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Write {
     writer: u64,
-    /// Tells it from a cancelled attempt of the same writer.
+    /// Distinguishes this write from a cancelled attempt of the same writer.
     nonce: u64,
     version: u64,
 }
@@ -46,7 +46,7 @@ impl Envelope {
         postcard::to_extend(self, MAGIC.to_vec()).ok().map(Bytes::from)
     }
 
-    /// The next version.
+    /// The next version of the envelope, with `value` written by `writer`.
     pub(super) fn succeed(&self, (writer, nonce): (u64, u64), value: Option<Bytes>) -> Self {
         let mut next = Self { version: self.version.saturating_add(1), value, ..self.clone() };
         next.writes.retain(|write| write.writer != writer);

@@ -25,7 +25,7 @@ pub(crate) enum Change {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// The value after a read, or after a swap that found another one than expected.
+    /// `value` is the register's value after a read or a failed swap, and otherwise `None`.
     Done {
         value: Option<Bytes>,
         is_applied: bool,

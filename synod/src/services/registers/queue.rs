@@ -11,7 +11,7 @@ use super::backend::Backend;
 use super::error::ChangeError;
 use super::operation::{Change, Operation};
 
-/// Comes before the key.
+/// The queue's key is this prefix, followed by the register's key.
 const PREFIX: &[u8] = b"\xff\x00synod queue\x00";
 /// The first in the queue is removed if it stays there for so long, because it may have crashed or been cancelled.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ impl<'a> Queue<'a> {
         }
     }
 
-    /// Whether this updater may go ahead. If not, it has asked for a place.
+    /// Whether this updater may go ahead. If not, it tries to join the queue.
     pub(super) async fn is_own_turn(&mut self) -> Result<bool, ChangeError> {
         self.stored =
             self.backend.execute(Operation { key: self.key.clone(), change: Change::Read }).await?.0;
@@ -67,7 +67,7 @@ impl<'a> Queue<'a> {
             .filter_map(|writer| writer.try_into().ok())
     }
 
-    /// A failure only costs fairness or time.
+    /// Adds `writer` to the queue if `waits`, and otherwise removes it. A failure only costs fairness or time.
     async fn change(&mut self, writer: [u8; 8], waits: bool) {
         for _ in 0..ATTEMPTS {
             if self.waiting().any(|other| other == writer) == waits {

@@ -59,8 +59,8 @@ pub enum RegistersError {
     /// The address can't be used.
     #[error(transparent)]
     Network(#[from] TcpError),
-    /// The same node is running at this address, or was when this directory was started before. The directory lacks what that one has promised
-    /// since, so it never starts again.
+    /// The directory is a copy: the same node is running at this address, or was at an earlier start of this directory. The copy lacks what the
+    /// original has promised since, so it never starts again.
     #[error(
         "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
     )]

@@ -15,18 +15,18 @@ use crate::storage::chown::Chown;
 use crate::storage::copies::Lineage;
 use crate::storage::identity::{Identity, absolute, open_state};
 
-/// Exists once the cluster has shown that this directory lacks what the node has promised.
+/// The name of a record that exists once the cluster has shown that this directory lacks what the node has promised.
 const LOST: &str = "lost";
 const DATABASE: &str = "registers.redb";
 
 /// The directory of a node. While it is open, no other process can use it.
 pub(super) struct DataDirectory {
     path: PathBuf,
-    /// Before `identity`, so that the directory is still locked.
+    /// Declared before `identity`, so that ownership is restored while the directory is still locked.
     _chown: Chown,
     identity: Identity,
     known: Known,
-    /// As it was when the node began to run.
+    /// The lineage as it was when the node began to run.
     pub(super) lineage: Lineage,
     /// The peers that this directory had met before it was opened.
     met_before: BTreeSet<NodeId>,
@@ -34,14 +34,14 @@ pub(super) struct DataDirectory {
 
 struct Known {
     id: NodeId,
-    /// How many nodes founded the cluster.
+    /// How many nodes bootstrapped the cluster.
     nodes: usize,
-    /// The directories of the others.
+    /// The id of each peer's data directory.
     peers: BTreeMap<NodeId, u64>,
 }
 
 impl DataDirectory {
-    /// [`save`](Self::save) it once the database exists, and before the node connects to others.
+    /// Opens and locks the directory. Call [`save`](Self::save) once the database exists, and before the node connects to others.
     pub(super) fn open(
         path: &Path,
         id: NodeId,
@@ -57,7 +57,7 @@ impl DataDirectory {
         let (identity, known) = Identity::load(state, &Environment::default(), Known::decode)?;
         let known = match known {
             None if may_create => Known { id, nodes, peers: BTreeMap::new() },
-            // An empty file would become a new database.
+            // An empty database file counts as lost, because opening it would create a new database.
             Some(known) if path.join(DATABASE).metadata().is_ok_and(|file| file.len() > 0) => known,
             _ => return Err(RegistersError::Lost),
         };
@@ -102,7 +102,7 @@ impl DataDirectory {
         for (id, store) in seen {
             self.known.peers.entry(*id).or_insert(*store);
         }
-        // What wasn't stored stays new, so the caller tries again.
+        // Roll back after a failure, so that these peers still count as new and the caller tries again.
         self.save().inspect_err(|_| self.known.peers = before)
     }
 
@@ -116,7 +116,7 @@ impl DataDirectory {
         error
     }
 
-    /// The same for a copy of the directory of a node that runs at this address.
+    /// Makes all later starts fail, because this directory is a copy of the node that runs at `original`. Returns the error to report.
     pub(super) async fn mark_copy(self, original: SocketAddr) -> RegistersError {
         let error = RegistersError::Copy(original);
         match self.write(move |it| Lineage::store_original(&mut it.identity, original)).await.1 {

@@ -52,7 +52,7 @@ impl Local {
 #[async_trait]
 impl Backend for Local {
     async fn execute(&self, operation: Operation) -> Result<(Option<Bytes>, bool), ChangeError> {
-        // This node would store the value, but no message could carry it.
+        // Refuse early: this node would store the value, but no message could carry it.
         if operation.len() > self.largest {
             return Err(ChangeError::TooLarge(self.largest));
         }

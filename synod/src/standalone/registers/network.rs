@@ -1,4 +1,4 @@
-//! Opens the port of a node, and greets the founders.
+//! Opens the port of a node, and greets the cluster's initial members.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::base::limits::Limits;
 use crate::net::endpoint::{Channel, Endpoint};
 use crate::net::security::Security;
 
-/// Greets the founders before this node answers anybody. If it has lost its disk, some of them may not know, so one refusal is enough to stop it.
-/// `listed` is its own address in the list of the founders.
+/// Greets the initial members before this node answers anybody. If this node has lost its disk, some of them may not know, so one refusal is
+/// enough to stop it. `listed` is this node's address in the initial list.
 pub(super) async fn connect(
     mut options: TcpOptions,
     listed: Option<SocketAddr>,
@@ -76,7 +76,7 @@ async fn greet(
     Ok(saved.map(|()| folder)?)
 }
 
-/// A program that takes the other connections itself gets no endpoint, and so serves no remote clients.
+/// Binds the transport. A program that sets `guests` handles other connections itself, so it gets no endpoint and serves no remote clients.
 async fn bind(mut options: TcpOptions) -> Result<(TcpTransport, Option<Endpoint>), TcpError> {
     if options.guests.is_some() {
         return Ok((TcpTransport::bind(options).await?, None));

@@ -106,7 +106,7 @@ impl Registers {
                 }
                 goal.insert(id, member(id, address));
             }
-            // New nodes have never met the others, but must also notice if one has lost its disk.
+            // Put the known directory ids into the configuration. New nodes have never met the others, but must also notice if one has lost its disk.
             for (id, store) in self.peers.stores().into_iter().chain([self.own]) {
                 goal.entry(id).and_modify(|member| member.store = StoreId(store));
             }

@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long a removed node stays connected, so that it hears of its removal.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// A member whose data directory isn't known yet. Its id takes the place of that number.
+/// A member whose data directory isn't known yet. The node id stands in for the directory's id.
 pub(super) fn member(id: NodeId, address: SocketAddr) -> Member {
     Member::voter(StoreId(id.get()), address)
 }
@@ -32,12 +32,12 @@ pub(super) fn is_refused_as_lost(peers: &Peers) -> bool {
     errors.any(|error| matches!(error, ConnectionError::RefusedByPeer(Refusal::Store | Refusal::Incarnation)))
 }
 
-/// What such a refusal proves.
+/// What a peer's refusal of this node proves.
 pub(super) enum Refused {
     /// This directory lacks what the node has promised.
     AsLost,
-    /// A peer that has accepted this directory before now expects another. So it is the one that runs on the wrong directory, as when all
-    /// nodes were started without their disks.
+    /// A peer that has accepted this directory before now expects another. So it is the peer that runs on the wrong directory, as when all nodes
+    /// were started without their disks.
     ByImpostor(NodeId),
     /// The same node runs at this address.
     AsCopy(SocketAddr),
@@ -118,7 +118,7 @@ pub(super) async fn follow(
                     return Some(folder.mark_lost().await);
                 }
                 for (id, member) in members().filter(|(id, _)| *id != own) {
-                    // The addresses of founders come from the list, so that you can change them there.
+                    // Initial members keep their addresses from the list, so that an operator can change them there.
                     if let Some(Err(error)) = (id >= first_added).then(|| peers.set(id, member.address)) {
                         tracing::warn!(%error, %id, "cannot connect to a member");
                     }
