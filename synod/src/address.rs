@@ -5,7 +5,7 @@ use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use synod_tcp::{Network, parse_address};
 
-/// Like [`parse_address`], but also takes what release 9fda05c passed to the system's resolver: `::1:7000`, `0:7000` and `127.1:7000`.
+/// Like [`parse_address`], but also accepts the literals that release 9fda05c left to the system's resolver: `::1:7000`, `0:7000`, `127.1:7000`.
 pub(crate) fn canonical(text: &str) -> io::Result<String> {
     let is_short_ipv4 =
         |host: &str| host.split('.').count() < 4 && host.split('.').all(|it| it.parse::<u8>().is_ok());
@@ -33,12 +33,12 @@ pub(crate) async fn resolve(name: &str) -> io::Result<SocketAddr> {
     found.first().copied().ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-/// Whether a socket that is bound to `own` can be reached at an address of this family. On `[::]`, it usually takes both.
+/// Whether a socket that is bound to `own` accepts the IP version of `other`. A socket on `[::]` usually accepts both IPv4 and IPv6.
 pub(crate) fn is_same_family(own: SocketAddr, other: SocketAddr) -> bool {
     own.is_ipv4() == other.is_ipv4() || (own.is_ipv6() && own.ip().is_unspecified())
 }
 
-/// For released functions that take any `ToSocketAddrs`, which can't be sent to another thread. Only a host name blocks.
+/// Resolves on the calling thread, for released functions whose `ToSocketAddrs` argument isn't `Send`. It blocks only for a host name.
 pub(crate) fn resolve_blocking(address: impl ToSocketAddrs) -> io::Result<SocketAddr> {
     address.to_socket_addrs()?.next().ok_or_else(|| io::ErrorKind::NotFound.into())
 }

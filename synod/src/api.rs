@@ -1,4 +1,4 @@
-//! What users call. It erases the type of the application for the layers below.
+//! The public API. It erases the application's type, so that the layers below aren't generic over it.
 
 pub mod backup;
 pub(crate) mod builder;

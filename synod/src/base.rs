@@ -1,6 +1,6 @@
 //! What all layers share: errors, options, the messages on the wire, the names of metrics, clocks, retries and the operating system.
 //!
-//! Locks in a database need only the clocks and the retries.
+//! Locks that are stored in a database, without the feature `raft`, use only the clocks and the retries.
 
 pub(crate) mod clock;
 pub(crate) mod environment;

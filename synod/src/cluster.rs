@@ -1,4 +1,4 @@
-//! How a node starts and stops, and how it bootstraps, joins or repairs its way into a cluster.
+//! How a node starts and stops, and how it bootstraps a cluster, joins one, or is repaired from its peers.
 
 pub(crate) mod app;
 pub(crate) mod bootstrap;

@@ -132,14 +132,14 @@ impl<A: App> Opening<A> {
     /// See [`NodeBuilder::start`].
     ///
     /// # Errors
-    /// The same.
+    /// Those of `NodeBuilder::start`.
     pub async fn start(self, start: Start) -> Result<Node<Replica<A>>, StartError> {
         self.0.start(start).await
     }
 }
 
-/// The value can't be sent to another thread, and resolving a name here would block. So a string is taken from its `Debug` output, and
-/// resolved later.
+/// Converts an address to `host:port`. `shown` is its `Debug` output. The address isn't `Send`, and a DNS lookup here would block. So a string is
+/// extracted from `shown` and resolved later, and only other types are resolved here.
 fn name_of(address: &impl ToSocketAddrs, shown: String) -> String {
     let is_plain = |name: &&str| !name.contains(['"', '\\']);
     if let Some(name) = shown.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(is_plain) {

@@ -60,7 +60,7 @@ impl Config {
     }
 
     /// Like [`start`](Self::start), and serves [health checks, metrics and the status page](crate::http) at the address of the key `http`, if that is
-    /// set. They answer from the beginning of the start, and say what the node waits for.
+    /// set. These endpoints already answer while the node starts, and report what it waits for.
     ///
     /// # Errors
     /// Those of [`start`](Self::start).
@@ -76,7 +76,7 @@ impl Config {
         })
     }
 
-    /// A node with these settings, to change more before you call `.bootstrap(&config.bootstrap)` or `.start(..)`.
+    /// A builder with these settings. Change further options on it, and then call `.bootstrap(&config.bootstrap)` or `.start(..)`.
     ///
     /// # Errors
     /// If `data` is missing, settings contradict each other, or the TLS files can't be used.

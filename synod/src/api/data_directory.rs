@@ -1,4 +1,4 @@
-//! A data directory for programs that do each step themselves.
+//! A data directory for programs that bootstrap, join or recover step by step, without a `NodeBuilder`.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -38,12 +38,12 @@ impl DataDirectory {
         self.directory().record.place
     }
 
-    /// A random number that was created with the directory.
+    /// The id of this data directory: a random number that was chosen when the directory was created.
     pub fn store(&self) -> StoreId {
         self.directory().record.store()
     }
 
-    /// How often the directory was opened.
+    /// How many times the directory has been opened.
     pub fn incarnation(&self) -> Incarnation {
         self.directory().record.identity.incarnation
     }
@@ -82,7 +82,7 @@ impl DataDirectory {
     /// Turns what is left of a cluster into a new cluster with a single node, if a majority of the old nodes is lost for good, or to
     /// restore a backup of a directory. Use the node with the [longest log](Self::last). Then add new, empty nodes.
     ///
-    /// Writes that only the lost nodes had are lost. [`Recovered::certain`] says from where on. Never start other nodes of the old cluster
+    /// Writes that only the lost nodes had are lost. The log is intact up to [`Recovered::certain`]. Never start other nodes of the old cluster
     /// again: clients might use them. The lost writes may include grants of locks, so no lock is granted until
     /// [`Admin::resume_locks`](crate::Admin::resume_locks) allows it.
     ///
@@ -108,7 +108,7 @@ impl DataDirectory {
         self.directory().recover(service, address, options)
     }
 
-    /// The last entry that this node has. After a disaster, compare terms first and then indexes to find the node with the most.
+    /// The position of the last log entry. To find the most up-to-date node after a disaster, compare the terms first and then the indexes.
     ///
     /// # Errors
     /// [`StartError::Files`], [`StartError::Store`].

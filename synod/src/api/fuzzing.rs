@@ -49,7 +49,7 @@ pub fn greeting_again(bytes: &[u8], is_version_1: bool) -> io::Result<Option<Vec
     let decoded =
         if is_version_1 { compat::greeting(bytes).ok() } else { minicbor_serde::from_slice(bytes).ok() };
     let Some(greeting) = decoded else { return Ok(None) };
-    // A client may refuse it.
+    // The result doesn't matter: a client may refuse the greeting, but must not panic.
     drop(Known::default().learn(&Target::Address(ADDRESS), &greeting));
     minicbor_serde::to_vec(greeting).map(Some).map_err(io::Error::other)
 }

@@ -3,9 +3,10 @@
 //! Give all nodes the same [kinds](crate::NodeBuilder::group_kind) of applications. [`Groups`] then creates, opens, lists and deletes groups, and the
 //! cluster places them. [`GroupOptions`] has a node's zone and limits. `docs/groups.md` has an example, and explains failures and limits.
 //!
-//! - **A new kind** needs a rolling restart. Creating such a group waits until all nodes that are up have it. From then on, a node that starts without it stops.
-//! - **Removing a node** that runs first drains it, and fails at the timeout if no other node can take its replicas. [`Groups::undrain`] undoes that. Removing
-//!   one that is down is refused if a group needs it for a quorum or for its last good copy. [`Groups::nodes`] has the ids.
+//! - **A new kind** needs a rolling restart. Creating a group of that kind waits until all running nodes have the kind. From then on, a node
+//!   that starts without the kind stops.
+//! - **Removing a running node** first drains it, and fails at the timeout if no other node can take its replicas. [`Groups::undrain`] cancels
+//!   the drain. Removing a node that is down is refused if a group needs it for a quorum or for its last good copy. [`Groups::nodes`] has the ids.
 //! - **Backups** from [`Admin::backup`](crate::Admin::backup) include all groups, and [`NodeBuilder::restore`](crate::NodeBuilder::restore) restores them.
 //! - **The shared log** preallocates a segment of up to 64 MiB, besides that of the default group.
 

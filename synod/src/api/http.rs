@@ -16,16 +16,16 @@
 //! # Ok(()) }
 //! ```
 //!
-//! | | From the beginning of the start | For a node that has started |
+//! | | Also while the node starts | Only after the node has started |
 //! |---|---|---|
 //! | On a port of their own | [`NodeBuilder::http`](crate::NodeBuilder::http), or `Config::serve` | [`serve`] |
 //! | In your server | [`NodeBuilder::http_router`](crate::NodeBuilder::http_router) | [`router`] |
 //!
 //! # The recorder
 //!
-//! If the process has no global recorder of the `metrics` facade, the first call installs one, with a thread that aggregates histograms between
-//! scrapes. Both last as long as the process. To use your own, install it earlier. It then gets all metrics, and `/metrics` is a 404. You can serve
-//! that path yourself with `Router::new().route("/metrics", yours).fallback_service(router(&node))`.
+//! If the process has no global recorder of the `metrics` facade, creating the routes installs one, with a thread that aggregates histograms between
+//! scrapes. Both last as long as the process. To use your own recorder, install it first. It then gets all metrics, and `/metrics` is a 404. You can
+//! serve that path yourself with `Router::new().route("/metrics", yours).fallback_service(router(&node))`.
 
 mod cached;
 mod page;
@@ -70,7 +70,8 @@ pub fn router<A: App>(node: &Node<Replica<A>>) -> Router {
 
 /// Serves the [routes](self) at this `host:port` in the background, until the node stops. Returns the address at which it listens.
 ///
-/// It keeps at most 64 connections, each for one request and at most ten seconds. Silent ones make room for new ones.
+/// The server keeps at most 64 connections, each for one request and at most ten seconds. At the limit, a connection that hasn't sent a request is
+/// closed to make room for a new one.
 ///
 /// # Errors
 /// If it can't listen there.
@@ -92,7 +93,7 @@ fn router_of(subject: Arc<Subject>) -> Router {
         .with_state(subject)
 }
 
-/// Unlike a `BoxFuture`, it keeps the future of [`serve`] `Sync`.
+/// A boxed future that is also `Sync`. With a `BoxFuture`, the future of [`serve`] wouldn't be.
 type Listening<'a> = Pin<Box<dyn Future<Output = io::Result<SocketAddr>> + Send + Sync + 'a>>;
 
 fn listen(address: String, node: &RunningNode, app: AppType) -> Listening<'_> {
@@ -113,7 +114,7 @@ async fn bind(address: &str) -> io::Result<TcpListener> {
 
 /// The routes of a node that is about to start.
 pub(super) struct Monitoring {
-    /// Where the node serves them itself.
+    /// The address of the node's own HTTP server, if it runs one.
     pub(super) address: Option<String>,
     subject: Arc<Subject>,
 }
@@ -128,7 +129,7 @@ impl Monitoring {
         router_of(Arc::clone(&self.subject))
     }
 
-    /// Starts the node, and tells the routes how that has ended.
+    /// Starts the node, and publishes the outcome of the start to the routes.
     pub(super) fn start(
         self,
         spec: NodeSpec,
@@ -139,7 +140,7 @@ impl Monitoring {
             return spec.start(app, entry);
         }
         Box::pin(async move {
-            // Without this clone, the start would look abandoned until its outcome is set.
+            // Keep the progress channel open until the outcome is set. Otherwise the routes would report the start as abandoned.
             let (_progress, app_type) = (spec.progress.clone(), app.app_type);
             let started = self.serve_during(spec.start(app, entry)).await;
             let outcome = started.as_ref().map(|node| Started::new(node, app_type));
@@ -150,7 +151,7 @@ impl Monitoring {
         })
     }
 
-    /// A node that has started takes the server over. After an error, the address is free.
+    /// Serves HTTP while `start` runs. On success, the server continues as a task of the node. On an error, the listener is closed.
     async fn serve_during(
         &self,
         start: BoxFuture<'static, Result<RunningNode, StartError>>,
@@ -169,7 +170,7 @@ impl Monitoring {
     }
 }
 
-/// Counts a start in the program's own recorder, until it is dropped.
+/// Adds 1 to the gauge `synod_starting` in the program's own recorder, until this is dropped.
 struct CountedStart(metrics::Gauge);
 
 impl CountedStart {
@@ -187,14 +188,14 @@ impl Drop for CountedStart {
     }
 }
 
-/// Tests the example on this page.
+/// Runs the example in `docs/operations.md` as a doctest.
 #[cfg(all(doctest, feature = "config"))]
 #[doc = include_str!("../../../docs/operations.md")]
 struct Operations;
 
 /// The node that the routes describe.
 struct Subject {
-    /// What it does while it starts. `None` if the routes were made afterwards.
+    /// The current step of the node's start. `None` if the routes were created after the start.
     step: Option<watch::Receiver<String>>,
     outcome: OnceLock<Result<Started, String>>,
 }
@@ -277,7 +278,8 @@ async fn metrics(State(subject): State<Arc<Subject>>) -> Response {
     }
 }
 
-/// A node has no labels before it has an id. The recorder can't remove a series, so these two bypass it.
+/// Appends the leader and start gauges to a scrape. A node has no labels until it has an id, and the recorder could never remove an unlabelled
+/// series, so these two bypass the recorder.
 fn with_start_gauges(mut text: String, has_started: bool) -> String {
     let gauge = |name, help, value| format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n");
     if !has_started && !text.contains(&format!("# TYPE {HAS_LEADER} ")) {

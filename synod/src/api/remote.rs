@@ -32,7 +32,8 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// One of these nodes, such as `db-0.db:7000`, must be reachable. Each may be a list with commas or spaces. It connects when there is a request, and then learns of the others.
+    /// Creates a client for the cluster of these nodes, such as `db-0.db:7000`. Each item may be a list with commas or spaces. The client connects at
+    /// its first request. At least one of the nodes must be reachable then, and the client learns the other members from it.
     pub fn connect(nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::connect_on(Tcp::default(), nodes)
     }

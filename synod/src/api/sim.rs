@@ -61,7 +61,7 @@ use synod_transport::time::Instant;
 use crate::base::environment::SIMULATED_START;
 use crate::storage::databases::{Databases, Slot};
 
-/// How many entries are between two snapshots. Each is read back at once, and a copy can restart from it.
+/// How many entries are between two snapshots. Each snapshot is checked by restoring it at once, and a node can restart from it.
 const SNAPSHOT_EVERY: usize = 16;
 /// How often a command is executed before its local error fails the run.
 const MAX_ATTEMPTS: usize = 100;
@@ -150,7 +150,7 @@ struct Shared {
     answers: BTreeMap<u64, Answer>,
     /// When the next sleeping client wakes up.
     wake_at: Option<Instant>,
-    /// The payloads of all proposals, by their place in the history.
+    /// The payloads of all proposals, by the index of their operation in the history.
     payloads: BTreeMap<u64, Bytes>,
 }
 
@@ -208,7 +208,7 @@ impl Load<Raft> for Requests {
     }
 }
 
-/// A request on its way.
+/// A client's request that hasn't been answered yet.
 struct Asked {
     operation: u64,
     number: u64,
@@ -387,7 +387,7 @@ impl<A: App> Run<A> {
         Ok(())
     }
 
-    /// The state of the node that has applied the most. A short run may not have taken a snapshot yet, so this does.
+    /// The state of the node that has applied the most. This also checks a snapshot of it, because a short run may not have taken one yet.
     #[expect(clippy::expect_used, reason = "called by tests only")]
     fn newest(&self) -> &A {
         let newest = self.copies.values().max_by_key(|copy| copy.applied);
@@ -404,13 +404,13 @@ struct Copied<A> {
     /// The number of entries applied.
     applied: usize,
     replies: BTreeMap<LogIndex, Bytes>,
-    /// After `replica`, which must close its database first.
+    /// Declared after `replica`, so that the database is closed before its directory is removed.
     disk: Disk,
 }
 
 /// What survives a crash.
 struct Disk {
-    /// By the number of entries in them: the index of the last one, and the state.
+    /// Keyed by the number of entries that a snapshot covers. The value is the index of the last entry, and the state.
     snapshots: BTreeMap<usize, (LogIndex, Vec<u8>)>,
     database: Slot,
 }
@@ -461,7 +461,7 @@ impl<A: App> Copied<A> {
     ) -> Result<Option<u64>, StoreError> {
         self.applied += 1;
         let mut commands = self.commands(entry, times);
-        // A database has kept what the node applied before its restart.
+        // Skip the commands that the application's database has kept from before the restart.
         commands.retain(|it| it.position.index > self.replica.applied());
         let Some(last) = commands.last().map(|it| it.position.index) else { return Ok(None) };
         let mut replies = Vec::new();
@@ -512,7 +512,8 @@ impl<A: App> Copied<A> {
     }
 }
 
-/// The index that the application sees for the command in an entry. If it uses time, the even index before that is for a stamp.
+/// The index that the application sees for the command in a simulated entry. If the application uses time, each entry becomes two: a time stamp at an
+/// even index, and the command at the next one.
 fn command_index<A: App>(entry: LogIndex) -> LogIndex {
     if A::USES_TIME { LogIndex::new(2 * entry.get() + 1) } else { entry }
 }

@@ -37,7 +37,7 @@ fn read_portable() -> Reading {
 #[cfg(unix)]
 fn read_clock(clock: ClockId) -> Instant {
     let time = clock_gettime(clock);
-    // Neither of them is ever negative.
+    // These clocks never return negative seconds or nanoseconds.
     let (seconds, nanos) = (u64::try_from(time.tv_sec), u64::try_from(time.tv_nsec));
     Instant::from_nanos(seconds.unwrap_or_default() * 1_000_000_000 + nanos.unwrap_or_default())
 }

@@ -19,7 +19,7 @@ pub(crate) fn wall_time() -> u64 {
 /// Where the simulated wall clock starts: 2025-01-01, 00:00 UTC.
 pub(crate) const SIMULATED_START: Duration = Duration::from_secs(1_735_689_600);
 
-/// By default, the system's.
+/// The source of randomness, time and blocking threads. The default uses the operating system.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Environment(Option<Arc<Simulated>>);
 
@@ -68,7 +68,7 @@ impl Environment {
             return work();
         }
         let (sender, output) = tokio::sync::oneshot::channel();
-        // The caller may have gone.
+        // The send fails if the caller was cancelled, which is harmless.
         run_blocking(Box::new(move || drop(sender.send(work())))).await;
         match output.await {
             Ok(output) => output,
@@ -78,7 +78,7 @@ impl Environment {
     }
 }
 
-/// Passes a panic on. It isn't generic, because tokio's code for each type of task takes long to compile.
+/// Runs `work` on tokio's blocking pool, and propagates its panic. This isn't generic, because tokio's code for each type of task is slow to compile.
 async fn run_blocking(work: Box<dyn FnOnce() + Send>) {
     let ended = tokio::task::spawn_blocking(work).await;
     if let Err(Ok(panic)) = ended.map_err(tokio::task::JoinError::try_into_panic) {

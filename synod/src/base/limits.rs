@@ -1,4 +1,4 @@
-//! How much a node takes from the network.
+//! Limits on the connections, watches and memory that clients can use on a node.
 
 use super::os;
 
@@ -8,9 +8,9 @@ use super::os;
 pub struct Limits {
     /// Connections of clients. Default: a quarter of the files that this process may open, and at most 4096.
     pub connections: usize,
-    /// Connections that haven't yet authenticated and chosen a protocol. Default: an eighth of the files, and at most 256.
+    /// Connections that haven't yet authenticated and chosen a protocol. Default: an eighth of the open-file limit, and at most 256.
     pub handshakes: usize,
-    /// Watches of other processes. Default 16,384.
+    /// Watches that clients in other processes have open on this node. Default 16,384.
     pub watchers: usize,
     /// The bytes of all clients' requests and unsent responses. Default 256 MiB.
     pub queued_bytes: usize,
@@ -18,7 +18,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        // Enough must remain for the log.
+        // Use only a fraction of the open-file limit, so that enough file descriptors remain for the log.
         let files = os::max_open_files().and_then(|it| usize::try_from(it).ok());
         let files = files.unwrap_or(usize::MAX);
         Self {

@@ -25,24 +25,24 @@ pub(crate) struct Greeting {
     pub(crate) version: u16,
     /// The cluster's id, big-endian.
     pub(crate) cluster: [u8; 16],
-    /// Where the current members are. All seeds of a client may have been replaced.
+    /// The addresses of the current members. A client needs them because all its seeds may have been replaced.
     pub(crate) members: Vec<SocketAddr>,
     /// The node closes the connection after a longer frame.
     pub(crate) max_frame_bytes: usize,
     /// The host name of each member, if it has one.
     pub(crate) names: Vec<Option<String>>,
-    /// The node answers only [`Request::Describe`], and `cluster` means nothing.
+    /// If set, the node answers only [`Request::Describe`], and `cluster` is meaningless.
     pub(crate) is_starting: bool,
-    /// The node closes the connection, and the other fields mean nothing.
+    /// If set, the node closes the connection, and the other fields are meaningless.
     pub(crate) refusal: Option<Refusal>,
 }
 
 /// Why a connection isn't served.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Refusal {
-    /// It lacks credentials.
+    /// The connection lacks the required credentials.
     Denied(String),
-    /// The node has too many.
+    /// The node has reached its limit of connections.
     Busy(String),
 }
 
@@ -73,7 +73,7 @@ pub(crate) enum Request {
     Status,
     /// For the lock server.
     Locks(Bytes),
-    /// Confirm that this node's state works with CBOR. One of format version 2 closes the connection instead.
+    /// Confirm that this node's state works with CBOR. A node that knows only format version 2 closes the connection instead.
     CanMigrate,
     /// Switch the application to format version 3.
     Migrate,
@@ -81,15 +81,16 @@ pub(crate) enum Request {
     Watch { after: u64 },
     /// Read or change a register.
     Register(Bytes),
-    /// Like `Call`, in a session of this identity. A node makes it from the call of an authenticated client.
+    /// Like `Call`, in a session that belongs to `owner`. A node converts the `Call` of an authenticated client to this.
     CallAs { owner: String, request: Bytes },
-    /// Describe this node to a peer, which has this data directory and host name. It is confirming if it is about to create a cluster.
+    /// Describe this node. `store` and `name` are the caller's data directory id and host name. `is_confirming` is set if the caller is about to
+    /// bootstrap a cluster.
     Describe { store: u64, name: Option<String>, is_confirming: bool },
     /// For the backup server.
     Backup(BackupRequest),
     /// For the catalog of groups.
     Catalog(Box<CatalogRequest>),
-    /// Say what this node runs, if it is `node`, and unless its inventory still has the `known` version.
+    /// Return the inventory of the replicas on this node, if its id is `node`. Leave the inventory out if its version is still `known`.
     Inventory { node: u64, known: Option<u64> },
     /// Say which groups lack replicas.
     Redundancy,
@@ -97,7 +98,8 @@ pub(crate) enum Request {
     CanStop { nodes: Vec<u64> },
     /// Like `Remove` or `Replace`, even if groups need the node.
     ForceRemove { id: u64, successor: Option<u64> },
-    /// Return the term and index at which the log of a replica ends, unless it is damaged. If that is `recover_at`, make the replica the only voter of its group.
+    /// Return the term and index at which a replica's log ends, unless the replica is damaged. If the log ends at `recover_at`, also make the replica
+    /// the only voter of its group.
     Examine { key: Key, recover_at: Option<(u64, u64)> },
     /// The caller's cluster can't reach a member at the receiver's address.
     Beacon(Box<Beacon>),
@@ -105,7 +107,7 @@ pub(crate) enum Request {
     Details,
     /// If this is `node`, take a snapshot of each of its replicas, and purge their logs.
     Snapshot { node: u64 },
-    /// For another group than the default one. The id travels in the frame, so this stays the last variant.
+    /// A request for the group with this id. It isn't serialized, because the frame carries the id, so it must stay the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
 }
@@ -135,13 +137,13 @@ pub(crate) enum Response {
     Done(Bytes),
     /// The new node is a member.
     Joined { cluster: u128, id: u64 },
-    /// The leader is there.
+    /// The leader is at this address.
     Redirect(SocketAddr),
-    /// Nothing happened. It can work later.
+    /// The request had no effect. A retry may succeed.
     NotDone(String),
-    /// Nothing happened, and it never will.
+    /// The request had no effect, and a retry would fail too.
     Refused(String),
-    /// It may have happened, or may still happen.
+    /// The outcome is unknown: the request may have taken effect, or may still do so.
     InDoubt(String),
     /// The node in question isn't a member any more.
     Removed(String),
@@ -157,7 +159,7 @@ pub(crate) enum Response {
     Denied(String),
     /// This node has reached a limit. Nothing happened.
     Busy(String),
-    /// The leader is there, and has this host name.
+    /// The leader is at this address, and has this host name.
     RedirectByName(SocketAddr, String),
     /// How an `Overview` travels if members have host names: version 1 has no room for them in [`MemberStatus`].
     NamedOverview(Overview, Vec<Option<String>>),
@@ -169,25 +171,25 @@ pub(crate) enum Response {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub(crate) store: u64,
-    /// Its id, once it is a member.
+    /// The node's id, once it is a member.
     pub(crate) id: Option<u64>,
-    /// The data directories of the members to which it is connected.
+    /// The data directory ids of the members to which the node is connected.
     pub(crate) connected: Vec<u64>,
-    /// The host names of this node and the members, by data directory. `None` for one that is known to have none.
+    /// The host names of this node and the members, by data directory id. `None` for a node that is known to have no name.
     pub(crate) names: BTreeMap<u64, Option<String>>,
     /// The node's wall clock, in microseconds since 1970.
     pub(crate) time: u64,
     pub(crate) stage: Stage,
-    /// Whether its disk is full. Earlier releases don't say.
+    /// Whether the node's disk is full. Earlier releases don't send this field.
     #[serde(default)]
     pub(crate) is_full: bool,
     /// Whether one of its replicas can't apply its next command.
     #[serde(default)]
     pub(crate) is_stalled: bool,
-    /// Set while it is about to start as the only member of its cluster.
+    /// Set while the node is about to start as the only member of its cluster.
     #[serde(default)]
     pub(crate) contender: Option<Contender>,
-    /// What it runs, once it is a member. Earlier releases don't say.
+    /// The versions that the node runs, once it is a member. Earlier releases don't send this field.
     #[serde(default)]
     pub(crate) program: Option<Program>,
     /// Set if it is preferred as a leader.
@@ -195,10 +197,10 @@ pub(crate) struct Description {
     pub(crate) candidacy: Option<Candidacy>,
 }
 
-/// A node that is about to start as the only member of its cluster. If several meet, the least one goes on.
+/// A node that is about to start as the only member of its cluster. If several see each other, the lowest in this order starts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum Contender {
-    /// It may have taken writes.
+    /// The node has run before, and may have accepted writes.
     Restarting,
     /// It hasn't run since it was restored or recovered.
     Restored,
@@ -210,31 +212,32 @@ pub(crate) struct Beacon {
     pub(crate) cluster: u128,
     /// The `host:port` that the member has advertised.
     pub(crate) member: String,
-    /// Those of the other members, the sender's first.
+    /// The `host:port` of each other member, the sender's first.
     pub(crate) others: Vec<String>,
-    /// Whether the sender knows a leader. What is left of a discarded cluster doesn't.
+    /// Whether the sender knows a leader. The surviving nodes of a discarded cluster know none.
     pub(crate) has_leader: bool,
 }
 
 impl Beacon {
-    /// A stale record can lead it to any node.
+    /// Whether the beacon is meant for the node with this name or address. A stale DNS record can deliver it to any node.
     pub(crate) fn is_for(&self, name: Option<&str>, address: SocketAddr) -> bool {
         name == Some(&self.member) || self.member.parse() == Ok(address)
     }
 
-    /// Whether the cluster has all these peers. Otherwise they may be a new deployment that only reuses an address.
+    /// Whether the sender's cluster includes all these peers. If not, they may be a new deployment that only reuses an address. A list of one peer
+    /// always counts as included.
     pub(crate) fn covers(&self, peers: &[String]) -> bool {
         peers.len() == 1 || peers.iter().all(|peer| *peer == self.member || self.others.contains(peer))
     }
 }
 
-/// How far a node is; see `synod/spec/Bootstrap.tla`.
+/// How far a node has come in bootstrapping; see `synod/spec/Bootstrap.tla`.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    /// It confirms nothing.
+    /// The node confirms neither that it is empty nor that it is a member.
     #[default]
     Starting,
-    /// It has no data, and waits for a cluster of these peers. Others reach it at this address.
+    /// The node has no data, and waits for a cluster of these peers. Others reach it at this address.
     Empty { peers: Vec<String>, address: SocketAddr },
     /// It belongs to a cluster, which may not have had a leader yet.
     Member {
@@ -248,9 +251,9 @@ pub(crate) enum Stage {
 /// How a cluster was created from a list of peers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct InitialCluster {
-    /// Its id, big-endian.
+    /// The cluster's id, big-endian.
     pub(crate) cluster: [u8; 16],
-    /// The data directory, address and host name of each founder. Their ids count from 1.
+    /// The data directory id, address and host name of each initial member (founder). Their node ids count from 1, in this order.
     pub(crate) founders: Vec<(u64, SocketAddr, Option<String>)>,
     /// Whether it switches to format version 3 before its first command.
     pub(crate) uses_cbor: bool,
@@ -271,12 +274,12 @@ impl Response {
             .map_or_else(|error| Self::InDoubt(error.to_string()), |it| Self::Done(it.into()))
     }
 
-    /// Whether it travels in CBOR.
+    /// Whether this response is encoded in CBOR instead of postcard.
     pub(crate) fn is_report(&self) -> bool {
         matches!(self, Self::Overview(_) | Self::Status(_) | Self::Description(_))
     }
 
-    /// The form in which it travels.
+    /// Converts to the wire form, in which an `Overview` with host names becomes a `NamedOverview`. `fold` reverses this.
     pub(crate) fn unfold(self) -> Self {
         match self {
             Self::Overview(overview) if overview.members.iter().any(|it| it.name.is_some()) => {
@@ -334,11 +337,11 @@ impl fmt::Display for Response {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeStatus {
-    /// Its id.
+    /// The node's id.
     pub id: u64,
-    /// The cluster, in hexadecimal digits. It has a new one after a recovery.
+    /// The cluster's id, in hexadecimal digits. A recovery gives the cluster a new id.
     pub cluster: String,
-    /// How often the node was started.
+    /// How many times the node has been started.
     pub incarnation: u64,
     /// The term, which grows with every election.
     pub term: u64,
@@ -380,13 +383,13 @@ pub struct Overview {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberStatus {
-    /// Its id.
+    /// The member's node id.
     pub id: u64,
     /// Where others reach it.
     pub address: SocketAddr,
     /// Whether it votes.
     pub votes: bool,
-    /// How much of the log it is known to have.
+    /// The highest log index that the member is known to have.
     pub matched: u64,
     #[serde(skip)]
     pub(crate) name: Option<String>,

@@ -25,13 +25,13 @@ pub struct NodeOptions {
     pub address: SocketAddr,
     /// The address where others can reach this node, if it isn't `address`. For a host name, see [`NodeBuilder::advertise`](crate::NodeBuilder::advertise).
     pub advertise: Option<SocketAddr>,
-    /// How the nodes agree. Use the same on all nodes, and never change it for a directory that exists. Default Raft.
+    /// The consensus protocol. Use the same on all nodes, and never change it for an existing data directory. Default Raft.
     pub protocol: Protocol,
     /// Settings of the protocol, such as the election timeout. Leave `id`, `seed` and `auto_campaign` alone: the data directory determines the
     /// first two, and a node always starts its own elections.
     pub consensus: Config,
-    /// Settings of the driver, such as its limits, and when to take a snapshot. On a small file system, the node lowers those that have their
-    /// default: see `docs/defaults.md`.
+    /// Settings of the driver, such as its limits, and when to take a snapshot. On a small file system, the node lowers the settings that are left at
+    /// their default: see `docs/defaults.md`.
     pub driver: synod_node::Options,
     /// Whether unencrypted messages may leave this host.
     pub plaintext: Plaintext,
@@ -42,12 +42,12 @@ pub struct NodeOptions {
     pub limits: Limits,
     /// The longest snapshot that this node accepts. Default 16 GiB.
     pub max_snapshot_bytes: u64,
-    /// Whether a node that [joins](crate::Start::Join) asks for a vote once it has caught up. A node without one has all data, but the
-    /// cluster doesn't depend on it. Default true.
+    /// Whether a node that [joins](crate::Start::Join) asks to become a voter once it has caught up. Otherwise it stays a learner, which has all data
+    /// but doesn't count towards a quorum. Default true.
     pub votes: bool,
-    /// Lets the leader decide who votes. It keeps the number of voters, replaces dead ones by spare nodes, and removes those from the cluster.
-    /// Start more nodes than that, and use the same options on all of them. Default none: then every node that joins gets a vote, and you
-    /// replace dead ones with [`Admin::replace`](crate::Admin::replace).
+    /// Lets the leader decide who votes. The leader keeps the number of voters at the goal: it replaces dead voters by spare nodes, and removes the
+    /// dead ones from the cluster. Start more nodes than the goal has voters, and use the same options on all of them. Default none: then every node
+    /// that joins becomes a voter, and you replace dead ones with [`Admin::replace`](crate::Admin::replace).
     pub autopilot: Option<Goal>,
     /// How often the leader lets all nodes compare their states. This finds applications that aren't deterministic, and costs as much as a
     /// snapshot. Default: an hour.
@@ -67,7 +67,7 @@ pub struct NodeOptions {
     /// The preferred leaders among nodes of the same priority, best first. Each entry is the `host:port` that a node advertises, its host, or
     /// the first labels of that host name. A node looks only for itself here, so use the same list on all nodes. Default empty.
     pub leader_nodes: Vec<String>,
-    /// The [zones](GroupOptions::zone) of the preferred leaders, best first. They decide if the two options above don't. Default empty.
+    /// The [zones](GroupOptions::zone) of the preferred leaders, best first. They break ties after `leader_priority` and `leader_nodes`. Default empty.
     pub leader_zones: Vec<String>,
 }
 
@@ -75,8 +75,9 @@ pub struct NodeOptions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiskOptions {
-    /// The disk is full once less is available than this and room for one more snapshot. The reserve is for elections, locks, deletions and
-    /// administration. Default none: 128 MiB, and less on a file system below 576 MiB, down to an eighth of it.
+    /// The disk counts as full once the available space is less than this reserve plus room for one more snapshot. The reserve is for elections,
+    /// locks, deletions and administration. Default `None`, which means 128 MiB. On a file system below 576 MiB, it means less, down to an eighth of
+    /// the file system.
     pub reserve_bytes: Option<u64>,
     /// How fast the scrub verifies the log and the snapshot. Zero turns it off. Default 4 MiB, which takes 68 minutes for 16 GiB.
     pub scrub_bytes_per_second: u64,

@@ -1,4 +1,4 @@
-//! Which protocol a cluster runs. Its id says so, because the log of one protocol means nothing to another.
+//! Which protocol a cluster runs. The cluster's id encodes it, because one protocol can't use the log of another.
 
 use std::fmt;
 use std::str::FromStr;
@@ -49,10 +49,10 @@ impl FromStr for Protocol {
 #[error("there is no protocol {0:?}")]
 pub struct UnknownProtocol(pub String);
 
-/// The first bytes of a cluster's id.
+/// The protocol of a cluster, as encoded in the first bytes of the cluster's id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ProtocolTag {
-    /// Any others.
+    /// Any id without one of the prefixes below.
     Raft,
     /// `PAXO`.
     Paxos,
@@ -85,7 +85,7 @@ impl ProtocolTag {
 
     fn apply(self, random: ClusterId) -> ClusterId {
         let mark = match self {
-            // So that chance can't produce another mark.
+            // A random id may begin with another protocol's tag by chance. Zero its first byte then.
             Self::Raft if Self::of(random) != Self::Raft => vec![0],
             Self::Raft => Vec::new(),
             Self::Paxos => b"PAXO".to_vec(),

@@ -30,7 +30,7 @@ impl AnyApp {
         Self { app_type: AppType::of::<A>(), wrap: Box::new(wrap) }
     }
 
-    /// This blocks.
+    /// Opens the application, with its database if it has one. This blocks.
     pub(super) fn open(
         self,
         directory: &Directory,

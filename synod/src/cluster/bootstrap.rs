@@ -1,7 +1,8 @@
 //! Finds or creates the cluster of a list of peers, which is the same on every node. `synod/spec/Bootstrap.tla` specifies it.
 //!
-//! An empty node probes all peers in rounds. If one belongs to a cluster, the node takes its seat as a founder, or joins. The first peer
-//! creates the cluster once two rounds in a row have found the same empty directories everywhere: then there was a moment without any data.
+//! An empty node probes all peers in rounds. If a peer belongs to a cluster, the node starts as one of its founders (initial members) if the cluster
+//! lists it as one, and otherwise joins. The first peer in the sorted list creates the cluster once two rounds in a row have found the same empty
+//! data directories on all peers. That proves that there was a moment at which no peer had data.
 //!
 //! A cluster may have members outside the list. The node learns of them from a [`beacon`], and then probes them too.
 
@@ -26,19 +27,20 @@ use crate::replica::launch::BoundNode;
 const MAX_NODES: usize = 64;
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A node that still waits after this time says why, and does so again after six times as long.
+/// A node that is still waiting after this time logs a warning, and repeats it at six times this interval.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
-/// For how long a list that seems wrong is blamed on stale DNS records.
+/// How long an apparent error in the list is tolerated, because stale DNS records may cause it.
 const STALE_RECORDS: Duration = Duration::from_secs(60);
 /// After this many rounds, the names are resolved again.
 const ROUNDS_PER_CONNECTION: u64 = 10;
-/// A member that is starting names no id for a moment, but not for this many rounds.
+/// If no peer reports a node id for this many rounds, none is a member. A member that is starting omits its id only briefly.
 const ROUNDS_TO_START: u32 = 20;
 
 /// How an empty node gets into the cluster.
 pub(super) enum Decision {
     Bootstrap(InitialCluster),
-    /// It passes the charter on, because a founder may start late. The seeds begin with the list.
+    /// Join through these seeds, which begin with the list of peers. The node stores the initial cluster and passes it on, because a founder may
+    /// start late.
     Join(Option<InitialCluster>, Vec<String>),
 }
 
@@ -68,7 +70,7 @@ pub(super) struct Search<'a> {
     probes: Vec<Probe>,
     /// What each peer has said in the last round, or why it hasn't.
     answers: Vec<Result<Description, String>>,
-    /// The same for the members outside the list.
+    /// The answers of the members that a beacon has named, and that aren't in the list.
     outsiders: Vec<(String, Result<Description, String>)>,
     /// Since when the node has accepted beacons.
     listening: Option<Instant>,
@@ -106,12 +108,12 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// For a node that has run before, and was listed under `earlier` then.
+    /// Finds the name to advertise for a node that has run before. `earlier` is the name under which it was listed then.
     pub(crate) async fn relocate(mut self, earlier: Option<String>) -> Result<(), StartError> {
         if self.bound.is_advertised() {
             return Ok(());
         }
-        // After a move, the list may still name the old place. Nobody would ever reach the node there.
+        // Reuse the earlier name only if it fits the current address. After a move, the list may still have the old, unreachable entry.
         let own = self.bound.address;
         let fits = |name: &String| {
             let is_other_ip = |listed: SocketAddr| !own.ip().is_unspecified() && listed.ip() != own.ip();
@@ -128,7 +130,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// For an empty node.
+    /// Probes the peers until this node, which is empty, can bootstrap a cluster or join one.
     pub(super) async fn decide(mut self) -> Result<Decision, StartError> {
         let (mut earlier, mut rounds_without_members) = (None, 0);
         loop {
@@ -156,7 +158,7 @@ impl<'a> Search<'a> {
                 return Ok(decision);
             }
             if let Some(origin) = &self.bound.origin {
-                // Its database has data, so it never confirms that it is empty.
+                // The application's database has data, so this node never confirms that it is empty.
                 let has_no_member = self.answers.iter().all(|it| it.as_ref().is_ok_and(|it| it.id.is_none()));
                 rounds_without_members = if has_no_member { rounds_without_members + 1 } else { 0 };
                 if rounds_without_members == ROUNDS_TO_START {
@@ -181,7 +183,7 @@ impl<'a> Search<'a> {
         if self.rounds % ROUNDS_PER_CONNECTION == 0 {
             self.probes.iter_mut().for_each(Probe::disconnect);
         }
-        // Members would conclude that a node has no name if it asked them before it has found that in the list.
+        // Ask anonymously until this node has found its name in the list. Otherwise members would conclude that it has no name.
         let request = match self.bound.name.clone() {
             None if !is_confirming => Request::DESCRIBE,
             name => Request::Describe { store: self.store, name, is_confirming },
@@ -201,7 +203,7 @@ impl<'a> Search<'a> {
         (self.answers, self.outsiders) = (answers, outsiders.into_iter().flatten().collect());
     }
 
-    /// Whether this node has waited for a beacon, and no member that one has named can still have data.
+    /// Whether this node has listened for beacons long enough, and every member outside the list that a beacon has named is empty.
     fn is_unclaimed(&self) -> bool {
         let is_gone = |member: &String| {
             let mut answers = self.outsiders.iter().filter(|(other, _)| other == member);
@@ -216,7 +218,7 @@ impl<'a> Search<'a> {
         self.answers.iter().position(|answer| answer.as_ref().is_ok_and(|it| it.store == self.store))
     }
 
-    /// Fails once the list has seemed wrong for long.
+    /// Notes that the list seems wrong. Returns `error` once that has lasted for `STALE_RECORDS`.
     fn doubt(&mut self, error: StartError) -> Result<(), StartError> {
         if self.doubted.get_or_insert_with(Instant::now).elapsed() < STALE_RECORDS {
             Ok(())
@@ -225,12 +227,12 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the records of one name lead to different nodes. Each of them could take itself for the first peer.
+    /// Whether the DNS records of one name lead to different nodes. Each of those nodes could take itself for the first peer.
     async fn has_shared_name(&self) -> bool {
         let network = &self.bound.endpoint.ports().network;
         let request = Request::Describe { store: self.store, name: None, is_confirming: false };
         let is_shared = async |peer: &String| {
-            // The next round reports a lookup that fails.
+            // Ignore a failed lookup here. The next round reports it.
             let records =
                 resolve_all(&**network, peer).await.ok().filter(|it| it.len() > 1).unwrap_or_default();
             let ask =
@@ -250,7 +252,8 @@ impl<'a> Search<'a> {
         members.peek().is_some() && members.all(|it| it.connected.iter().any(|store| has_name(it, store)))
     }
 
-    /// Returns whether this node knows how others reach it. Without its name, it couldn't replace its former self.
+    /// Looks for this node in the list, and returns whether it knows how others reach it. A node that has lost its data needs its name to replace the
+    /// member that it was before.
     async fn locate(&mut self) -> Result<bool, StartError> {
         let stores = || self.answers.iter().flatten().map(|it| it.store);
         if stores().collect::<BTreeSet<_>>().len() < stores().count() {
@@ -293,7 +296,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// `None` unless a peer belongs to a cluster. One that has had no leader may still vanish, and a joiner would block its successor.
+    /// The decision if a peer belongs to a cluster. A node that isn't a founder joins only a cluster that has had a leader. Any other cluster may
+    /// still vanish, and a joining node would keep the peers from bootstrapping a new one.
     fn membership(&self) -> Option<Decision> {
         let members = || {
             let answers = self.answers.iter().chain(self.outsiders.iter().map(|(_, answer)| answer));

@@ -26,7 +26,7 @@ pub enum Start {
     Found,
     /// Become a member of the cluster to which one of these nodes belongs, such as `10.0.0.1:7000`. Waits until that is possible, until
     /// this node has the data, and for up to four election timeouts until it votes: see [`Node::is_joined`](crate::Node::is_joined).
-    /// A new node with the name or address of a member takes the place of that member, which has lost its data.
+    /// A new node with the name or address of a member replaces that member, which is assumed to have lost its data.
     Join(Vec<String>),
     /// Start only if the data directory contains a node.
     Existing,
@@ -67,13 +67,14 @@ pub(super) struct Plan {
     pub(crate) seeds: Vec<String>,
     pub(crate) wants_vote: bool,
     pub(crate) joining: Option<Joining>,
-    /// Whether it has just become one of several founders.
+    /// Whether the node has just bootstrapped a cluster from a list of peers.
     pub(super) is_founding: bool,
-    /// The ids that it had before a repair.
+    /// The node ids that this node had before a repair.
     pub(crate) former: Vec<NodeId>,
 }
 
-/// Returns the joiner if the node hasn't caught up yet. `name` is the `host:port` that it advertises.
+/// Bootstraps or joins a cluster, unless the directory belongs to one. Also returns the joiner if the node hasn't caught up yet. `name` is the
+/// `host:port` that the node advertises.
 pub(super) async fn enter(
     bound: &mut BoundNode,
     directory: Directory,
@@ -158,7 +159,7 @@ async fn exclude_rivals(
     let (mut directory, rivals) = bound.environment.blocking(read).await?;
     let Some(rivals) = rivals else { return Ok(directory) };
     let excluded = rivals.exclude(bound, responder, progress).await;
-    // A supervisor starts a refused node again, perhaps just while its rival restarts.
+    // Store the rival's name. A supervisor restarts a refused node, perhaps just while the rival is down for a restart of its own.
     let store = move || match excluded {
         Ok(()) => directory.record.set_rivals(&[]).map(|()| directory).map_err(StartError::from),
         Err(StartError::OtherCluster(peer)) => {
@@ -173,7 +174,7 @@ async fn exclude_rivals(
     bound.environment.blocking(store).await
 }
 
-/// Creates or joins a cluster, unless that has happened.
+/// Bootstraps or joins a cluster, unless the node has already done so.
 async fn begin(
     bound: &BoundNode,
     mut directory: Directory,
@@ -214,7 +215,7 @@ async fn begin(
             environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
     }
     if !former.is_empty() {
-        // They mean nothing if the node has ended up in another cluster.
+        // Load the former ids again, because they don't apply if the node has joined another cluster.
         (directory, former) = environment.blocking(move || with_former_ids(directory)).await?;
     }
     Ok((directory, Plan { seeds, wants_vote, joining, is_founding: false, former }, joiner))

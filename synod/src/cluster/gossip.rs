@@ -14,7 +14,7 @@ use crate::replica::launch::StartedReplica;
 use crate::replica::probe::stay_introduced;
 use crate::standalone::members::Members;
 
-/// It probes one peer in each election timeout, and leaves when the node stops.
+/// Starts the failure detector. It probes one peer in each election timeout, and leaves when the node stops.
 pub(crate) async fn start(node: &StartedReplica, metadata: Bytes) -> Result<Members, StartError> {
     let group = Arc::clone(&node.group);
     // Gossip stores nothing, so it has no progress to compare.
@@ -32,7 +32,7 @@ pub(crate) async fn start(node: &StartedReplica, metadata: Bytes) -> Result<Memb
     node.lifecycle.spawn(stay_introduced(peers.clone(), group.election_timeout));
     let members = run_on_tcp(options, network, peers.clone(), node.environment.is_simulated());
 
-    // Gossip can't tell anybody of a new address if all nodes have moved.
+    // Take addresses from the consensus configuration, because gossip can't spread a new address if all nodes have moved.
     node.lifecycle.spawn(async move { group.changes.follow_members(&peers, |_| ()).await });
     let (own, shutdown) = (subscribe(&members), node.lifecycle.shutdown.clone());
     node.lifecycle.spawn_graceful(async move {

@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use synod_tcp::{Listener, Network, Stream};
 use tokio::time::timeout;
 
-/// How long the advertised address is tried alone. Many NATs drop the connection without an answer, and callers wait for a second.
+/// How long to wait for the advertised address before trying the listener. Many NATs drop the connection silently, and callers time out after a second.
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
 /// The network of one node, below TLS.
@@ -27,7 +27,7 @@ pub(super) struct Hairpin {
 }
 
 impl Hairpin {
-    /// It changes nothing until it is enabled.
+    /// Wraps a network. Connections pass through unchanged until `enable` is called.
     pub(super) fn new(network: Arc<dyn Network>) -> Arc<Self> {
         Arc::new(Self { network, route: Mutex::new(None) })
     }
@@ -36,7 +36,7 @@ impl Hairpin {
         self.set_route((advertised != listener).then_some((advertised, listener)));
     }
 
-    /// For the checks that look for another process at this node's address. They must not find this one instead.
+    /// Turns the fallback off. A check for another process at this node's address would otherwise find this process.
     pub(super) fn disable(&self) {
         self.set_route(None);
     }

@@ -34,7 +34,7 @@ pub(crate) struct Health {
 pub(crate) struct Report {
     pub(crate) status: NodeStatus,
     pub(crate) members: Vec<MemberReport>,
-    /// From this node's own state, so they are there without a quorum.
+    /// Read from this node's own state, so the locks are shown even without a quorum.
     pub(crate) locks: Result<LockPage, String>,
     /// `None` if the node hosts no groups.
     pub(crate) groups: Option<Result<Redundancy, String>>,
@@ -45,7 +45,7 @@ pub(crate) struct MemberReport {
     pub(crate) address: String,
     pub(crate) votes: bool,
     pub(crate) is_connected: bool,
-    /// Only a leader knows it.
+    /// How many entries the member is behind. `None` if no leader has answered.
     pub(crate) lag: Option<u64>,
 }
 
@@ -81,7 +81,7 @@ impl Health {
 
     async fn groups(&self) -> Option<Result<Redundancy, String>> {
         let cluster = self.cluster.upgrade().filter(|_| self.hosts_groups)?;
-        // A silent node delays the answer by an election timeout.
+        // Allow a longer timeout, because a node that doesn't respond delays the answer by an election timeout.
         Some(match timeout(TIMEOUT * 3, cluster.request(Request::Redundancy)).await {
             Ok(Response::Done(reply)) => {
                 minicbor_serde::from_slice(&reply).map_err(|error| error.to_string())
@@ -91,7 +91,7 @@ impl Health {
         })
     }
 
-    /// Asks the leader. `None` if none answers.
+    /// Asks the leader for the lag of each member. `None` if no leader answers.
     async fn lag(&self) -> Option<BTreeMap<NodeId, u64>> {
         let cluster = self.cluster.upgrade()?;
         let Ok(Response::Overview(overview)) = timeout(TIMEOUT, cluster.request(Request::Overview)).await

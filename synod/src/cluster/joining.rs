@@ -2,9 +2,11 @@
 //!
 //! | Step | Stored before it | If the node restarts there |
 //! |---|---|---|
-//! | ask to be added as a learner | the seeds | It asks again. The store's id makes that idempotent |
-//! | catch up | the node's id | The same, so a node that was removed meanwhile gets a new id. Without a response, it keeps the old one |
+//! | ask to be added as a learner | the seeds | It asks again. The data directory's id makes that idempotent |
+//! | catch up | the node's id | It asks again, so a node that was removed meanwhile gets a new id. Without a response, it keeps the old one |
 //! | replace its predecessors, ask for a vote | that it has caught up | It continues in the background |
+//!
+//! A *predecessor* is an older member with this node's name or address, usually the same node before it lost its data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +32,7 @@ const LONELY_TIMEOUTS: u32 = 5;
 /// How long a node that has an id asks whether that is still valid, before it starts with it.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A node that asks a cluster for a place.
+/// Asks a cluster to add this node as a learner.
 pub(super) struct Joiner {
     cluster: Router,
     joining: Joining,
@@ -61,7 +63,7 @@ impl Joiner {
         self.progress.report(&format!("asking {} to let it join", self.joining.seeds.join(", ")));
         let request = Request::Join { store: directory.record.store().0, address: bound.address };
         let response = if directory.record.place.is_some() {
-            // It may have been promoted already, and then there may be no leader until it runs.
+            // After a timeout, start with the stored id. This node may already be a voter, without which no leader can be elected.
             let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request, || false)).await else {
                 return Ok(directory);
             };
@@ -120,7 +122,7 @@ impl Joiner {
                 Response::Refused(why) | Response::Unsupported(why) | Response::Denied(why) => {
                     return Err(StartError::Refused(why));
                 }
-                // It was removed while it moved, and will get a new id.
+                // Retry: this node was removed while its address was being changed, and will get a new id.
                 Response::Removed(_) => {}
                 response if !response.is_temporary() || gives_up() => return Ok(response),
                 response => {
@@ -137,7 +139,7 @@ impl Joiner {
     }
 }
 
-/// How a running node stays in touch with its cluster.
+/// The background task that keeps a node a member: it announces the node's address, finishes the join, and notices a removal.
 pub(super) struct JoinTask {
     pub(crate) group: Arc<DefaultReplica>,
     /// Has the seeds, in case all members that this node knows have moved.
@@ -145,7 +147,7 @@ pub(super) struct JoinTask {
     pub(crate) wants_vote: bool,
     /// Where the join is recorded, until it is finished.
     pub(super) unfinished: Option<SharedRecord>,
-    /// The ids that it had before a repair. It may have had another address then.
+    /// The node ids that this node had before a repair. It may have had another address then.
     pub(crate) former: Vec<NodeId>,
     /// The autopilot replaces dead voters itself.
     pub(super) has_autopilot: bool,
@@ -156,15 +158,15 @@ impl JoinTask {
     pub(crate) async fn keep(mut self) {
         let group = Arc::clone(&self.group);
         if self.unfinished.is_some() {
-            // Its predecessor may be known by name only.
+            // Learn the members' host names first, because a predecessor may be recognizable only by its name.
             probe::round(&group, &self.router).await;
         }
-        // What this node knows from its log may be outdated.
+        // Whether the cluster has confirmed this node's membership and address. The local log may be outdated.
         let mut is_confirmed = false;
         let mut probed = None;
         loop {
             let mut pause = group.election_timeout / 2;
-            // The next leader may undo an uncommitted vote of this node, or the removal of its former self.
+            // While joining, wait for the commit. The next leader may undo an uncommitted promotion of this node or removal of its predecessor.
             let is_final = self.unfinished.is_none() || self.await_commit(pause).await;
             let (version, members) = (group.changes.version(), group.members());
             let me = members.get(group.place.id);
@@ -172,7 +174,7 @@ impl JoinTask {
             self.wants_vote &= !is_final || me.is_none_or(|me| me.seat == Seat::Learner);
             is_confirmed &= is_final && me.is_some_and(|me| me.address == group.address);
             let Some(request) = self.next_request(&members, is_confirmed) else {
-                // If the removal of its former self was undone, it has forgotten the name of that member.
+                // Probe for missing host names. If the removal of a predecessor was undone, this node has forgotten that member's name.
                 let lacks_name = members.iter().any(|(_, it)| !group.changes.names.knows(it.store));
                 if self.unfinished.is_some() && lacks_name && probed.replace(version) != Some(version) {
                     probe::round(&group, &self.router).await;
@@ -192,7 +194,7 @@ impl JoinTask {
                     tracing::error!("{why}");
                     return group.end(why).await;
                 }
-                // Its former self may still have the only copy of a group. That must not keep this node from serving.
+                // Count as joined anyway. The predecessor may have the only copy of a group, and that must not keep this node from serving.
                 Response::Refused(why) if matches!(request, Request::Remove { .. }) => {
                     if !group.is_joined.send_replace(true) {
                         tracing::warn!("this node's former self stays a member for now: {why}");
@@ -231,7 +233,7 @@ impl JoinTask {
             |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
         let ghost =
             self.group.changes.predecessors(members, id).into_iter().chain(former()).find(is_ghost)?;
-        // Until a connection has failed, it may only be slow.
+        // Remove the predecessor only after a connection to it has failed. Until then, it may be alive and merely slow.
         Some(
             self.group
                 .changes
@@ -241,7 +243,7 @@ impl JoinTask {
         )
     }
 
-    /// If nobody leads, this tells every node, because they may have lost each other.
+    /// Tries the request on this node, and then on the others. Without a leader, every node gets it, because they may have lost each other's addresses.
     async fn ask_everyone(&self, request: &Request) -> Response {
         let own = self.group.request(request.clone()).await;
         if !own.is_temporary() {
@@ -265,7 +267,7 @@ impl JoinTask {
         let (mut quiet, mut frames) = (0, 0);
         while quiet < LONELY_TIMEOUTS {
             sleep(self.group.election_timeout).await;
-            // A copy of this node may have announced itself before it was refused.
+            // Return, so that the address is announced again. A copy of this node may have registered its own before it was refused.
             if self
                 .group
                 .members()
@@ -275,7 +277,7 @@ impl JoinTask {
                 return Some(());
             }
             let status = self.group.status.borrow();
-            // A learner starts no elections, so it keeps its leader however long that is silent.
+            // Also require incoming frames: a learner starts no elections, so it keeps naming its leader however long that is silent.
             let has_heard = std::mem::replace(&mut frames, status.counters.frames_in) != frames;
             let has_leader = status.leader.is_some_and(|leader| leader == status.id || has_heard);
             quiet = if has_leader { 0 } else { quiet + 1 };

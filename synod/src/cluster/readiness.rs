@@ -42,7 +42,7 @@ impl Readiness {
         if !*group.is_joined.borrow() {
             return Err("the node is still joining the cluster".to_owned());
         }
-        // An autopilot takes its time. Until then, replacing another node would cost the quorum.
+        // Not ready while a predecessor votes, which an autopilot may take a while to change. Replacing the next node could cost the quorum.
         let members = group.members();
         if group.changes.predecessors(&members, group.place.id).into_iter().any(|old| members.votes(old)) {
             return Err("the node that this one replaces still has a vote".to_owned());

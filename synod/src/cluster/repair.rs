@@ -5,7 +5,7 @@
 //! | Step | If the node restarts after it |
 //! |---|---|
 //! | wait until a quorum confirms a leader, and answer peers with "starting" | Nothing has changed |
-//! | link all files into the quarantine, and move the database there | The same |
+//! | link all files into the quarantine, and move the database there | It is still damaged, and the repair starts over |
 //! | record a join | It is still damaged. From here on, the directory never counts as empty |
 //! | remove the log, the snapshot and the identity | It is still damaged, or it joins |
 //! | join under a new id, and replace the old one | See [`joining`](super::joining) |
@@ -40,7 +40,7 @@ use crate::storage::{Location, MAX_INCIDENTS};
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long one attempt may take.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A node that still waits after this time says why, and does so again after six times as long.
+/// A node that is still waiting after this time logs a warning, and repeats it at six times this interval.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
 
 /// A locked data directory that is damaged, and belongs to a cluster with other voters.
@@ -60,12 +60,12 @@ struct Source {
 
 enum Found {
     Source(Source),
-    /// The directory is a copy of the node that runs there.
+    /// The directory is a copy of a node that is running at this address.
     Original(SocketAddr),
 }
 
 impl Repair {
-    /// Returns the error again unless it is damage that peers may heal. `seeds` are the other nodes that the program has named. This blocks.
+    /// Prepares a repair, or returns `damage` if peers can't repair it. `seeds` are the other nodes that the program has named. This blocks.
     pub(crate) fn after(
         damage: StartError,
         location: Location,
@@ -182,7 +182,7 @@ impl Repair {
     }
 }
 
-/// One attempt. The error says what the node waits for.
+/// Makes one attempt to find a working cluster to repair from. The error says what the node waits for.
 async fn find_source(
     router: &Router,
     own: &StoredPeers,
@@ -224,7 +224,8 @@ async fn find_source(
     }
 }
 
-/// Where a process runs with one of these ids. Copying the files of a running node can easily look like damage.
+/// The address of a running node with one of these ids. If there is one, this directory is a copy: files that were copied from a running node can
+/// easily look damaged.
 async fn find_original(router: &Router, overview: &Overview, ids: &[u64]) -> Option<SocketAddr> {
     for member in overview.members.iter().filter(|member| ids.contains(&member.id)) {
         // A node that waits for its repair answers without an id.

@@ -13,7 +13,7 @@ use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, St
 use crate::services::permissions::authorize;
 use crate::storage::record::HostNames;
 
-/// Answers until it is dropped.
+/// Answers the probes and beacons of peers while this node starts, until it is dropped.
 pub(super) struct BootstrapResponder {
     answers: Arc<Answers>,
     _server: AbortOnDropHandle<()>,
@@ -69,8 +69,9 @@ impl BootstrapResponder {
         self.answers.lock().is_outdated = false;
     }
 
-    /// Stops confirming, so that the node can act on what its round has found. Returns false if it must not: the first peer may create a cluster
-    /// on the strength of this node's answer, and the responses of the round may come from disks that are gone.
+    /// Stops confirming that this node is empty, so that it can act on the results of its round. Returns false instead if the node has confirmed that
+    /// to the first peer during the round. That peer may then bootstrap a cluster with this node, and the round's responses may come from disks that
+    /// have since been lost.
     pub(super) fn decide(&self) -> bool {
         let mut state = self.answers.lock();
         if !state.is_outdated {

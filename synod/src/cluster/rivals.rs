@@ -23,16 +23,16 @@ use crate::storage::directory::Directory;
 
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
-/// For how long a peer may close connections before it counts as silent. A node does that while it opens its stores.
+/// For how long a peer may close connections before it counts as silent. A starting node closes them while it opens its stores.
 const STARTING_TIMEOUT: Duration = Duration::from_secs(10);
-/// A node that still waits after this time says why, and does so again after six times as long.
+/// A node that is still waiting after this time logs a warning, and repeats it at six times this interval.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
 
 /// The peers that may run another cluster.
 pub(super) struct Rivals {
-    /// Those that are no rivals.
+    /// The clusters that don't count as rivals: this node's own, and possibly the one from which it was recovered.
     clusters: Vec<ClusterId>,
-    /// The second part is the id of the data directory.
+    /// Of several contenders, the one with the lowest rank starts. The id of the data directory breaks ties.
     rank: (Contender, u64),
     peers: Vec<String>,
     /// Whether the node waits for a silent peer. It does so only at its first start, and only for a list that the operator can change.
@@ -47,7 +47,7 @@ enum Found {
     Rival,
     /// A contender that gives way once it sees this node, unless it has already decided to start.
     Contender,
-    /// It accepts connections, and closes them.
+    /// The peer accepts connections and closes them, or answers with a temporary error.
     Starting(String),
     Silence(String),
 }
@@ -63,7 +63,7 @@ impl Rivals {
         let latest = directory.configurations()?.into_iter().max_by_key(|(at, _)| at.index);
         let is_alone = latest.is_some_and(|(_, it)| it.ids().ids() == [place.id]);
         let record = &directory.record;
-        // A cluster that has shrunk to one node may still list its former hosts, whatever they run now.
+        // Also skip the check if the cluster has shrunk to one node. Its list may still name former hosts, whatever those run today.
         if !is_alone
             || record.initial_cluster()?.is_some_and(|initial_cluster| initial_cluster.founders.len() > 1)
         {
@@ -89,7 +89,7 @@ impl Rivals {
         Ok(Some(Self { clusters, rank: (contender, record.store().0), peers, needs_all, known }))
     }
 
-    /// Returns once the node may start. Once the lobby is dropped, it must close connections or answer as a member.
+    /// Returns once the node may start. After the responder is dropped, the node must close connections or answer as a member.
     pub(super) async fn exclude(
         &self,
         bound: &BoundNode,

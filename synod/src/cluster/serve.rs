@@ -31,7 +31,7 @@ pub(crate) fn open(node: &StartedReplica, handler: Arc<dyn Rpc>) -> Link {
     Link::new(Arc::new(local), node.environment.clone())
 }
 
-/// Lets a node that stops answer the open requests first.
+/// Counts the requests in progress, so that a stopping node can answer them first, and refuses new ones.
 struct Gated {
     handler: Arc<dyn Rpc>,
     group: Arc<DefaultReplica>,
@@ -39,7 +39,7 @@ struct Gated {
 }
 
 impl Gated {
-    /// A client elsewhere may reach the leader only by its name.
+    /// Adds the leader's host name to a redirect, because a remote client may be able to reach the leader only by name.
     fn redirect(&self, address: SocketAddr) -> Response {
         let leader = self.group.status.borrow().leader;
         match leader.and_then(|id| self.group.changes.locate(id)) {
@@ -52,7 +52,7 @@ impl Gated {
 #[async_trait]
 impl Rpc for Gated {
     async fn request(&self, request: Request) -> Response {
-        // Long polls would delay the stop, and leases must be renewed until the leadership is handed over.
+        // Watches and lock requests bypass the gate. Long polls would delay the stop, and leases must be renewed until leadership is handed over.
         let (inner, is_default) =
             if let Request::InGroup(_, inner) = &request { (&**inner, false) } else { (&request, true) };
         let is_counted = !matches!(inner, Request::Watch { .. } | Request::Locks(_));
@@ -78,7 +78,7 @@ impl Local {
     async fn send_to(&self, node: &Target, request: Request) -> Response {
         let response = self.router.request_to(node, request).await;
         match response.target() {
-            // The next attempt needs no connection.
+            // Don't pass on a redirect to this node itself. The next attempt is handled locally, without a connection.
             Some(next) if Some(&next) == self.group.changes.target(self.group.place.id).as_ref() => {
                 Response::NotDone("the leader has changed".to_owned())
             }
@@ -88,7 +88,7 @@ impl Local {
 
     async fn forward(&self, leader: SocketAddr, request: Request) -> Response {
         match self.router.request_at(leader, request).await {
-            // This node will hear of the new leader, too.
+            // Don't follow the redirect. This node will learn of the new leader itself, and the caller retries.
             Response::Redirect(_) | Response::RedirectByName(..) => {
                 Response::NotDone("the leader has changed".to_owned())
             }
@@ -104,7 +104,7 @@ impl Rpc for Local {
         if matches!(request, Request::Locks(_)) && self.lifecycle.shutdown.is_cancelled() {
             return Response::Refused("the node has stopped".to_owned());
         }
-        // Commands are many, and a follower has nothing to check in them.
+        // Fast path: a follower forwards a command without calling the handler, which has nothing to check in it.
         let redirect =
             matches!(request, Request::Call(_)).then(|| self.group.require_leader().err()).flatten();
         let own = match redirect {

@@ -54,10 +54,10 @@ const CATCH_UP_WARNING_INTERVAL: Duration = Duration::from_secs(15);
 /// What a node runs only if it is asked to.
 #[derive(Default)]
 pub(crate) struct Extras {
-    /// The node's metadata.
+    /// The metadata that the node gossips. `None` turns the failure detector off.
     #[cfg(feature = "membership")]
     pub(crate) gossip: Option<bytes::Bytes>,
-    /// A node without any hosts no groups.
+    /// The kinds of groups. A node without any doesn't host groups.
     pub(crate) kinds: Kinds,
     catalog: Arc<Mirror>,
 }
@@ -108,7 +108,7 @@ impl Startup {
                 Found::Damaged(repair) => repair.run(&bound, &progress).await?,
             };
             progress.report("opening its application");
-            // After a repair, which sets the database aside.
+            // Open the application only after the repair, which moves its database to the quarantine.
             let open = move || app.open(&directory, builtins, skipped).map(|replica| (replica, directory));
             let (replica, directory) = bound.environment.blocking(open).await?;
             if directory.record.place.is_none() {
@@ -132,7 +132,7 @@ impl Startup {
             }
             Err(error) => Err(error),
         };
-        // A copy would remove the original.
+        // Don't withdraw if this directory is a copy. It has the id of the original node, which would be removed from the cluster.
         let joiner = joiner.filter(|_| !matches!(started, Err(StartError::Copy(_))));
         if let Some((joiner, place)) = joiner.zip(place).filter(|_| started.is_err()) {
             joiner.withdraw(place.id).await;
@@ -141,7 +141,7 @@ impl Startup {
     }
 }
 
-/// After an error, the directory is unlocked and the address is free.
+/// Claims the application's database for this node, and starts the replica. After an error, the directory is unlocked and the address is free.
 async fn claim_and_run(
     bound: BoundNode,
     mut directory: Directory,
@@ -236,7 +236,7 @@ async fn complete(
     lifecycle.spawn(count_sessions(log));
     settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog), progress).await?;
     if let Some(registered) = registered {
-        // Groups that are created next should count on this node. If it takes longer, their replicas move here later.
+        // Wait until the catalog lists this node, so that new groups can use it. After a timeout, their replicas move here later.
         drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
     }
     #[cfg(feature = "membership")]
@@ -252,7 +252,7 @@ async fn complete(
 /// Switches a new cluster to format version 3, if the options ask for that.
 async fn adopt_format(node: &StartedReplica) -> Result<(), StartError> {
     let StartedReplica { group, options, .. } = node;
-    // The first snapshot can list several members, and only one of them will lead.
+    // Migrate here only as the sole member. The first snapshot can list several members, and only one of them will lead.
     if node.is_unused && options.format == Format::Cbor && group.members().iter().count() == 1 {
         let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
         until(node, migrate).await.map_err(StartError::Failed)?;
@@ -270,7 +270,7 @@ async fn host_groups(
     log: &Arc<SharedLog>,
     plan: &Plan,
 ) -> Result<GroupServer, StartError> {
-    // Only the catalog can tell whether a node on its own has lost groups, or was recovered.
+    // A sole member first waits for the current catalog, which alone can tell whether the node has lost groups or was recovered.
     if is_alone(node) {
         let is_current = async || node.group.catch_up().await.is_ok() && node.group.require_leader().is_ok();
         until(node, is_current).await.map_err(StartError::Failed)?;
@@ -319,7 +319,7 @@ async fn settle(
         until(node, is_current).await.map_err(StartError::Failed)?;
         until(node, || take_address(group)).await.map_err(StartError::Failed)?;
     }
-    // Before it gets a vote, without which the cluster might be unable to remove it again.
+    // Check before asking for a vote. If a voter refused to run, the cluster might lack the quorum to remove it.
     if let Some(catalog) = unhosted {
         without_kinds::check(node, catalog).await?;
     }
@@ -386,7 +386,7 @@ async fn expose(
     }
 }
 
-/// The driver restores the service from the latest snapshot before it runs any read.
+/// Waits until the service is restored from the latest snapshot. An empty read is enough, because the driver restores before any read.
 async fn restored(node: &StartedReplica) -> Result<(), StartError> {
     match node.group.handle.read(Consistency::Stale, |_| ()).await {
         Ok(()) | Err(ReadError::Stalled(_)) => Ok(()),
@@ -394,7 +394,8 @@ async fn restored(node: &StartedReplica) -> Result<(), StartError> {
     }
 }
 
-/// Retries until there is a success. The error is the reason why the node has stopped. A stall stops it, because nobody could look at it yet.
+/// Retries until `attempt` succeeds. The error says why the node has stopped. A stalled replica also stops the node, because nobody can inspect a
+/// node that hasn't finished starting.
 async fn until<F: Future<Output = bool>>(
     node: &StartedReplica,
     attempt: impl Fn() -> F,

@@ -1,4 +1,4 @@
-//! Keeps a node that has no kinds of groups out of a cluster that has groups. It would look healthy, while its replicas don't run.
+//! Keeps a node without any group kinds out of a cluster that has groups. Otherwise the node would look healthy while its replicas don't run.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ const CATALOG_TIMEOUTS: u32 = 4;
 
 const HAS_GROUPS: &str = "the cluster has groups; add their kinds with `group_kind`";
 
-/// Only the first start of a recovered or restored node can take over its groups.
+/// Refuses to start a recovered or restored node without kinds if the cluster had groups. Only its first start can take them over.
 pub(super) fn check_recovered(node: &StartedReplica, catalog: &Mirror) -> Result<(), StartError> {
     match catalog.read(|it| !it.groups.is_empty() && it.cluster != node.group.place.cluster.0) {
         true => {
@@ -25,7 +25,7 @@ pub(super) fn check_recovered(node: &StartedReplica, catalog: &Mirror) -> Result
     }
 }
 
-/// Fails if the node can know now that there are groups. Otherwise the node stops once it finds out.
+/// Fails if the cluster is known to have groups. Otherwise, spawns a task that stops the node once there are any.
 pub(super) async fn check(node: &StartedReplica, catalog: Arc<Mirror>) -> Result<(), StartError> {
     let (group, monitor) = (Arc::clone(&node.group), node.upkeep.monitor.clone());
     let has_hosted = node.environment.blocking(move || monitor.has_hosted_groups()).await;
@@ -53,7 +53,7 @@ pub(super) async fn check(node: &StartedReplica, catalog: Arc<Mirror>) -> Result
     Ok(())
 }
 
-/// After a restart, the catalog goes through its past again, so this waits for a linearizable read.
+/// Whether the cluster has groups. This waits for a linearizable read, because after a restart the catalog replays its earlier states.
 async fn has_groups(group: &DefaultReplica, catalog: &Mirror) -> bool {
     let mut retry = Retry::forever();
     while group.catch_up().await.is_err() {

@@ -28,7 +28,7 @@ pub(crate) struct Endpoint {
     tasks: JoinSet<()>,
 }
 
-/// The way into and out of an endpoint. It doesn't keep the listener open.
+/// A handle to an endpoint, for dialling and for receiving its connections. It doesn't keep the listener open.
 #[derive(Clone)]
 pub(crate) struct Ports {
     /// For outgoing connections.
@@ -79,7 +79,7 @@ impl Ports {
         Arc::new(Port { ports: self.clone(), channel })
     }
 
-    /// The connections for RPC from now on. An earlier result gets no more.
+    /// Returns a receiver for all further RPC connections. The receiver from an earlier call gets no more.
     pub(crate) fn clients(&self) -> Clients {
         let (sender, accepted) = mpsc::channel(BACKLOG);
         self.routes.set_clients(sender);

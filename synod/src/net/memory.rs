@@ -106,7 +106,7 @@ impl MemoryNetwork {
         self.shared.links.send_modify(|links| links.isolated.extend([self.host]));
     }
 
-    /// The same for the bytes from this host to another one.
+    /// Holds back the bytes from this host to another one, in that direction only, until `heal`.
     pub fn cut(&self, to: &Self) {
         self.shared.links.send_modify(|links| links.cut.extend([(self.host, to.host)]));
     }

@@ -14,7 +14,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// Counts every refusal, and logs few enough that a flood can't fill a disk.
 #[derive(Default)]
 pub(crate) struct Refusals {
-    /// When the last one was logged, and how many weren't since.
+    /// When the last refusal was logged, and how many have gone unlogged since.
     last: Mutex<(Option<Instant>, u64)>,
 }
 

@@ -38,10 +38,10 @@ pub(crate) type Authorize = fn(&Caller, Request) -> Result<Request, String>;
 /// Somebody who answers requests: a node in this process, or a cluster elsewhere.
 #[async_trait]
 pub(crate) trait Rpc: Send + Sync {
-    /// Doesn't retry, and has no deadline. But it ends soon after the node that works on it has failed.
+    /// Sends a request, without retries and without a deadline. The call ends soon after the node that works on it has failed.
     async fn request(&self, request: Request) -> Response;
 
-    /// Like [`request`](Self::request), but to this node or any, and it follows no redirect.
+    /// Like [`request`](Self::request), but sends to `node`, or to any node if that is `None`, and follows no redirect.
     fn request_via<'a>(&'a self, _node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
         self.request(request)
     }
@@ -63,7 +63,7 @@ impl Response {
     }
 }
 
-/// A way to a cluster, from which all kinds of clients are made.
+/// The connection to a cluster and the client session, which all kinds of clients share.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) rpc: Arc<dyn Rpc>,

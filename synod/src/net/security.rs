@@ -1,4 +1,4 @@
-//! Who may connect, and as whom. This is the only file that differs with the feature `tls`.
+//! Who may connect, and as whom. This is the only file in `net` that differs with the feature `tls`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Where plaintext is accepted, it may do everything.
+    /// A caller without TLS. Where plaintext is accepted at all, such a caller has all permissions.
     pub(crate) const PLAINTEXT: Self = Self { role: Role::Peer, name: None };
 
     pub(crate) fn is_authenticated_peer(&self) -> bool {
@@ -44,7 +44,7 @@ pub(crate) struct Client {
     pub(crate) caller: Caller,
 }
 
-/// By default, plaintext on loopback.
+/// A node's TLS credentials and its rule for plaintext. By default, there is no TLS, and plaintext is allowed only on loopback.
 #[derive(Clone, Default)]
 pub(crate) struct Security {
     pub(crate) plaintext: Plaintext,
@@ -61,7 +61,7 @@ impl Security {
         }
     }
 
-    /// The rule for a transport that runs on the endpoint, and so doesn't see its TLS.
+    /// The plaintext rule for a transport on top of the endpoint. The transport can't see the endpoint's TLS, so its check is off if TLS is required.
     pub(crate) fn for_transport(&self) -> Plaintext {
         if self.requires_tls() { Plaintext::AcceptTheRisk } else { self.plaintext }
     }
@@ -178,7 +178,7 @@ impl Network for Encrypted {
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
         let stream = self.tls.connect(self.network.connect(address).await?).await;
-        // A client has no task that could keep a gauge up to date.
+        // Count stale credentials at each dial, because a client has no background task that could keep a gauge up to date.
         if let Some(reason) = self.tls.reload_failure() {
             metrics::counter!(TLS_STALE_DIALS, "reason" => reason).increment(1);
         }

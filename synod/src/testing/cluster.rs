@@ -30,7 +30,7 @@ struct Host<A> {
 }
 
 impl<A: App> Cluster<A> {
-    /// Starts so many nodes, and waits until they vote, unless their options say otherwise. `new` creates the empty application.
+    /// Starts `nodes` nodes, and waits until they are voters, unless their options say otherwise. `new` creates the empty application.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -113,7 +113,7 @@ impl<A: App> Cluster<A> {
         host.node = None;
     }
 
-    /// Kills a node and deletes its data. After a restart, it replaces its former self.
+    /// Kills a node and deletes its data. After a restart, it joins under a new id and replaces the member that it was before.
     pub fn wipe(&mut self, at: usize) {
         self.crash(at);
         self.hosts[at].storage = MemoryStorage::new();

@@ -18,20 +18,20 @@ pub(super) fn read(path: &Path) -> Result<Config, ConfigError> {
     })?;
     // TOML has no use for a lone CR, so it can only end a line.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    // Only the message, because the error itself would print the offending line.
+    // Report only the parser's message. Its full error prints the offending line, which may contain a secret.
     let mut config: Config = toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.as_bytes().get(..span.start));
         let line = before.unwrap_or_default().split(|byte| *byte == b'\n').count();
         invalid(line, format!("{}{}", error.message(), text.lines().nth(line - 1).map_or("", hint)))
     })?;
-    // TLS files are read again later, when the working directory may have changed.
+    // Make paths absolute, because TLS files are read again later, when the working directory may have changed.
     if let Some(directory) = std::path::absolute(path).map_err(unreadable)?.parent() {
         config.paths().for_each(|path| *path = directory.join(&path));
     }
     Ok(config)
 }
 
-/// Names characters that look right, and that TOML's own messages don't mention.
+/// A hint for a syntax error whose cause is easy to overlook, such as an invisible character. The TOML parser doesn't mention these.
 fn hint(line: &str) -> &'static str {
     if line.contains(['\u{a0}', '\u{200b}', '\u{202f}', '\u{feff}']) {
         "; the line has a no-break or zero-width space"
@@ -52,7 +52,7 @@ fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The error is the text before the first invalid byte.
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The error is the text before the first invalid byte.
 fn decode(bytes: &[u8]) -> Result<String, String> {
     let (text, is_whole) = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -70,7 +70,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The valid beginning, and whether that is everything.
+/// Decodes UTF-16 up to the first invalid unit. Also returns whether the whole input was valid.
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> (String, bool) {
     let units = bytes.chunks(2).filter_map(|pair| pair.try_into().ok()).map(unit);
     let text: String = char::decode_utf16(units).map_while(Result::ok).collect();

@@ -1,4 +1,5 @@
-//! `Deserialize` is written out, because derived errors quote values and suggest nothing. The format adds the position to each error.
+//! Serde support for `Config`. `Deserialize` isn't derived, because derived errors quote values, which may be secrets, and suggest no key. The
+//! deserializer, such as TOML's, adds the position to each error.
 
 use std::fmt;
 
@@ -58,7 +59,7 @@ impl Serialize for Config {
         map.serialize_entry("limits", &limits)?;
         map.serialize_entry("disk", &disk)?;
         map.serialize_entry("groups", &groups)?;
-        // Earlier releases refuse this section.
+        // Omit `[leader]` if it has only defaults, because earlier releases refuse that section.
         if self.leader != LeaderSettings::default() {
             map.serialize_entry("leader", &self.leader)?;
         }
@@ -85,7 +86,7 @@ struct Groups<'a> {
     replace_after: String,
 }
 
-/// The name of an entry in this section.
+/// Deserializes the name of an entry in the given section, and returns its full key, such as `tls.cert`.
 struct Name(&'static str);
 
 impl<'de> DeserializeSeed<'de> for Name {
@@ -147,7 +148,7 @@ impl<'de> Visitor<'de> for Entry<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
         match std::iter::from_fn(|| seq.next_element().transpose()).collect() {
             Ok(items) => self.set(Value::List(items)),
-            // That error would quote the item. No key accepts `Other`, so this one says what it expects.
+            // Discard the deserializer's error, which would quote the item. No key accepts `Other`, so `set` fails and names the expected type.
             Err(_) => self.set(Value::Other),
         }
     }

@@ -39,13 +39,13 @@ pub(super) const KEYS: [&str; 34] = [
     "leader.zones",
 ];
 
-/// A longer name is no misspelling, and may be a secret.
+/// An error doesn't quote an unknown key that is longer than this, because it may be a misplaced secret.
 const MAX_NAME: usize = 24;
 
 /// What an environment variable means to us.
 pub(super) enum Variable {
     Known(&'static str),
-    /// With the message.
+    /// Close to a known name. Holds the error message.
     Misspelt(String),
     Foreign,
 }
@@ -56,21 +56,21 @@ impl Variable {
         if let Some(key) = KEYS.into_iter().find(|key| variable(key) == name) {
             return Self::Known(key);
         }
-        // Kubernetes describes each Service, such as `synod` or `synod-http`, in variables with these words.
+        // Ignore the variables that Kubernetes sets for a Service named `synod` or `synod-http`, such as `SYNOD_SERVICE_HOST`.
         if rest.split('_').any(|word| word == "PORT" || word == "SERVICE") {
             return Self::Foreign;
         }
-        // Without its section, a key is short enough to be close to many unrelated words.
+        // Don't suggest a key for a name that lacks the section and also has a typo: such short names are close to many unrelated words.
         let is_meant = |key: &&str| {
             !key.contains('.') || strsim::osa_distance(&rest.to_ascii_lowercase(), split(key).1) != 1
         };
-        // Names such as `SYNOD_LEADER` and `SYNOD_NODES` were free before that section existed.
+        // Match `[leader]` keys only with up to two typos. Programs may have used `SYNOD_LEADER` or `SYNOD_NODES` before that section existed.
         let is_candidate = |key: &&str| {
             split(key).0 != "leader" || strsim::osa_distance(&name.to_ascii_uppercase(), &variable(key)) <= 2
         };
         match closest(rest, KEYS.into_iter().filter(is_candidate)).filter(is_meant) {
             Some(key) => Self::Misspelt(format!("unknown variable; did you mean {}?", variable(key))),
-            // Ignoring it could leave the node without TLS.
+            // Refuse every unknown `SYNOD_TLS` variable, because ignoring one could leave the node without TLS.
             None if rest.split('_').next() == Some("TLS") => Self::Misspelt(
                 "unknown variable; set SYNOD_TLS_SECRET_FILE, or SYNOD_TLS_CERT, SYNOD_TLS_KEY and SYNOD_TLS_CA".to_owned(),
             ),

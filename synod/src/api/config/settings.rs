@@ -35,7 +35,7 @@ pub struct Config {
     pub bootstrap: Vec<String>,
     /// Where `Config::serve` answers health checks and scrapes. [`start`](Self::start) doesn't listen there.
     pub http: Option<String>,
-    /// Whether plaintext may use other addresses than loopback.
+    /// Whether unencrypted connections are allowed on addresses other than loopback.
     pub allow_plaintext: bool,
     pub(super) protocol: Protocol,
     pub(super) election_timeout: Duration,
@@ -187,7 +187,7 @@ const MODES: &str = "\"allow\", \"prefer\" or \"require\"";
 impl TlsSettings {
     #[cfg(feature = "tls")]
     pub(super) fn load(&self) -> Result<Tls, ConfigError> {
-        // Errors of `Tls` name the path, which may be the secret itself if there is no such file.
+        // Check first that each file exists. Errors of `Tls` quote the path, and a user may have put the secret itself there.
         let existing = |key: &str, path: &Path| match std::fs::metadata(path) {
             Ok(_) => Ok(path.to_owned()),
             Err(error) => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synod_tcp::{parse_address, split_addresses};
 
-/// Longer times are mistakes, such as `1M`, which is a month.
+/// Longer durations are refused as likely mistakes, such as `1M`, which means a month.
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) enum Value {
@@ -102,7 +102,7 @@ impl Value {
             .ok_or_else(|| format!("expected a whole number from {min} to {max}"))
     }
 
-    /// A limit of memory. One beyond the address space means no limit, so that 32-bit nodes can share a file with others.
+    /// Parses a memory limit. A size beyond the address space becomes `usize::MAX`, so that 32-bit and 64-bit nodes can share a configuration.
     pub(super) fn size(self, range: RangeInclusive<u64>) -> Result<usize, String> {
         self.disk_size(range).map(|size| usize::try_from(size).unwrap_or(usize::MAX))
     }

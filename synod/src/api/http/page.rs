@@ -1,4 +1,4 @@
-//! The status page. All text that isn't ours goes through [`Text`].
+//! The status page. All untrusted text is escaped by [`Text`].
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
@@ -125,7 +125,7 @@ impl Page<'_> {
     }
 }
 
-/// Stays text in HTML. Control characters are spelled out, including those that would reverse its direction.
+/// Escapes text for HTML. Control characters are shown as escape sequences, including the bidirectional ones that could reverse the text.
 struct Text<'a>(&'a str);
 
 impl Display for Text<'_> {

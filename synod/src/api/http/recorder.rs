@@ -17,7 +17,7 @@ const BUCKETS: [f64; 19] = [
 /// The recorder keeps every sample of a histogram until the next scrape or upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The recorder of the facade is global, so this must be, too.
+/// The recorder that this module has installed, or why it couldn't. This is a static because the `metrics` facade has one recorder per process.
 static INSTALLED: OnceLock<Result<Installed, String>> = OnceLock::new();
 
 struct Installed {
@@ -32,7 +32,7 @@ pub(super) fn install() {
     describe();
 }
 
-/// Whether metrics go elsewhere than to [`render`].
+/// Whether metrics don't reach [`render`], usually because the process has installed its own recorder.
 pub(super) fn is_foreign() -> bool {
     installed().is_err()
 }
@@ -50,7 +50,7 @@ fn try_install() -> Result<Installed, String> {
     let recorder =
         PrometheusBuilder::new().set_buckets(&BUCKETS).map_err(|it| it.to_string())?.build_recorder();
     let (handle, kept, (upkeep, ended)) = (recorder.handle(), recorder.handle(), mpsc::channel());
-    // A task would end with its runtime, while the recorder goes on collecting.
+    // Run the upkeep on a thread. A task would end with its runtime, while the recorder would go on collecting samples.
     let keep_up = move || {
         while ended.recv_timeout(UPKEEP_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             kept.run_upkeep();

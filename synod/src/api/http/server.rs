@@ -18,9 +18,9 @@ use tokio_util::task::AbortOnDropHandle;
 const MAX_CONNECTIONS: usize = 64;
 const MAX_HEADER_BYTES: usize = 32 << 10;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Includes the response, so a client that doesn't read can't stay either.
+/// The longest life of a connection. It includes sending the response, so a client that doesn't read is disconnected too.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a connection has for its request while others wait for its place.
+/// How long a connection may stay silent before it is closed for a new one, if the server is at its limit.
 const GRACE: Duration = Duration::from_millis(50);
 /// The pause after an error such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);

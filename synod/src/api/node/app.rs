@@ -34,7 +34,7 @@ impl<A: App> Node<Replica<A>> {
         NodeBuilder::new(storage.into(), app)
     }
 
-    /// A client of the whole cluster. It finds the leader, also if that is another node. All clients of a node share one session.
+    /// A client of the whole cluster. It finds the leader, even if that is another node. All clients of a node share one session.
     pub fn client(&self) -> Client<A> {
         Client::on(Arc::clone(&self.running.link.session))
     }
@@ -86,20 +86,20 @@ impl<A: App> Node<Replica<A>> {
         Groups::through(&self.running.link)
     }
 
-    /// Small values next to the application, in the same log.
+    /// Registers: small shared values that are replicated in the same log as the application.
     pub fn registers(&self) -> RegisterClient {
         RegisterClient::through(&self.running.link)
     }
 
-    /// Which nodes are running, according to the failure detector. `None` without [`NodeBuilder::gossip`]. Each result gets all events from now
-    /// on, and dropping it changes nothing.
+    /// Which nodes are running, according to the failure detector. `None` without [`NodeBuilder::gossip`]. Each call returns a new subscription to
+    /// all later events. Dropping it doesn't stop the failure detector.
     #[cfg(feature = "membership")]
     pub fn gossip(&self) -> Option<Members> {
         self.running.gossip.as_deref().map(synod_gossip::internal::subscribe)
     }
 
-    /// Looks at the application on this node. A linearizable read reflects every command that was acknowledged before. While there is no
-    /// leader, as after a restart, it waits for one for up to ten seconds.
+    /// Runs `f` on this node's copy of the application. A linearizable read reflects every command that was acknowledged before. While there is no
+    /// leader, as after a restart, the read waits for one for up to ten seconds.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -123,8 +123,8 @@ impl<A: App> Node<Replica<A>> {
         self.read_replica(consistency, |replica| (f(replica.app()), replica.watch(replica.last()))).await
     }
 
-    /// Follows the commands that this node applies after a log index. The watch fails if the node has been cut off from the quorum for four
-    /// election timeouts. One from [`Client::watch`] moves to another node instead.
+    /// Follows the commands that this node applies after a log index. The watch fails if the node has been cut off from the quorum for four election
+    /// timeouts. A watch from [`Client::watch`] moves to another node instead.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -146,7 +146,7 @@ impl<A: App> Node<Replica<A>> {
         f: impl FnOnce(&Replica<A>) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
         let _open = self.running.lifecycle.gate.enter().map_err(|_| ReadError::Stopped)?;
-        // An attempt that fails doesn't call it.
+        // A failed attempt doesn't call `f`, so all attempts share it, and the successful one takes it.
         let (f, mut retry) = (Arc::new(Mutex::new(Some(f))), Retry::within(DEFAULT_TIMEOUT));
         loop {
             let f = Arc::clone(&f);

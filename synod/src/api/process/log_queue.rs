@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How much may wait. As much again may be in the write that is blocked.
+/// How many bytes may be queued. The writer thread may hold as many again while its write is blocked.
 const MAX_BYTES: usize = 1 << 20;
 
 /// Takes whole lines, and never waits for the output.
@@ -66,7 +66,7 @@ impl LogQueue {
         state.is_writing = true;
         drop(state);
 
-        // One write for each line, because a pipe keeps only small writes apart from those of other processes.
+        // Write each line separately: only small writes to a pipe are atomic, so a larger one could interleave with other processes' output.
         let each_line = text.split_inclusive(|&byte| byte == b'\n');
         let failed = each_line.filter(|line| output.write_all(line).is_err()).count();
         let notice =

@@ -63,13 +63,13 @@ impl Drop for Logging {
     }
 }
 
-/// The subscriber passes each event in one write.
+/// Writes to the queue. The subscriber passes each event in one write, so an event is queued or dropped as a whole.
 #[derive(Debug)]
 struct Lines(Arc<LogQueue>);
 
 impl Lines {
     fn push(&self, text: &[u8]) {
-        // With every line, because the recorder may be installed later, and an alert needs a zero to compare with.
+        // Set the counter with every line, even to zero: the recorder may be installed later, and an alert needs a zero to compare with.
         metrics::counter!(LOG_LINES_DROPPED).absolute(self.0.push(text));
     }
 }

@@ -41,7 +41,8 @@ impl Signals {
         Ok(signals)
     }
 
-    /// Returns the output of `work`, or drops it and returns `None` once a stop is requested. A start may wait for its peers indefinitely, so run it in this.
+    /// Returns the output of `work`, or drops it and returns `None` once a stop is requested. Wrap the start of a node in this, because a start may
+    /// wait for its peers indefinitely.
     pub async fn until_stop<F: Future>(&self, work: F) -> Option<F::Output> {
         self.stop.run_until_cancelled(work).await
     }
@@ -77,7 +78,7 @@ impl Signals {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
         Ok(async move {
-            // A disk that hangs during a reload must not hide a request to stop.
+            // Reload concurrently with waiting for the stop signals, so that a disk that hangs can't delay a stop.
             let reload = async {
                 while hangup.recv().await.is_some() {
                     self.reload().await;

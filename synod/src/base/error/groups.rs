@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 
-/// Why an operation on [`Groups`](crate::groups::Groups) isn't done.
+/// Why an operation on [`Groups`](crate::groups::Groups) has failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum GroupError {
@@ -21,7 +21,7 @@ pub enum GroupError {
     TooFewNodes {
         /// The number of replicas.
         wanted: usize,
-        /// The number of nodes.
+        /// The number of nodes that can take a replica.
         available: usize,
     },
     /// Too many nodes have reached [`GroupOptions::max_replicas`](crate::groups::GroupOptions::max_replicas).
@@ -30,10 +30,10 @@ pub enum GroupError {
     /// No node with this id takes replicas.
     #[error("there is no node {0} that takes replicas")]
     UnknownNode(u64),
-    /// It wasn't possible in time. It may still happen, and you can repeat it.
+    /// The operation didn't complete in time. It may still take effect, and you can retry it.
     #[error("not possible in time: {0}")]
     Unavailable(String),
-    /// It will never be possible, for example because the caller's role doesn't allow it.
+    /// The operation failed permanently, for example because the caller's role doesn't allow it.
     #[error("{0}")]
     Refused(String),
 }

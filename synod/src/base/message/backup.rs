@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum BackupRequest {
-    /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if
-    /// that takes another pass over the state. It is unsupported if the state's catalog has groups, which the client would leave out.
+    /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if that takes
+    /// another pass over the state. Answered with `Unsupported` if the cluster has groups, because the client's backup would omit them.
     Begin { measure: bool },
-    /// Return the next [`Chunk`]. It is empty if there was none for a second.
+    /// Return the next [`Chunk`], or an empty one if no data is ready within a second.
     Read { id: u64 },
     /// Release the frozen state.
     Cancel { id: u64 },
@@ -20,7 +20,7 @@ pub(crate) enum BackupRequest {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub(crate) cluster: u128,
-    /// No entry has a higher one. Neither has the grantor of locks, which ignores lower ones.
+    /// An upper bound for the terms of all entries in the state, and for the term of the lock grantor, which ignores lower terms.
     pub(crate) term: u64,
     pub(crate) index: u64,
     pub(crate) time_us: u64,

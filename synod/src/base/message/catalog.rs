@@ -32,14 +32,14 @@ pub(crate) enum CatalogRequest {
         id: u64,
     },
     Nodes,
-    /// With `is_draining`, it is done once the node has no replicas.
+    /// Starts or cancels the drain of a node. With `is_draining`, the request succeeds once the node has no replicas.
     Drain {
         node: u64,
         is_draining: bool,
     },
     /// A node reports about itself, or about the groups that it leads.
     Report(Vec<Change>),
-    /// It is done once the group has a quorum.
+    /// Recovers a group that has lost its quorum. Succeeds once the group has a quorum again.
     Recover {
         id: u64,
     },
@@ -53,11 +53,11 @@ pub(crate) enum RestoreRequest {
     Begin { name: String, spec: GroupSpec, term: u64, index: u64, len: u64, checksum: u32 },
     /// The next chunk of its state.
     Write { id: u64, offset: u64, chunk: Bytes },
-    /// It is done once the group has a replica.
+    /// Ends the upload. Succeeds once the group has a replica.
     Finish { id: u64 },
 }
 
-/// What a new group is like. A `&str` converts to one with that kind and the defaults.
+/// The kind, protocol and number of replicas of a new group. A `&str` converts to a spec with that kind and the defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GroupSpec {
     kind: String,
@@ -71,20 +71,22 @@ impl GroupSpec {
         Self { kind: kind.into(), protocol: None, replicas: None }
     }
 
-    /// Takes 1 to 9 replicas, for good. It needs as many nodes that aren't draining or down for [`replace_after`](crate::groups::GroupOptions::replace_after),
-    /// and a majority of them must be up. Default: three, but if there are fewer such nodes, the group begins with a majority and grows later.
+    /// Sets the number of replicas, from 1 to 9. It can't be changed later. Creating the group needs as many eligible nodes, and a majority of them
+    /// must be up. A node is eligible unless it is draining, or has been down for [`replace_after`](crate::groups::GroupOptions::replace_after).
+    ///
+    /// Default: three. With the default and fewer eligible nodes, the group begins with a majority and grows later.
     #[must_use]
     pub fn replicas(self, count: u8) -> Self {
         Self { replicas: Some(count), ..self }
     }
 
-    /// Default: Raft.
+    /// Sets the consensus protocol. Default: Raft.
     #[must_use]
     pub fn protocol(self, protocol: Protocol) -> Self {
         Self { protocol: Some(protocol.to_string()), ..self }
     }
 
-    /// For a group like this one.
+    /// The spec that would create a group with this definition.
     pub(crate) fn like(definition: Definition) -> Self {
         Self {
             kind: definition.kind,
@@ -93,7 +95,7 @@ impl GroupSpec {
         }
     }
 
-    /// Also returns how many replicas the group may begin with in a cluster of this size.
+    /// Validates the spec and applies the defaults. Also returns how many replicas the group may begin with in a cluster of `nodes` nodes.
     pub(crate) fn define(
         self,
         name: String,
@@ -120,7 +122,7 @@ impl From<&str> for GroupSpec {
     }
 }
 
-/// For groups and their kinds. Names appear in logs and on terminals, so they have no control characters.
+/// Validates the name of a group or of a kind. Names appear in logs and on terminals, so control characters are refused.
 pub(crate) fn check_name(name: &str) -> Result<(), GroupError> {
     if (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.chars().any(char::is_control) {
         return Ok(());

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A command. One that no longer fits the catalog does nothing. Variants are only ever added at the end.
+/// A command to the catalog. An outdated command has no effect. Variants are only ever added at the end.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// An earlier host of the same node is lost.
+    /// Adds or updates a host, which is a node's shared log. It replaces any earlier host of the same node, which counts as lost.
     Register {
         cluster: u128,
         host: u64,
@@ -19,7 +19,7 @@ pub(crate) enum Change {
     Forget {
         host: u64,
     },
-    /// The first host leads.
+    /// Creates a group with a replica on each host. The first host should lead.
     Create {
         definition: Definition,
         hosts: Vec<u64>,
@@ -27,7 +27,7 @@ pub(crate) enum Change {
     Delete {
         group: u64,
     },
-    /// Adds a replica, in the place of another one or because there are too few.
+    /// Adds a replica, to replace another one or because the group has too few.
     Add {
         group: u64,
         host: u64,
@@ -40,13 +40,13 @@ pub(crate) enum Change {
     Removed(Key),
     /// This replica's data is damaged.
     Damaged(Key),
-    /// These replicas on one host are all that is left, and each is the only member of its group.
+    /// After a recovery of the cluster, only the `kept` replicas on this host are left. Each is the only member of its group.
     Recover {
         cluster: u128,
         host: u64,
         kept: Vec<Key>,
     },
-    /// The shared log has this generation.
+    /// Records the generation of a host's shared log. A log with a lower generation is a stale copy.
     Advance {
         host: u64,
         generation: u64,
@@ -56,7 +56,7 @@ pub(crate) enum Change {
 /// A replica's id within its group. A node that returns to a group gets a new one. Multi-Paxos has no room for more bits.
 pub(crate) type MemberId = u16;
 
-/// Names a replica and its stores. Zero names none.
+/// Identifies a replica and its stores: the group's id in the high bits, and the member id in the low 16. Zero is no replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct Key(pub(crate) u64);
 
@@ -80,7 +80,7 @@ impl Key {
     }
 }
 
-/// What a node says about itself.
+/// What a node registers in the catalog, for the placement of replicas.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) node: u64,

@@ -8,17 +8,17 @@ use synod_service::internal::Variants;
 /// The newest log format that this version reads. Release d5204a4 reads up to 3, and announces nothing. Format 4 adds the time, and fences in groups.
 pub(crate) const LOG_FORMAT: u8 = 4;
 
-/// An announcement leaves out further kinds, and the variants that don't fit.
+/// Limits on the size of an announcement. It omits further kinds, and the lists of variants that don't fit.
 const MAX_KINDS: usize = 128;
 const MAX_VARIANT_BYTES: usize = 32 << 10;
 
-/// A node's announcement.
+/// The versions that a node announces: of Synod, of the log format, and of each application.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Program {
     pub(crate) synod: String,
     pub(crate) log_format: u8,
-    /// That of the default group. `None` for a bare service.
+    /// The application of the default group. `None` for a bare service.
     pub(crate) app: Option<AppVersion>,
     pub(crate) kinds: BTreeMap<String, AppVersion>,
 }
@@ -55,7 +55,7 @@ impl Program {
         Self { synod: env!("CARGO_PKG_VERSION").to_owned(), log_format: LOG_FORMAT, app, kinds }
     }
 
-    /// Of the commands of a kind of group, or of the default group.
+    /// The command variants of the application for this kind of group, or for the default group if `kind` is `None`.
     pub(crate) fn variants(&self, kind: Option<&str>) -> Option<&Variants> {
         kind.map_or(self.app.as_ref(), |kind| self.kinds.get(kind))?.variants.as_ref()
     }
@@ -73,14 +73,14 @@ pub struct NodeDetails {
     pub failing_snapshots: usize,
     /// The group of one of these replicas, and the cause.
     pub snapshot_failure: Option<String>,
-    /// Why a replica on this node can't apply its next command, or has stopped. It names the group. Of several, it is the first.
+    /// Why a replica on this node can't apply its next command, or has stopped. The text names the group. With several, only the first is reported.
     pub stall: Option<String>,
     /// The voters that are [most preferred](crate::NodeOptions::leader_priority) as the leader, healthy or not. Empty without a preference.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferred_leaders: Vec<u64>,
 }
 
-/// What a member runs. One of release d5204a4 or earlier doesn't say, so it has only its id here.
+/// The versions that a member runs. A member of release d5204a4 or earlier announces none, so only its id is set.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberVersion {
@@ -92,7 +92,7 @@ pub struct MemberVersion {
     pub log_format: Option<u8>,
     /// [`App::VERSION`](crate::App::VERSION) of the default group. A bare service has none.
     pub app: Option<u32>,
-    /// The same for each kind of group.
+    /// The `App::VERSION` of each kind of group, by the kind's name.
     pub kinds: BTreeMap<String, u32>,
 }
 

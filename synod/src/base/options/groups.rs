@@ -13,10 +13,11 @@ pub struct GroupOptions {
     pub threads: usize,
     /// How many threads write, read and receive snapshots. Default 2.
     pub snapshot_threads: usize,
-    /// How many bytes of requests may be in progress. A request counts as 1 KiB longer than it is. One group gets an eighth. Clients repeat further ones until their
-    /// timeout. Default 64 MiB, but at most a sixteenth of the file system.
+    /// How many bytes of requests may be in progress. Each request counts as its length plus 1 KiB. One group may use an eighth of the limit. Clients
+    /// retry further requests until their timeout. Default 64 MiB, but at most a sixteenth of the file system.
     pub max_bytes_in_flight: usize,
-    /// Once all logs together are longer, the groups with the longest take a snapshot. Default 256 MiB, but at most an eighth of the file system.
+    /// Once the logs of all groups together exceed this size, the groups with the longest logs take a snapshot. Default 256 MiB, but at most an
+    /// eighth of the file system.
     pub max_log_bytes: u64,
     /// How many replicas move to or from a node at a time. Zero stops all moves. Default 8.
     pub max_moves: usize,

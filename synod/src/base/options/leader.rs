@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Zero for a node that isn't preferred. `given` decides first, then the place in `nodes`, and then the place in `zones`.
+/// Zero for a node that isn't preferred. `given` decides first, then the node's position in `nodes`, and then its zone's position in `zones`.
 pub(crate) fn priority(
     given: u8,
     (nodes, name, address): (&[String], Option<&str>, SocketAddr),

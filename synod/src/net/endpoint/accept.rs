@@ -13,7 +13,7 @@ use super::route::{Accepted, Routes};
 use crate::net::refusals::Counted;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A younger handshake never gives way, so a burst of working clients waits in the listener's backlog instead.
+/// A handshake younger than this is never evicted, so a burst of working clients waits in the listener's backlog instead.
 const MIN_AGE: Duration = Duration::from_millis(20);
 /// The pause after the system has failed to accept a connection, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -25,7 +25,7 @@ struct Handshake {
 }
 
 pub(super) async fn accept(mut listener: Box<dyn Listener>, routes: Arc<Routes>, limit: usize) {
-    // The oldest comes first.
+    // `open` is ordered by age, oldest first.
     let (mut tasks, mut open) = (JoinSet::new(), Vec::<Handshake>::new());
     loop {
         let accepted = match listener.accept().await {
@@ -58,7 +58,7 @@ pub(super) async fn accept(mut listener: Box<dyn Listener>, routes: Arc<Routes>,
     }
 }
 
-/// The oldest handshake of the host that has most.
+/// The handshake to evict: the oldest one of the IP address that has the most in progress.
 fn victim(open: &[Handshake]) -> Option<(usize, &Handshake)> {
     let mut counts = BTreeMap::<IpAddr, usize>::new();
     open.iter().for_each(|it| *counts.entry(it.from.ip()).or_default() += 1);

@@ -107,13 +107,13 @@ impl Routes {
 
 /// The first byte, and a stream that still has it.
 async fn peek(stream: Box<dyn Stream>) -> io::Result<(u8, BufReader<Box<dyn Stream>>)> {
-    // Later reads bypass a buffer as short as this.
+    // A one-byte buffer is enough to peek, and `BufReader` bypasses it for later, larger reads.
     let mut stream = BufReader::with_capacity(1, stream);
     let first = *stream.fill_buf().await?.first().ok_or(io::ErrorKind::UnexpectedEof)?;
     Ok((first, stream))
 }
 
-/// Closing with unread input would reset the connection, which could discard the response.
+/// Sends an HTTP error, and then drains the input. Closing with unread input would reset the connection, which could discard the response.
 async fn answer_http(mut stream: impl Stream) -> io::Result<()> {
     stream.write_all(NOT_HTTP).await?;
     stream.shutdown().await?;

@@ -22,7 +22,7 @@ pub(super) struct Links {
     pub(super) cut: BTreeSet<(u64, u64)>,
     /// Pairs of hosts that can have no connection.
     pub(super) rejected: BTreeSet<(u64, u64)>,
-    /// Connections of earlier generations are forgotten.
+    /// Connections from an earlier generation deliver no more bytes; see `MemoryNetwork::forget_connections`.
     pub(super) generation: u64,
     uplinks: Mutex<BTreeMap<u64, Uplink>>,
 }
@@ -62,7 +62,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Takes as long as a packet.
+    /// Waits as long as an empty packet takes to arrive.
     pub(super) async fn pass(&mut self) {
         self.arrive(self.send(0)).await;
     }
@@ -73,7 +73,7 @@ impl Link {
         let send = async move {
             let mut buffer = Vec::with_capacity(BUFFER_BYTES);
             while let Ok(len @ 1..) = from.read_buf(&mut buffer).await {
-                // Without a limit, bytes leave once the earlier ones have arrived.
+                // Without a bandwidth limit, each chunk takes the whole window, so it leaves once the previous one has arrived.
                 let share = u32::try_from(len).ok().filter(|_| sender.is_limited()).unwrap_or(IN_TRANSIT);
                 let Ok(share) = window.acquire_many(share).await else { return };
                 drop(packets.send((sender.send(len), buffer.clone(), share)));
@@ -84,7 +84,7 @@ impl Link {
         let receive = async {
             while let Some((arrival, bytes, _share)) = in_transit.recv().await {
                 self.arrive(arrival).await;
-                // The receiver has gone. The sender learns that from the other direction, after everything that was sent before.
+                // Ignore the error if the receiver has gone. The sender learns that from the other direction, after all earlier bytes.
                 drop(to.write_all(&bytes).await);
             }
             self.pass().await;

@@ -10,10 +10,10 @@ use super::wire::{Wire, within};
 use crate::base::message::{Greeting, Request, Response};
 
 pub(crate) const VERSION: u16 = 1;
-/// There are no heartbeats, so a client can't tell a slow node from a dead one.
+/// The timeout of a request. Version 1 has no heartbeats, so a client can't tell a slow node from a dead one.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How a request for locks begins if it is a query. A lock service of that release can't read it, and says that the outcome is in doubt.
+/// The first byte of a lock request that is a query. Release 9fda05c can't decode such a request, and answers `InDoubt`.
 const LOCK_QUERY: u8 = 3;
 
 /// The cluster and the members.
@@ -32,7 +32,7 @@ pub(super) async fn exchange(
     connect: impl Future<Output = io::Result<(Wire, Greeting)>>,
     request: Request,
 ) -> (Response, Option<Wire>) {
-    // The node has closed it.
+    // Discard the idle connection if it is readable, which means that the node has closed it.
     idle.take_if(|wire| wire.receive().now_or_never().is_some());
     let mut wire = match idle {
         Some(wire) => wire,

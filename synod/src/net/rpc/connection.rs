@@ -21,16 +21,17 @@ use super::dial::{Target, dial, handshake};
 use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, Wire};
 use crate::base::message::{Greeting, Request, Response};
 
-/// After this many heartbeat intervals without a byte, the node counts as failed. They are counted, so a pause of this process isn't blamed
-/// on the node.
+/// After this many heartbeat intervals without a byte, the node counts as failed. Ticks are counted instead of measuring time, so that a pause of
+/// this process isn't blamed on the node.
 const MAX_SILENT_TICKS: u32 = 4;
-/// An unused connection is closed after this many, before the node would do it.
+/// An unused connection is closed after this many heartbeat intervals, before the node would close it.
 const MAX_IDLE_TICKS: u32 = 40;
-/// How many requests may wait for the task. Further callers wait for a place.
+/// How many requests may be queued for the task. Further callers wait until there is room.
 const QUEUE: usize = 4096;
-/// It takes no requests while this many bytes wait for the socket.
+/// The task takes no further requests while this many bytes wait for the socket.
 const MAX_QUEUED_BYTES: usize = 256 << 10;
-/// With fewer, the smaller batches of the node would cost more than the overlap gains.
+/// The lower bound for the responses that `receive_some` delivers at once. With fewer, the node's smaller batches would cost more than the overlap of
+/// client and node gains.
 const MIN_RESPONSES_PER_STEP: usize = 32;
 /// The most connections to a node that speaks version 1.
 const MAX_OLD_CONNECTIONS: usize = 256;
@@ -53,7 +54,7 @@ pub(crate) enum WhenIdle {
     Ping,
 }
 
-/// The way to the task. That ends when the connection fails, is idle, or all clones of this are dropped.
+/// A handle to the connection's task. The task ends when the connection fails or is idle, or when all handles are dropped.
 #[derive(Clone)]
 pub(crate) struct Connection {
     requests: mpsc::Sender<(Request, Caller)>,
@@ -109,8 +110,8 @@ impl Connection {
         self.requests.is_closed()
     }
 
-    /// False while it connects, and if the node has sent something in the last two heartbeat intervals. It takes longer than that to
-    /// fall silent, so such a connection has outlasted whatever has just silenced another one.
+    /// Whether the node has sent nothing in the last two heartbeat intervals. False while connecting, and always true on version 1. A timeout takes
+    /// longer than two intervals, so a connection that isn't quiet has survived whatever has just made another one time out.
     pub(crate) fn is_quiet(&self) -> bool {
         self.is_quiet.load(Ordering::Relaxed)
     }
@@ -127,7 +128,7 @@ impl Connection {
 }
 
 fn answer(caller: Caller, response: Result<Response, Unsent>) {
-    // The caller may have gone.
+    // The send fails if the caller was cancelled, which is harmless.
     let _ = caller.send(response);
 }
 
@@ -217,7 +218,7 @@ impl Multiplexer {
             };
             let sent = self.wire.poll_send(cx);
             if matches!(sent, Poll::Ready(Err(_))) {
-                // A node that stops answers first.
+                // Deliver the remaining responses before failing. A stopping node answers its open requests, and then closes the connection.
                 while self.receive_some(cx).is_ok_and(|has_more| has_more) {}
             }
             if sent?.is_pending() || !is_full {
@@ -247,7 +248,7 @@ impl Multiplexer {
             request => (DEFAULT_GROUP, request),
         };
         let frame = Frame::Request { id: self.next_id, group, request };
-        // The node would close the connection, and all other requests on it would fail.
+        // Refuse an oversized request here. The node would close the connection, and all other requests on it would fail.
         if let Err(len) = self.wire.queue_within(&frame, self.max_frame_bytes)? {
             let why = format!("a request of {len} bytes is over the limit of {}", self.max_frame_bytes);
             answer(caller, Ok(Response::Refused(why)));
@@ -302,7 +303,8 @@ impl Multiplexer {
     }
 }
 
-/// Uses a pool of connections instead. It ends after any failure, because the node may have been upgraded.
+/// Serves a node that speaks version 1, with a pool of connections for one request each. Ends after any failure, because the node may have been
+/// upgraded.
 async fn run_old(
     network: &dyn Network,
     node: (SocketAddr, [u8; 16]),

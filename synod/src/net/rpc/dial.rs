@@ -19,7 +19,7 @@ use crate::base::message::{Greeting, Refusal};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long looking up a name may take. Resolvers repeat a lost query after five seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
-/// After this time, the last known address is used instead.
+/// If a lookup takes longer than this and the node's last address is known, that address is used instead.
 const SLOW_LOOKUP: Duration = Duration::from_millis(200);
 /// How long a silent server gets to show that it speaks HTTP.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(200);
@@ -28,7 +28,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 pub(crate) enum Target {
     Address(SocketAddr),
-    /// Resolved for each connection. The address is for a client that can't resolve the cluster's names.
+    /// A host name, which is resolved for each connection. The address is a fallback for a client that can't resolve the cluster's names.
     Name(Arc<str>, Option<SocketAddr>),
 }
 
@@ -94,9 +94,9 @@ pub(super) async fn dial(
     for address in addresses {
         match attempt(address).await {
             Ok(dialled) => return Ok(dialled),
-            // A probe has found another cluster.
+            // This is `Probe::OTHER_CLUSTER`, which takes precedence over all other errors.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => failure = Some(error),
-            // That nobody listens at a further address says least.
+            // Keep the first error, unless it is a refused connection, which is the least informative.
             Err(error) => {
                 failure = failure.filter(|it| it.kind() != io::ErrorKind::ConnectionRefused).or(Some(error));
             }
@@ -110,7 +110,8 @@ pub(super) async fn handshake(network: &dyn Network, address: SocketAddr) -> io:
     let is_closed =
         |it: &io::Error| matches!(it.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
     let (wire, greeting) = match open(VERSION).await {
-        // A node of release 9fda05c doesn't negotiate. But a newer one also closes connections for a moment while it starts.
+        // A node of release 9fda05c closes the connection instead of negotiating, so try version 1. Then try the current version once more, because a
+        // newer node also closes connections for a moment while it starts.
         Err(error) if is_closed(&error) => {
             let (old, greeting) = open(compat::VERSION).await?;
             match open(VERSION).await {
@@ -134,7 +135,7 @@ pub(super) async fn handshake(network: &dyn Network, address: SocketAddr) -> io:
 
 /// Sends the hello, and returns the greeting.
 async fn greet(stream: Box<dyn Stream>, version: u16) -> io::Result<(Wire, bytes::BytesMut)> {
-    // Later reads bypass a buffer as short as this.
+    // Eight bytes are enough to recognize the protocol, and `BufReader` bypasses the buffer for later, larger reads.
     let mut stream = BufReader::with_capacity(8, stream);
     stream.write_all(&[MAGIC.as_slice(), &version.to_le_bytes()].concat()).await?;
     stream.flush().await?;
@@ -147,7 +148,7 @@ async fn greet(stream: Box<dyn Stream>, version: u16) -> io::Result<(Wire, bytes
     Ok((wire, greeting))
 }
 
-/// Most HTTP servers say nothing before the end of a line.
+/// The error for a server that sends no greeting. This sends an empty line first, because most HTTP servers stay silent until a line ends.
 async fn diagnose(mut stream: BufReader<Box<dyn Stream>>) -> io::Error {
     let provoked = within(DIAGNOSIS_TIMEOUT, async {
         stream.write_all(HTTP_PROBE).await?;
@@ -159,7 +160,7 @@ async fn diagnose(mut stream: BufReader<Box<dyn Stream>>) -> io::Error {
     provoked.await.err().filter(|error| is_permanent(error.kind())).unwrap_or_else(silent)
 }
 
-/// A greeting begins with its length, which is below 64 KiB.
+/// Fails if these first bytes can't be a greeting. A greeting begins with its length, which is below 64 KiB.
 fn check_protocol(first: &[u8]) -> io::Result<()> {
     let what = match first {
         [b'H', b'T', b'T', b'P', ..] | [b'<', b'!' | b'h' | b'H', 1..=255, ..] => "an HTTP server",

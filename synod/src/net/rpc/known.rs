@@ -10,14 +10,14 @@ use crate::base::message::Greeting;
 #[derive(Default)]
 pub(crate) struct Known {
     pub(super) seeds: Vec<Target>,
-    /// According to the last node that knew any.
+    /// The members, according to the last node that has named any besides itself.
     pub(crate) members: Vec<Target>,
     next: usize,
     /// The node that has answered last, or that another one has named as the leader.
     pub(super) preferred: Option<Target>,
-    /// That of the first node that has answered. Nodes of other clusters don't count.
+    /// The cluster of the first node that has answered. Nodes of other clusters are refused.
     pub(crate) cluster: Option<ClusterId>,
-    /// That node.
+    /// The first node that has answered.
     first: Option<Target>,
     /// Says which seeds belong to different clusters.
     pub(super) conflict: Option<String>,
@@ -30,7 +30,7 @@ impl Known {
         Self { seeds, cluster, ..Self::default() }
     }
 
-    /// A request that isn't routed goes to the seeds only, so that the caller can choose the node.
+    /// The node to try next. A request that isn't routed to the leader goes to the seeds only, so that the caller can choose the node.
     pub(super) fn next(&mut self, is_routed: bool) -> Option<Target> {
         if let Some(preferred) = self.preferred.as_ref().filter(|_| is_routed) {
             return Some(preferred.clone());
@@ -41,7 +41,8 @@ impl Known {
         self.seeds.iter().chain(members).nth(at).cloned()
     }
 
-    /// Every node once, the preferred one first. A seed may come again, because only its lookup waits for a slow resolver.
+    /// Every node once, the preferred one first. A seed may repeat a member's name: it has no fallback address, so only the seed waits for a slow DNS
+    /// lookup.
     pub(super) fn all(&self) -> Vec<Target> {
         let (mut all, is_seed) = (Vec::new(), |it: &Target| matches!(it, Target::Name(_, None)));
         for target in self.preferred.iter().chain(&self.members).chain(&self.seeds) {
@@ -52,7 +53,7 @@ impl Known {
         all
     }
 
-    /// Other requests may have found a better node meanwhile.
+    /// Stops preferring `target`. Any other preference stays, because concurrent requests may have found a better node meanwhile.
     pub(super) fn avoid(&mut self, target: &Target) {
         self.preferred.take_if(|preferred| preferred == target);
     }
@@ -79,7 +80,7 @@ impl Known {
             self.note_conflict(target);
             return Err(io::Error::other("this node belongs to another cluster"));
         }
-        // A node that has just joined knows only itself.
+        // Ignore a list with a single member, because a node that has just joined knows only itself.
         if greeting.members.len() > 1 {
             let name = |at: usize| greeting.names.get(at)?.as_deref();
             self.members =

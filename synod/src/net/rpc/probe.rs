@@ -10,11 +10,11 @@ use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::Target;
 use crate::base::message::{Description, Greeting, Request, Response};
 
-/// It connects again after a failure.
+/// Sends requests to one peer, and reconnects after a failure.
 pub(crate) struct Probe {
     network: Arc<dyn Network>,
     target: Target,
-    /// Empty if any will do.
+    /// The clusters to which the peer may belong. Empty if any is accepted.
     clusters: Vec<ClusterId>,
     connection: Option<Connection>,
 }

@@ -23,23 +23,24 @@ use crate::base::retry::Retry;
 
 /// How many nodes one attempt may go to, following redirects or refused connections.
 const MAX_HOPS: usize = 4;
-/// For how long a watch hopes that an unavailable node has the changes that the others have dropped.
+/// For how long a watch retries unavailable nodes, which may still have the changes that the other nodes have dropped.
 const MISSED_GRACE: Duration = Duration::from_secs(3);
 /// How long the first request waits for the other seeds, once one has answered.
 const SEED_GRACE: Duration = Duration::from_millis(200);
 
-/// A cluster somewhere else.
+/// The client of a remote cluster. It chooses a node for each request, and follows redirects.
 pub(crate) struct Router {
     network: Arc<dyn Network>,
     known: Arc<Mutex<Known>>,
-    /// For each runtime, because a task doesn't run while nobody drives its runtime.
+    /// Each runtime has its own connections, because a connection's task doesn't run while nobody drives its runtime.
     connections: Mutex<Vec<(runtime::Id, Target, Connection)>>,
-    /// Set when one of them has fallen silent. If a firewall has forgotten it, then also the other quiet ones, and each would cost another timeout.
+    /// Set when a connection has timed out. The other quiet connections are then dropped too: if a firewall has lost its state, each of them would
+    /// cost another timeout.
     has_silence: Arc<AtomicBool>,
     when_idle: WhenIdle,
     /// What is wrong with a seed.
     malformed: Option<String>,
-    /// Whether the seeds have been compared. Requests wait for that in turn.
+    /// Whether `meet` has checked that the seeds belong to one cluster. Until then, requests queue on `meeting`.
     has_met: AtomicBool,
     meeting: tokio::sync::Mutex<()>,
 }
@@ -57,7 +58,7 @@ impl Router {
             known: Arc::new(Mutex::new(Known::new(seeds, cluster))),
             connections: Mutex::default(),
             has_silence: Arc::default(),
-            // Only a node knows its cluster in advance. It may need a connection right after an election, when the timeout would add to the outage.
+            // Only a node passes `cluster`. It pings idle connections, because a timeout on a dead one right after an election would prolong the outage.
             when_idle: if cluster.is_some() { WhenIdle::Ping } else { WhenIdle::Rest },
             meeting: tokio::sync::Mutex::default(),
         }
@@ -93,7 +94,7 @@ impl Router {
         self.request_to(&Target::Address(address), request).await
     }
 
-    /// Like [`request_at`](Self::request_at).
+    /// Like [`request_at`](Self::request_at), but the target may also be a host name.
     pub(crate) async fn request_to(&self, target: &Target, request: Request) -> Response {
         self.send(target, request).await.unwrap_or_else(|unsent| Response::NotDone(unsent.why))
     }
@@ -170,12 +171,12 @@ impl Router {
         if leader != *from {
             return Some(leader);
         }
-        // A stale record has led to another node.
+        // The node redirects to the name that was dialled, so a stale DNS record has led to the wrong node. Use the leader's address.
         lock(&self.connections).retain(|(_, to, _)| to != from);
         Some(Target::Address(address))
     }
 
-    /// A permanent failure ends a call only once all nodes have shown one.
+    /// The response for a request that couldn't be sent. It is final only once all known nodes have failed permanently.
     fn not_sent(&self, target: &Target, unsent: Unsent) -> Response {
         match lock(&self.known).give_up(target, is_permanent(unsent.kind)) {
             true if unsent.kind == io::ErrorKind::PermissionDenied => Response::Denied(unsent.why),
@@ -184,7 +185,7 @@ impl Router {
         }
     }
 
-    /// Any node can serve a watch, but each keeps other changes. So it fails only when all of them have.
+    /// Polls for changes. Any node can serve a watch, but each retains a different range of changes, so this fails only if all nodes do.
     async fn watch(&self, request: Request) -> Response {
         let mut retry = Retry::within(MISSED_GRACE);
         loop {
@@ -198,7 +199,7 @@ impl Router {
         }
     }
 
-    /// The error is the lowest index that a node has dropped, and the most hopeful other failure.
+    /// Asks each node in turn. The error has the lowest index from a `Missed` response, and another failure, preferably a temporary one.
     async fn watch_each(&self, request: &Request) -> Result<Response, (Option<u64>, Option<Response>)> {
         let (mut missed, mut failure) = (None, None);
         for target in self.all() {
@@ -273,7 +274,7 @@ impl Rpc for Router {
             let sent = self.send(&target, request.clone()).await;
             abandoned.0 = None;
             drop(abandoned);
-            // It fails at once, and others may know more.
+            // After these failures, try the next node at once: they take no time, and another node may be able to answer.
             let is_quick = sent.as_ref().is_err_and(|it| {
                 use io::ErrorKind::{ConnectionRefused, NotConnected, ResourceBusy};
                 matches!(it.kind, ConnectionRefused | NotConnected | ResourceBusy)
@@ -297,7 +298,7 @@ impl Rpc for Router {
     }
 }
 
-/// If a caller gives up on a read, the next one goes to another node. This one may be alive, but far behind.
+/// A guard for a read. If the caller gives up, the next read goes to another node, because this node may be alive but far behind.
 struct Abandoned<'a>(Option<(&'a Arc<Mutex<Known>>, &'a Target)>);
 
 impl Drop for Abandoned<'_> {

@@ -38,7 +38,7 @@ const HEAD_BYTES: usize = 1024;
 const LINGER: Duration = Duration::from_secs(1);
 /// How many refusals may be under way. Further connections are closed without one.
 const MAX_REFUSALS: usize = 32;
-/// Authenticated peers have this many connections of their own.
+/// Up to this many connections of authenticated peers don't count towards `Limits::connections`.
 const MAX_PEER_CONNECTIONS: usize = 128;
 
 /// The connections that an endpoint has authenticated.

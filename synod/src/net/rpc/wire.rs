@@ -27,7 +27,7 @@ pub(crate) const VERSION: u16 = 2;
 pub(super) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// A node that works on a request sends something at least this often.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(250);
-/// What makes an HTTP server answer.
+/// A line ending that makes an HTTP server answer, so that a client can report a wrong port.
 pub(super) const HTTP_PROBE: &[u8] = b"\r\n\r\n";
 /// The group that every node has.
 pub(super) const DEFAULT_GROUP: u64 = 0;
@@ -143,13 +143,13 @@ impl Wire {
 
     pub(super) fn queue(&mut self, frame: impl AsRef<[u8]>) -> io::Result<()> {
         self.is_flushed = false;
-        // The codec would need `Bytes`, and so another allocation.
+        // Write the length prefix by hand, because the codec's encoder needs `Bytes`, and so another allocation.
         self.output.put_u32_le(u32::try_from(frame.as_ref().len()).map_err(io::Error::other)?);
         self.output.extend_from_slice(frame.as_ref());
         Ok(())
     }
 
-    /// For frames that are always short.
+    /// Queues a frame that is known to be short. An oversized one is an error.
     pub(super) fn queue_frame(&mut self, frame: &Frame) -> io::Result<()> {
         self.queue_within(frame, MAX_RESPONSE_BYTES)?.map_err(|_| io::Error::other("a frame is too long"))
     }
@@ -164,7 +164,7 @@ impl Wire {
         match prefix.zip(u32::try_from(len).ok()).filter(|_| encoded.is_ok() && len <= limit) {
             Some((prefix, len)) => *prefix = len.to_le_bytes(),
             None => {
-                // A copy, so that the frame's memory is freed.
+                // Copy the earlier output instead of truncating, so that the memory of the rejected frame is freed.
                 self.output = BytesMut::from(self.output.get(..start).unwrap_or_default());
                 return encoded.map(|()| Err(len));
             }
@@ -204,7 +204,7 @@ impl Wire {
             self.output = BytesMut::new();
         }
         let input = self.input.read_buffer_mut();
-        // Reclaiming succeeds only if the allocation is that large.
+        // Replace the buffer if it has grown. `try_reclaim` succeeds only if the allocation is at least that large.
         if input.is_empty() && input.try_reclaim(2 * READ_BYTES) {
             *input = BytesMut::with_capacity(READ_BYTES);
         }

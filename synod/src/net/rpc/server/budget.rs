@@ -45,7 +45,7 @@ impl<'a> Share<'a> {
     pub(super) fn set_bytes(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before != bytes {
-            // The sum wraps back.
+            // If the share shrinks, the wrapped difference makes this addition a subtraction.
             self.budget.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
             self.bytes_gauge.increment(bytes as f64 - before as f64);
         }
@@ -57,7 +57,8 @@ impl<'a> Share<'a> {
         bytes.load(Relaxed) > limit && self.bytes > limit / connections.load(Relaxed).max(1)
     }
 
-    /// Whether the connection may take this much more at once. A reply can be longer than the limit, so this looks only at what is held now.
+    /// Whether the connection may take `more` bytes at once: the node holds at most twice its limit, or `more` fits in an equal share. `more` isn't
+    /// added to the node's total, because a single reply can be longer than the limit.
     pub(super) fn has_room_for(&self, more: usize) -> bool {
         let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
         bytes.load(Relaxed) / 2 <= limit || more <= limit / connections.load(Relaxed).max(1)
@@ -75,7 +76,7 @@ impl<'a> Share<'a> {
         is_granted
     }
 
-    /// Gives back the places for more than this many watches.
+    /// Releases this connection's reserved watcher slots beyond `count`.
     pub(super) fn keep_watchers(&mut self, count: usize) {
         let fewer = self.watchers.saturating_sub(count);
         self.watchers -= fewer;
@@ -102,7 +103,7 @@ struct Idle {
     since: Instant,
 }
 
-/// Which connections give way first.
+/// The order in which connections are closed to make room for new ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     Unused,
@@ -125,7 +126,7 @@ impl Activity {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = idle;
     }
 
-    /// `None` if it must not be closed for the sake of another one.
+    /// The connection's rank for eviction, and since when it has been idle. `None` if it must not be closed to make room.
     pub(super) fn idleness(&self) -> Option<(Rank, Instant)> {
         let Idle { has_worked, since } = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
         let rank = match has_worked {

@@ -17,7 +17,7 @@ use crate::net::rpc::wire::{Wire, within};
 use crate::net::rpc::{Authorize, Rpc};
 use crate::net::security::Caller;
 
-/// There are no heartbeats, so a node doesn't notice that its client has gone.
+/// The timeout for handling a request and for sending a response. Version 1 has no heartbeats, so a node doesn't notice that its client has gone.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -33,7 +33,7 @@ pub(super) struct OldSession<'a> {
 
 impl OldSession<'_> {
     pub(super) async fn serve(mut self, greeting: Greeting, shutdown: &CancellationToken) -> io::Result<()> {
-        // The client would keep the wrong id of the cluster.
+        // Close the connection while the node starts. Version 1 has no `is_starting`, so the client would keep a wrong cluster id.
         if greeting.is_starting {
             return Ok(());
         }
@@ -89,7 +89,8 @@ impl OldSession<'_> {
     }
 }
 
-/// A greeting can't say no, so the response to the first request does. A client that is told to wait must not get a wrong id of the cluster.
+/// Refuses a version 1 client. Its greeting has no field for that, so a denial is sent as the response to the first request. A busy node only closes
+/// the connection, because a client that retries must not keep the placeholder cluster id from the greeting.
 pub(super) async fn refuse(mut wire: Wire, refusal: Refusal) -> io::Result<()> {
     let Refusal::Denied(why) = refusal else { return Ok(()) };
     wire.send(postcard::to_stdvec(&OldGreeting::default()).map_err(io::Error::other)?).await?;

@@ -22,7 +22,7 @@ use crate::net::security::Caller;
 
 /// After this many heartbeat intervals, a connection is closed if it is unused, or if its client takes no responses.
 const MAX_STALLED_TICKS: u32 = 80;
-/// The same for a connection that holds too many bytes while the node is over its limit.
+/// After this many intervals, a stuck connection is closed if it holds more than its share of the bytes while the node is over its limit.
 const MAX_EXCESSIVE_TICKS: u32 = 2;
 /// A connection isn't read while it has this many requests in progress, or this many bytes of requests and unsent responses.
 const MAX_REQUESTS: usize = 16_384;
@@ -31,7 +31,7 @@ const MAX_BYTES: usize = 16 << 20;
 const WRITE_BYTES: usize = 1 << 20;
 /// What a request in progress costs besides its bytes, roughly.
 const REQUEST_BYTES: usize = 512;
-/// A query reserves room for a reply like the connection's last one, and at least this much. The application answers many in one go.
+/// A query reserves room for a reply of the size of recent ones, and at least this much, because the application answers many queries at once.
 const MIN_REPLY_BYTES: usize = 64 << 10;
 const FIRST_REPLY_BYTES: usize = 1 << 20;
 
@@ -44,8 +44,8 @@ enum Kind {
     Other,
 }
 
-/// A call or a query to another group than the default one. That has a limit of its own, and must not block the connection if it is slow. So the
-/// request counts only during the tick in which it began.
+/// A call or a query to a group other than the default one. Each group has its own limit, and a slow group must not block the connection. So the
+/// request counts towards the connection's limits only during the tick in which it began.
 #[derive(Clone, Copy)]
 struct InGroup {
     bytes: usize,
@@ -91,17 +91,17 @@ pub(super) struct Session<'a> {
     running: FuturesUnordered<Running<'a>>,
     /// Requests are always polled to their end, because they hold places in the node's queues. Their responses wait here.
     finished: VecDeque<Finished>,
-    /// Of both.
+    /// The bytes that are counted for the requests in `running` and `finished`.
     held_bytes: usize,
     reply_bytes: usize,
     /// The bytes of this tick's requests [in groups](InGroup), and how many of any tick are running.
     group_bytes: usize,
     group_requests: usize,
     tick_count: u64,
-    /// All requests but calls. Those are many, and cancelling one would save nothing.
+    /// The running requests, except calls. Calls are too many to track, and cancelling one would save nothing.
     cancellable: BTreeMap<u64, AbortHandle>,
     share: Share<'a>,
-    /// The watches now, and the most since the last tick. A watch keeps its place from one poll to the next.
+    /// The number of open watches, and its peak since the last tick. The peak stays reserved, so that a watch keeps its slot between long polls.
     watches: (usize, usize),
     activity: Activity,
     is_busy: bool,
@@ -158,11 +158,11 @@ impl<'a> Session<'a> {
             self.receive(Frame::decode(&frame)?, frame.len())?;
         }
         let was_full = !self.has_room();
-        // Once tokio's budget is used up, each further request would be polled in vain, in every step.
+        // Poll outside tokio's cooperative budget. Once that is used up, each further request would be polled in vain, in every step.
         let mut reply_bytes = 0;
         while let Poll::Ready(Some(finished)) = unconstrained(self.running.next()).poll_unpin(cx) {
             reply_bytes += self.hold(finished);
-            // Thousands of watches may copy the same long change, and other tasks must run meanwhile.
+            // Yield to other tasks after many reply bytes, because thousands of watches may each copy the same long change.
             if reply_bytes > MAX_BYTES {
                 cx.waker().wake_by_ref();
                 break;
@@ -200,7 +200,7 @@ impl<'a> Session<'a> {
             && self.held_bytes + self.group_bytes + self.wire.queued() < MAX_BYTES
     }
 
-    /// A peer's connection is always read, because it carries the requests of many clients.
+    /// Whether the connection holds too many bytes to be read. A peer's connection is exempt, because it carries the requests of many clients.
     fn is_excessive(&mut self) -> bool {
         self.count_bytes();
         self.share.is_excessive() && !self.caller.is_authenticated_peer()
@@ -289,7 +289,7 @@ impl<'a> Session<'a> {
         Ok(Kind::Watch)
     }
 
-    /// Keeps a response until the socket has room, or drops it if the node hasn't. Returns the length of its reply.
+    /// Holds a response until the socket has room. If the node is over its byte limit, `InDoubt` replaces a long reply. Returns the reply's length.
     fn hold(&mut self, (mut ticket, mut response): Finished) -> usize {
         let mut len = 0;
         if let Some(InGroup { bytes, tick }) = ticket.in_group {
@@ -343,7 +343,7 @@ impl<'a> Session<'a> {
                 "the connection is idle, or its client hangs",
             ));
         }
-        // It isn't read any more, so only a response or the socket could free its bytes.
+        // An excessive connection isn't read, so only a finished request or a write to the socket could free its bytes.
         let is_stuck = if self.wire.queued() > 0 { sent == self.sent } else { self.running.is_empty() };
         self.excessive_ticks = if self.is_excessive() && is_stuck { self.excessive_ticks + 1 } else { 0 };
         if self.excessive_ticks > MAX_EXCESSIVE_TICKS {
