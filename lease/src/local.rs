@@ -95,7 +95,7 @@ pub enum LocalError {
     Store(#[from] StoreError),
     /// The stored record can't be read. It belongs to something else, or to a newer version.
     #[error("the record {RECORD:?} can't be read: {0}")]
-    SavedLimits(#[from] WireError),
+    Record(#[from] WireError),
     /// The stored record has a format that this version doesn't know, because a newer one wrote it. Nothing has changed.
     #[error(
         "the record {RECORD:?} has format version {found}, but this program reads only version {supported}"
