@@ -41,7 +41,7 @@ use snapshots::Snapshots;
 const BATCH: usize = 256;
 /// About how many bytes of commands are applied in one round.
 const APPLY_BYTES: usize = 256 << 10;
-/// A machine that asks for a time in the past must not keep the thread busy.
+/// The shortest time between two timeouts, so that a machine that asks for a time in the past doesn't keep the thread busy.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(1);
 /// Requests whose timeout has passed are removed at least this often.
 const LONGEST_SLEEP: Duration = Duration::from_millis(100);
@@ -118,7 +118,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
             self.handle_events();
             self.send_frames()?;
             is_busy |= self.apply()?;
-            // Whoever gets an answer must find the status up to date.
+            // Publish the status before answering, so that a caller with an answer finds it up to date.
             self.status.applied_index = self.host.applied();
             self.status.snapshot_index = self.snapshots.index();
             self.status.snapshot_error.clone_from(&self.snapshots.error);
@@ -167,14 +167,14 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
 
     fn take_frames(&mut self, cx: &mut Context<'_>) -> Result<bool, NodeError> {
         if self.frames.is_empty() && self.host.has_room() {
-            // Whether it is pending shows in the frames.
+            // The `Poll` can be ignored: if it is pending, `frames` stays empty.
             let _ = self.network.poll_recv(cx, &mut self.frames, BATCH)?;
             self.frames.reverse();
         }
         let mut is_busy = false;
         while self.host.has_room() {
             let Some(Received { from, bytes, .. }) = self.frames.pop() else {
-                // A late frame of the peer would make it look alive again, so its frames come first.
+                // Report a peer as down only after all buffered frames, because a late frame would make it look alive again.
                 let Poll::Ready(peer) = self.network.poll_peer_down(cx) else { break };
                 self.host.peer_down(self.now(), peer)?;
                 return Ok(true);
@@ -194,7 +194,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
     fn take_requests(&mut self) -> Result<bool, NodeError> {
         let now = std::time::Instant::now();
         self.callers.remove_expired(now);
-        // Reads are dropped after the lock is released, because they may own anything, including their node.
+        // Drop expired reads only after the lock is released, because their closures may own anything, including the `Node`.
         let mut state = lock(&self.shared.state);
         let mut expired = VecDeque::new();
         if state.requests.iter().any(|(deadline, _)| deadline.has_passed(now)) {
@@ -207,7 +207,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
             let has_room = self.host.has_room() && self.callers.len() < self.options.max_requests;
             let next = has_room.then(|| lock(&self.shared.state).requests.pop_front()).flatten();
             let Some((deadline, request)) = next else { return Ok(taken > 0) };
-            // Events from before this request must not answer it.
+            // Handle pending events first, so that an earlier change of role doesn't fail this request.
             self.handle_events();
             self.last_tag = self.last_tag.next();
             match request {

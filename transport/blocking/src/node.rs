@@ -42,7 +42,7 @@ pub struct NodeBuilder<M, S, V> {
 }
 
 impl<V: Service + Send + 'static> Node<V> {
-    /// Begins a node with a protocol, the log store whose summary the protocol was created from, and a service.
+    /// Returns a builder for a node. It takes a protocol, the log store whose summary the protocol was created from, and a service.
     ///
     /// Give Raft and Multi-Paxos a new `Config::seed` at each start. They number their reads from it, so with the same seed, a late answer
     /// from before a restart could confirm a new read.
@@ -83,7 +83,7 @@ impl<V: Service + Send + 'static> Node<V> {
         match replied.recv_timeout(timeout) {
             Ok(outcome) => outcome,
             Err(RecvTimeoutError::Timeout) => Err(CallError::Timeout),
-            // The node drops a read when its timeout has passed, and before it publishes its own failure.
+            // The node has dropped the read, because it has expired or the node is failing. A failure is published later, so wait for it.
             Err(RecvTimeoutError::Disconnected) => {
                 self.wait_for(|_| false, deadline.left()).and(Err(CallError::Timeout))
             }

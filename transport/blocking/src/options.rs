@@ -7,15 +7,15 @@ const HEAD_BYTES: usize = 256;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The longest frame, which also limits a command. The network must accept frames of this size, as
-    /// [`PlaintextTcp`] does. Values outside of 8 KiB to 4 MiB count as these. Default: 1 MiB.
+    /// The longest frame, which also limits a command. The network must accept frames of this size, as [`PlaintextTcp`] does. The value is clamped to
+    /// between 8 KiB and 4 MiB. Default: 1 MiB.
     pub max_frame_bytes: usize,
     /// How many proposals and reads may be in progress, and how many more may be queued. Further calls fail as busy. At least 1.
     /// Default: 1024.
     pub max_requests: usize,
     /// A node with a snapshot store takes a snapshot after this many log entries. Default: 100 000.
     pub snapshot_after_entries: u64,
-    /// It also takes one after this many bytes of commands, or after as many as the last snapshot has, if that is more. Default: 64 MiB.
+    /// A node also takes a snapshot after this many bytes of commands, or after as many as the last snapshot has, if that is more. Default: 64 MiB.
     pub snapshot_after_bytes: u64,
 }
 
@@ -32,8 +32,8 @@ impl Default for Options {
 
 impl Options {
     pub(crate) fn clamped(self) -> Self {
-        // The description of a snapshot can have more than 4 KiB, and travels with each of its chunks. A command that the network
-        // can't carry would stay in the leader's log, and nothing after it could commit.
+        // The lower bound leaves room for a snapshot's description, which can exceed 4 KiB and travels with each chunk. The upper bound is the
+        // network's limit: a longer command would stay in the leader's log, and nothing after it could commit.
         let max_frame_bytes = self.max_frame_bytes.clamp(8 << 10, PlaintextTcp::MAX_FRAME_BYTES);
         Self { max_frame_bytes, max_requests: self.max_requests.max(1), ..self }
     }

@@ -84,12 +84,12 @@ impl<V> Shared<V> {
     }
 }
 
-/// Gives a caller its only answer. A caller whose timeout has passed no longer needs it.
+/// Sends a caller its answer. A failure is ignored, because it means that the caller has stopped waiting.
 pub(crate) fn answer<T>(caller: &SyncSender<T>, outcome: T) {
     drop(caller.try_send(outcome));
 }
 
-/// Wakes the node's thread. Parking wouldn't do, because a service or a store on that thread could consume the token.
+/// Wakes the node's thread. `thread::park` wouldn't do, because a service or a store on that thread could consume the unpark token.
 #[derive(Default)]
 pub(crate) struct Signal {
     is_raised: Mutex<bool>,

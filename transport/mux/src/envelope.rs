@@ -7,19 +7,20 @@ use synod_transport::store::snapshot::Chunk;
 use synod_transport::trace::Value;
 use synod_transport::wire::{Reader, WireError, Writer};
 
-/// A message between [`Quiescent`](crate::Quiescent) replicas. It adds one byte to `M`, the protocol's own.
+/// A message between [`Quiescent`](crate::Quiescent) replicas. It adds one byte to `M`, the protocol's own message.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Envelope<M> {
     /// A message of the protocol that wakes its receiver.
     Message(M),
-    /// A follower only answers its leader. That is no reason to stay awake.
+    /// A follower's message to its leader. It doesn't keep the leader awake, and wakes a sleeping one only if the follower isn't known to have
+    /// its whole log.
     Answer(M),
-    /// The leader sends no more heartbeats. Its whole log is committed.
+    /// The leader announces that it stops sending heartbeats, because its whole log is committed.
     Sleep {
         /// The leader's term.
         term: Term,
-        /// Its last entry.
+        /// The last entry in the leader's log.
         last: Position,
     },
     /// The sender is awake and needs a leader that is awake too.

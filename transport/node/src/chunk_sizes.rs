@@ -32,7 +32,7 @@ const LIKELY_LOSSES: u32 = 2;
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// With a shorter round trip, one full frame at a time reaches the default of `max_snapshot_rate`.
+/// Several parts are sent at once only from this round trip on. With a shorter one, one full frame at a time reaches the default `max_snapshot_rate`.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// A transfer without a request for this long has ended.
@@ -45,7 +45,7 @@ pub(crate) struct ChunkSizes(BTreeMap<NodeId, Transfer>);
 struct Transfer {
     /// The snapshot and the offset of the part that the peer needs next.
     part: (Position, u64),
-    /// When it was requested, and then when it was sent.
+    /// When that part was requested, or when it was sent once `is_sent` is set.
     at: Instant,
     is_sent: bool,
     is_repeated: bool,
@@ -135,7 +135,7 @@ impl ChunkSizes {
         offset <= transfer.part.1 || transfer.find_ahead(offset).is_some()
     }
 
-    /// The network's queue had no room for this part, so the parts before it are as many as may be in flight.
+    /// Records that the network's queue had no room for this part, and caps the window at the number of parts before it.
     pub(crate) fn rejected(&mut self, to: NodeId, offset: u64) {
         let Some(transfer) = self.0.get_mut(&to) else { return };
         let Some(at) = transfer.find_ahead(offset) else { return };
@@ -150,7 +150,7 @@ impl Transfer {
             part,
             at,
             is_sent: false,
-            // A copy of the first part may still be queued from an earlier attempt.
+            // Count the first part as repeated, because a copy from an earlier attempt may still be queued, which would distort the timing.
             is_repeated: true,
             bytes,
             fastest: Duration::MAX,
@@ -178,7 +178,7 @@ impl Transfer {
 
     fn timed_out(&mut self) {
         if self.window > 1 {
-            // A single timeout may be a connection that was cut.
+            // Lower `max_window` only from the second timeout on. A single timeout may just be a connection that was cut.
             if self.repeats_until > 0 {
                 self.max_window = self.window / 2;
             }
@@ -191,8 +191,8 @@ impl Transfer {
         self.timeout.saturating_mul(factor).min(LONGEST_TIMEOUT)
     }
 
-    /// A prompt answer probably belongs to the last copy, so the earlier ones were lost. But a slow peer could answer the original just after a copy
-    /// every time, so the backoff doesn't end twice in a row for this reason.
+    /// Ends the backoff if a repeated part is answered promptly: the answer probably belongs to the last copy, so the earlier ones were lost. But a
+    /// slow peer could answer the original just after a copy every time, so the backoff doesn't end twice in a row for this reason.
     fn copy_acknowledged(&mut self, took: Duration) {
         if self.expired > 0 && took <= self.timeout / 2 && !self.has_assumed_loss {
             (self.expired, self.has_assumed_loss) = (0, true);
@@ -206,7 +206,7 @@ impl Transfer {
         }
         self.timeout = took.saturating_mul(4).clamp(SHORTEST_TIMEOUT, LONGEST_TIMEOUT);
         if took.saturating_sub(self.fastest) <= self.fastest.clamp(QUEUEING, 2 * QUEUEING) {
-            // Short frames are those of datagrams, whose losses and reordering would each cost a timeout.
+            // Grow the window only if frames may be long. A short limit means datagrams, whose losses and reordering would each cost a timeout.
             let is_full = self.bytes >= most && self.ahead.len() + 1 >= self.window;
             if is_full && most >= FIRST_BYTES && self.fastest >= LONG_ROUND_TRIP {
                 self.window += self.window.div_ceil(2);
@@ -217,7 +217,7 @@ impl Transfer {
         } else if self.bytes > LEAST_BYTES {
             self.bytes -= self.bytes / 4;
         } else {
-            // The round trip itself has become longer.
+            // Even the shortest part is slow, so the round trip itself has become longer. Move the estimate towards it.
             self.fastest += (took - self.fastest) / 4;
         }
     }

@@ -81,7 +81,7 @@ pub struct Driver<M: Machine, S, N, V> {
     reads: Reads<V>,
     commands: Commands<M>,
     snapshots: Transfers<M::Message>,
-    /// Committed entries for the next turns of the service.
+    /// Committed entries that wait for the service's next turns.
     committed: Vec<Entry>,
     /// The last applied entry.
     applied: Position,
@@ -151,7 +151,7 @@ where
         }
     }
 
-    /// Returns a handle for what only this protocol knows: its own commands and news.
+    /// Returns a handle for the protocol's own commands and for its news, which are the events that only this protocol reports.
     pub fn control(&self) -> Control<M> {
         self.commands.control.clone()
     }
@@ -186,7 +186,7 @@ where
         self
     }
 
-    /// Replaces the system's wall clock in the stamps of a service that uses time, for a simulation. It returns the time since 1970.
+    /// Replaces the system's wall clock in the stamps of a service that uses time, for a simulation. `clock` returns the time since 1970.
     #[doc(hidden)]
     #[must_use]
     pub fn with_wall_clock(mut self, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
@@ -213,11 +213,11 @@ where
 
     async fn run_to_end(&mut self) -> Result<(), NodeError> {
         let outcome = self.run_rounds().await;
-        // Before anybody hears of the end, because they may end the process.
+        // If the node has lost entries, record that durably before answering any caller, because a caller may then end the process.
         let stored = poll_fn(|cx| self.host.poll_store_verdict(cx)).await;
         let outcome = stored.map_err(NodeError::VerdictNotStored).and(outcome);
         self.answer_everyone().await;
-        // Its storage may be in use until it ends.
+        // Wait for the background work of the service and the snapshot store, which may use their storage until it ends.
         let outcome = outcome.and(self.service.finish().await).and(self.snapshots.finish().await);
         if let Some(error) = outcome.as_ref().err().filter(|error| **error != NodeError::RuntimeShutdown) {
             tracing::error!(node = %self.host.machine().id(), %error, "the node has failed");
@@ -239,7 +239,7 @@ where
             match poll_fn(|cx| self.poll_round(cx, &mut timer)).await? {
                 Round::Stop => return Ok(()),
                 Round::Continue if self.intake.must_gather() => self.intake.gather().await,
-                // If there is always something to do, other tasks still need their turn.
+                // Yield now and then, so that a driver that is always busy doesn't starve other tasks.
                 Round::Continue => tokio::task::consume_budget().await,
             }
         }
@@ -277,7 +277,7 @@ where
         busy |= self.pass_snapshots(now, cx)?;
         self.handle_events();
         self.send_frames()?;
-        // A fast store has finished the writes of this round already.
+        // Poll the store again. A fast one has already finished this round's writes, so the frames that wait for them can leave at once.
         if busy && self.host.is_syncing() && self.take_receipts(now, cx)? {
             self.handle_events();
             self.send_frames()?;
@@ -287,7 +287,7 @@ where
         if !busy && !next_turn {
             return if self.intake.must_gather() { Poll::Ready(Ok(Round::Continue)) } else { Poll::Pending };
         }
-        // Whoever gets an answer must find the status up to date, and reads get theirs during the turn.
+        // A turn with reads answers them itself, so it must start after `publish_status`: a caller with an answer must find the status up to date.
         let has_reads = self.service.here().is_some_and(|turn| !turn.reads.is_empty());
         let ends_now = next_turn && !has_reads && self.service.runs_inline();
         if ends_now {
@@ -350,7 +350,7 @@ where
         let tag = self.next_tag();
         self.proposals.start_step(tag);
         if self.stamps.is_active() {
-            // The stamp must not build on one from an earlier term.
+            // Handle pending role changes first, so that the stamp doesn't build on one from an earlier term.
             self.handle_events();
             self.stamps.prepend(tag, timer.now(), &mut self.payloads);
         }
@@ -376,7 +376,7 @@ where
                 run(Err(ReadError::Busy));
             }
         }
-        // While proposals gather, so do reads.
+        // While the driver waits for more proposals to batch, it also holds back reads, so that more of them share a confirmation.
         if self.reads.has_new() && self.host.has_room() && !self.intake.must_gather() {
             let tag = self.next_tag();
             self.counters.read_steps += 1;

@@ -31,7 +31,7 @@ impl EarlyChunks {
         is_early
     }
 
-    /// The protocol knows what is stored. Returns whether a frame has waited for that.
+    /// Records that the protocol has heard the store's result for the last part. Returns whether a frame is waiting to be released.
     pub(crate) fn stored(&mut self) -> bool {
         self.is_storing = false;
         !self.frames.is_empty()
@@ -42,7 +42,7 @@ impl EarlyChunks {
         if self.is_storing { None } else { self.frames.pop_front() }
     }
 
-    /// A late frame would make a peer that is down look alive again.
+    /// Drops the held frames of a peer that is down. A late frame would make the peer look alive again.
     pub(crate) fn forget(&mut self, peer: NodeId) {
         self.frames.retain(|frame| frame.from != peer);
     }

@@ -153,12 +153,12 @@ pub enum NodeError {
         /// The last entry in the log.
         log: LogIndex,
     },
-    /// The host and the service disagree about where to continue. Pass [`Service::applied`](crate::Service::applied) to the host.
+    /// The `Host` and the service disagree about the last applied entry. Pass [`Service::applied`](crate::Service::applied) to the host.
     #[error("the service has applied entries up to {service:?}, but the host continues after {host:?}")]
     Applied {
-        /// What the service says.
+        /// The last applied entry according to the service.
         service: LogIndex,
-        /// What the host was told.
+        /// The last applied entry that was passed to the host.
         host: LogIndex,
     },
     /// The node has lost entries that it had acknowledged, and its store failed to record that. Never start it from this store again.
@@ -171,7 +171,7 @@ pub enum NodeError {
     RuntimeShutdown,
 }
 
-/// A service reports its own failures as [`StoreError::Fatal`], whose text would blame the disk.
+/// The cause of an error. A service reports its own failures as [`StoreError::Fatal`], whose text would blame the disk, so that text is left out.
 fn cause(error: &StoreError) -> &dyn core::fmt::Display {
     match error {
         StoreError::Fatal(cause) => cause,

@@ -24,7 +24,7 @@ pub(crate) struct Requests<V> {
     pub(crate) snapshots: Gated<SnapshotReply>,
     pub(crate) stop: Gated<()>,
     pub(crate) status: watch::Sender<Status>,
-    /// Keeps the handles' receiver counted after the last of them is dropped.
+    /// Keeps the handles' shared receiver alive after the last handle is dropped, because `publish` assumes that it is always counted.
     _shared: Arc<watch::Receiver<Status>>,
 }
 
@@ -80,7 +80,7 @@ enum ReadSender<V> {
     Projected(AssertUnwindSafe<Arc<dyn Fn(Read<V>) -> Sent + Send + Sync>>),
 }
 
-/// Whether the driver has got a read.
+/// A future that resolves to whether a read has entered the driver's channel.
 type Sent = Pin<Box<dyn Future<Output = bool> + Send>>;
 
 impl<V> ReadSender<V> {
@@ -179,17 +179,16 @@ impl<V> Handle<V> {
         }
         let outcome = self.proposals.propose(command).await;
         if outcome.is_err() {
-            // A stopped node answers at once, and a caller that retries must not starve other tasks.
+            // Yield now and then. A stopped node answers at once, so a caller that retries in a loop would starve other tasks.
             tokio::task::consume_budget().await;
         }
         outcome
     }
 
-    /// Runs a closure on the service, on its own thread. Commands wait meanwhile, but heartbeats do not. If the
-    /// closure panics, the node stops.
+    /// Runs a closure on the service, on the service's thread. Commands wait meanwhile, but heartbeats do not. If the closure panics, the node stops.
     ///
     /// # Errors
-    /// See [`ReadError`]. A stale read fails only if too many reads wait or the node has stopped.
+    /// See [`ReadError`]. A stale read fails only if too many reads wait, the service is stalled, or the node has stopped.
     pub async fn read<R: Send + 'static>(
         &self,
         consistency: Consistency,
@@ -247,7 +246,7 @@ impl<V> Handle<V> {
     /// Follows the status. You may miss intermediate values, but never the newest.
     pub fn watch(&self) -> watch::Receiver<Status> {
         let mut status = watch::Receiver::clone(&self.status);
-        // Changes aren't announced while nobody watches.
+        // Make the watcher read the current status first, because changes aren't announced while nobody watches.
         status.mark_changed();
         status
     }

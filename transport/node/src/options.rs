@@ -25,11 +25,10 @@ pub struct Options {
     ///
     /// Default: 1 MiB, the same as a frame.
     pub max_batch_bytes: usize,
-    /// How many reads may wait in the channel to the driver, and how many commands of the protocol. Further callers wait for a place. A
-    /// proposal needs none: its caller waits until the driver takes it.
+    /// The capacity of the channels to the driver: one for reads, and one for commands of the protocol. Further callers wait for room. Proposals use
+    /// no such channel: their callers wait until the driver takes them.
     ///
-    /// Default: 4096, enough for a few batches to gather while the driver works on one. Waiting for a place costs a caller a
-    /// second wake-up.
+    /// Default: 4096, enough for a few batches to gather while the driver works on one. Waiting for room costs a caller a second wake-up.
     pub queue: usize,
     /// How many reads may wait for an answer. Further ones fail with [`ReadError::Busy`](crate::ReadError).
     ///
@@ -40,13 +39,13 @@ pub struct Options {
     ///
     /// Default: 16, which is 16 MiB of frames in each direction.
     pub max_chunks: usize,
-    /// Take a snapshot once the service has applied this many bytes of commands since the last one, and at least as many as that one
-    /// has. So writing snapshots never takes more work than writing the log. Only with a snapshot store.
+    /// Take a snapshot once the service has applied this many bytes of commands since the last snapshot, and at least as many bytes as that snapshot
+    /// has. So writing snapshots never takes more work than writing the log. This applies only with a snapshot store.
     ///
     /// Default: 64 MiB. A restart replays that in about a second.
     pub snapshot_after_bytes: u64,
-    /// Take a snapshot after this many commands, however short they are. If the last one is longer than `snapshot_after_bytes`, also wait
-    /// for one command per 64 bytes of it.
+    /// Take a snapshot after this many commands, however short they are. If the last snapshot is longer than `snapshot_after_bytes`, also wait for
+    /// one command per 64 bytes of that snapshot.
     ///
     /// Default: one million.
     pub snapshot_after_commands: u64,
@@ -54,9 +53,9 @@ pub struct Options {
     ///
     /// Default: 64 MiB, half of a link with 1 Gbit/s.
     pub max_snapshot_rate: u64,
-    /// How many news of the protocol are kept for slow readers, at most 65536; see [`Control::news`](crate::Control::news).
+    /// How many of the protocol's own events are kept for slow readers, at most 65536; see [`Control::news`](crate::Control::news).
     ///
-    /// Default: 1024. News are rare and small, and a reader that is so far behind has to look at the current state anyway.
+    /// Default: 1024. These events are rare and small, and a reader that is so far behind has to look at the current state anyway.
     pub max_news: usize,
     /// Whether the driver waits for the service instead of moving it to another thread. A command or a read that arrives alone is
     /// then answered several times as fast. But heartbeats wait too, so every command and read must take microseconds,
@@ -89,7 +88,7 @@ impl Default for Options {
 /// Space that a frame needs besides a command, in bytes.
 const HEAD_BYTES: usize = 256;
 
-/// The channel for news reserves memory for all of them when the node starts.
+/// The upper limit of `max_news`. The channel reserves memory for its whole capacity when the node starts.
 const MOST_NEWS: usize = 1 << 16;
 
 /// What a proposal in flight costs besides its payload, in bytes. Otherwise a million empty ones would cost nothing.

@@ -9,24 +9,24 @@ use synod_transport::time::Instant;
 /// The pause before a retry doubles between these two.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// A restore may write gigabytes before it fails.
+/// The longest pause after a failed restore. It is long because a restore may write gigabytes before it fails.
 const LONGEST_RESTORE_PAUSE: Duration = Duration::from_secs(60);
 
 /// What a turn has left undone.
 pub(crate) struct Unapplied {
     pub(crate) cause: String,
     pub(crate) commands: Vec<Entry>,
-    /// The last applied entry, once those are applied.
+    /// What the last applied entry will be once `commands` are applied.
     pub(crate) through: Position,
     /// The end of the snapshot that the service has failed to restore. The log continues there.
     pub(crate) unrestored: Option<LogIndex>,
 }
 
-/// It lasts until a retry has succeeded.
+/// The retry state of a service that can't apply commands. A stall lasts until a retry has succeeded.
 pub(crate) struct Stall {
     pub(crate) unapplied: Unapplied,
     pub(crate) retry_at: Instant,
-    /// When a leader next tries to hand over.
+    /// When a stalled leader next tries to hand over its leadership.
     pub(crate) resign_at: Instant,
     pause: Duration,
 }
@@ -49,7 +49,7 @@ impl Stall {
         self.unapplied.unrestored.is_some() && self.retry_at <= now
     }
 
-    /// If all members stall, this keeps them from passing the leadership on without a pause.
+    /// Delays the next handover. Otherwise, if all members stall, they would pass the leadership on without a pause.
     pub(crate) fn resigned(&mut self, now: Instant) {
         self.resign_at = now.plus(LONGEST_PAUSE);
     }

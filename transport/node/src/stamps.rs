@@ -21,12 +21,12 @@ const OVERDUE: Duration = Duration::from_secs(1);
 /// Returns the time since 1970.
 pub(crate) type WallClock = Box<dyn Fn() -> Duration + Send + Sync>;
 
-/// A stamp's entry, and a time at which its clock had been read.
+/// A stamp's log index, and a local time that is no earlier than the moment when the stamp's clock was read.
 type Known = (LogIndex, Instant);
 
 #[derive(Default)]
 pub(crate) struct Stamps {
-    /// The system's, if there is none.
+    /// Replaces the system's wall clock. `None` uses the system's.
     pub(crate) wall_clock: Option<WallClock>,
     /// `None` while the service needs no time.
     state: Option<Box<State>>,
@@ -37,7 +37,7 @@ struct State {
     applied: Known,
     /// The last stamp that this leader has written in its current term.
     written: Option<Known>,
-    /// The last step with stamps: its tag, how many of them have no place in the log yet, their time, and whether they came without commands.
+    /// The last step with stamps: its tag, how many of them have no log index yet, their time, and whether they came without commands.
     offered: (Tag, u32, Instant, bool),
     /// No timer fires before this entry is applied, or before this time.
     paused_until: (LogIndex, Instant),
@@ -48,7 +48,7 @@ impl Stamps {
         self.state.is_some()
     }
 
-    /// Takes over what the service has applied. `now` must be read after that.
+    /// Records the service's timing after it has applied entries. `now` must be read after they were applied.
     pub(crate) fn observe(&mut self, timing: Option<Timing>, now: impl FnOnce() -> Instant) {
         let Some(timing) = timing else {
             self.state = None;
@@ -65,7 +65,7 @@ impl Stamps {
         state.timing = timing;
     }
 
-    /// Another leader may replace the stamps that aren't applied yet.
+    /// Forgets the stamps that this node has written but not applied, because another leader may replace them.
     pub(crate) fn role_changed(&mut self) {
         if let Some(state) = &mut self.state {
             (state.written, state.paused_until) = (None, (LogIndex::ZERO, Instant::ZERO));
@@ -96,7 +96,7 @@ impl Stamps {
         let (after, known_at) = state.written.unwrap_or(state.applied);
         let is_alone = payloads.is_empty();
         let count = if is_alone { state.timing.due.max(1) } else { 1 };
-        // Only the first one follows the stamp that it names, so the time counts once.
+        // All copies name the same predecessor, but only the first copy directly follows it, so the elapsed time counts once.
         let stamp = (state.timing.encode)(Stamp { after, since: now.since(known_at), wall });
         payloads.splice(..0, core::iter::repeat_n(stamp, count));
         state.offered = (tag, u32::try_from(count).unwrap_or(u32::MAX), now, is_alone);

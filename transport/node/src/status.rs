@@ -5,11 +5,11 @@ use synod_transport::machine::Role;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// Its term.
+    /// The node's current term.
     pub term: Term,
     /// The leader, if this node knows it.
     pub leader: Option<NodeId>,
@@ -17,7 +17,7 @@ pub struct Status {
     pub commit_index: LogIndex,
     /// This node has applied entries through this index.
     pub applied_index: LogIndex,
-    /// Messages that wait for the disk.
+    /// How many outgoing messages are held back until a write is durable.
     pub sealed: usize,
     /// Proposals that are accepted but not yet applied.
     pub proposals_in_flight: usize,
@@ -25,7 +25,7 @@ pub struct Status {
     pub reads_in_flight: usize,
     /// Whether the node has stopped.
     pub stopped: bool,
-    /// Why it stopped, unless it was asked to.
+    /// The error that has stopped the node. `None` while it runs, and after a requested stop.
     pub failed: Option<String>,
     /// Why the service can't apply the next command. The node keeps storing its log and voting meanwhile, and retries.
     pub stalled: Option<String>,
@@ -70,7 +70,7 @@ pub struct Counters {
     pub read_steps: u64,
     /// Linearizable reads in these steps.
     pub linearizable_reads: u64,
-    /// Receipts from the store.
+    /// Receipts from the log store, each of which confirms that writes are durable.
     pub receipts: u64,
     /// Frames received.
     pub frames_in: u64,

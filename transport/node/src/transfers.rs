@@ -34,8 +34,7 @@ use crate::workers::Workers;
 /// A peer that has asked for a part of a snapshot within this time still needs the rest.
 const SENDING: Duration = Duration::from_secs(5);
 
-/// How far ahead of its limit a node may send parts of snapshots. Waiting for every single part would take longer than allowed, because
-/// timers are coarse.
+/// How far a node may run ahead of `max_snapshot_rate`. Timers are coarse, so sleeping before every single part would keep it below that rate.
 const AHEAD: Duration = Duration::from_millis(20);
 
 /// The snapshots that are on their way. `T` is the protocol's message.
@@ -55,14 +54,14 @@ pub(crate) struct Transfers<T> {
     /// Whether a snapshot is being taken, and who has asked for it.
     saving: bool,
     caller: Option<SnapshotReply>,
-    /// Where the service has started, if the log didn't reach that far. Neither the term nor the members there are known.
+    /// The service's position at the start, if the log ended before it. Neither the term nor the members at that position are known.
     pub(crate) beyond_log: Option<Position>,
     /// Why the latest snapshot wasn't taken.
     pub(crate) failure: Option<String>,
     /// How many commands and bytes the service has applied since the last snapshot, and how long that one is.
     grown: (u64, u64),
     newest_len: u64,
-    /// When the parts that were sent would have been sent at the highest rate.
+    /// The rate limiter's clock: when the parts sent so far would have finished at `max_snapshot_rate`.
     sent_until: Instant,
 }
 
@@ -120,8 +119,8 @@ impl<T: Message> Transfers<T> {
         self.grown = (0, 0);
     }
 
-    /// The service has applied this many commands and bytes. Takes a snapshot once that is enough. A peer that is still receiving
-    /// the last one would have to start again, so only bytes count then, and four times as many are allowed.
+    /// Counts applied commands and bytes, and starts a snapshot once there are enough. A peer that is still receiving the last snapshot would have to
+    /// start again, so during a transfer only bytes count, and four times as many are allowed.
     pub(crate) fn grow(&mut self, commands: u64, bytes: u64, now: Instant, options: &Options) {
         self.grown = (self.grown.0 + commands, self.grown.1 + bytes);
         let is_sending = now < self.sent_until.plus(SENDING) && self.sent_until > Instant::ZERO;
@@ -129,7 +128,8 @@ impl<T: Message> Transfers<T> {
         let is_due = if is_sending {
             self.grown.1 >= most.saturating_mul(4)
         } else {
-            // Otherwise, filling a large state with short commands would take quadratic time.
+            // The larger the last snapshot, the more commands are required. Otherwise, filling a large state with short commands would take
+            // quadratic time.
             let is_large = self.newest_len > options.snapshot_after_bytes;
             let least = if is_large { self.newest_len / COST_BYTES as u64 } else { 0 };
             self.grown.0 >= options.snapshot_after_commands.max(least) || self.grown.1 >= most
@@ -139,7 +139,7 @@ impl<T: Message> Transfers<T> {
         }
     }
 
-    /// When the next part can be sent, if one is waiting only for that. A store that returns wakes the driver itself.
+    /// When the rate limit allows the next part, if a part is waiting only for that. A store that finishes a job wakes the driver itself.
     pub(crate) fn wake_at(&self) -> Instant {
         let has_store = || !self.behind && self.work.as_ref().is_some_and(Background::is_here);
         match self.jobs.front() {
@@ -280,7 +280,7 @@ impl<T: Message> Transfers<T> {
         self.work.as_mut()?.here()?.store.take()
     }
 
-    /// The service is up to date with the store, whose latest snapshot is `newest`.
+    /// Takes the store back after a restore. `newest` is its latest snapshot.
     pub(crate) fn return_store(&mut self, store: Store, newest: Option<SnapshotMeta>) {
         self.behind = false;
         self.newest_len = newest.as_ref().map_or(0, |snapshot| snapshot.len);
@@ -290,7 +290,7 @@ impl<T: Message> Transfers<T> {
         }
     }
 
-    /// The service has frozen its state. Of the snapshot, only the position and the configuration are known.
+    /// Queues the job that writes a frozen state. At this point, `snapshot` has only its position and its configuration.
     pub(crate) fn save(&mut self, snapshot: SnapshotMeta, frozen: Result<Frozen, StoreError>) {
         match frozen {
             Ok(_) if self.beyond_log == Some(snapshot.at) => {
@@ -314,7 +314,7 @@ impl<T: Message> Transfers<T> {
         }
     }
 
-    /// Ends a snapshot, and answers who has asked for it.
+    /// Ends the attempt to take a snapshot, and answers the caller that has requested it, if any.
     pub(crate) fn answer(&mut self, result: Result<SnapshotMeta, StoreError>) {
         self.saving = false;
         self.failure = result.as_ref().err().map(ToString::to_string);

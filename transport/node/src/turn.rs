@@ -27,16 +27,16 @@ pub(crate) struct Turn<V> {
     pub(crate) has_callers: bool,
     /// The last applied entry, once the commands are applied.
     pub(crate) applied: Position,
-    /// The same before the commands.
+    /// The last applied entry before this turn's commands.
     before: Position,
     /// Whether the service has stalled earlier, and must be called even without commands.
     pub(crate) is_retry: bool,
     /// Set if the service stalls in this turn.
     pub(crate) unapplied: Option<Box<Unapplied>>,
-    /// Whether to freeze the state after that.
+    /// Whether to freeze the state for a snapshot after the commands are applied.
     pub(crate) freeze: bool,
     pub(crate) frozen: Option<Result<Frozen, StoreError>>,
-    /// Where the service finds the snapshot that it must be restored from, and then that snapshot.
+    /// The store to restore the service from. After the restore, `newest` is the store's latest snapshot.
     pub(crate) restore_from: Option<Store>,
     pub(crate) newest: Option<SnapshotMeta>,
 }
@@ -107,7 +107,7 @@ impl<V: Service> Turn<V> {
                 self.newest = newest;
                 (self.service.cannot_apply(), None)
             }
-            // The snapshot is intact, so the log can continue after it.
+            // The service has stalled, but the snapshot is intact. Report it anyway, so that the log can continue after it.
             Err(StoreError::Stalled(cause)) => {
                 self.newest = store.newest()?;
                 (Some(cause), Some(self.newest.as_ref().ok_or_else(lost_snapshot)?.at.index))
@@ -149,7 +149,7 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
         self.restore_from.is_some() || self.freeze
     }
 
-    /// A group that starts without a snapshot doesn't wait for those of other groups.
+    /// False if the store is empty, so that a group that starts without a snapshot doesn't queue behind the restores of other groups.
     fn reads_snapshot(&self) -> bool {
         self.restore_from.as_ref().is_some_and(|store| !matches!(store.newest(), Ok(None)))
     }
@@ -177,7 +177,7 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
     }
 }
 
-/// A store forgets a snapshot in which it has found damage.
+/// The error for a snapshot that has vanished from its store. A store drops a snapshot in which it has found damage.
 pub(crate) fn lost_snapshot() -> StoreError {
     StoreError::Damaged("the snapshot that the service still needs is gone".to_owned())
 }

@@ -11,7 +11,7 @@ use crate::error::{ProposeError, ReadError};
 use crate::queue::{Outcome, Ticket};
 use crate::request::{Consistency, ReadFn};
 
-/// A proposal with a place in the log.
+/// A proposal that has a position in the log.
 struct Accepted {
     position: Position,
     tag: Tag,
@@ -57,12 +57,12 @@ impl Proposals {
         self.answers.extend(self.offered.drain(..).map(|ticket| (ticket, Err(error.clone()))));
     }
 
-    /// The machine has accepted this many proposals and given them places from `first` on.
+    /// Records that the machine has accepted this many proposals, at the log indexes from `first` on.
     pub(crate) fn accept(&mut self, tag: Tag, term: Term, first: LogIndex, count: u32) {
         if tag != self.tag {
             return;
         }
-        // If a place is assigned again, the earlier proposal belonged to a term that has ended.
+        // If an index is assigned again, the earlier proposal belonged to a term that has ended.
         if self.accepted.back().is_some_and(|last| last.position.index >= first) {
             self.answer_unknown(|accepted| accepted.position.index >= first);
         }
@@ -94,8 +94,8 @@ impl Proposals {
         }
     }
 
-    /// This node leads only in this term, if at all. Other leaders decide whether proposals of other terms survive, and we
-    /// may never learn it. So we tell their callers right away that the outcome is unknown.
+    /// Answers `Unknown` to all proposals except those of `term`, in which this node leads. Other leaders decide whether proposals of other terms
+    /// survive, and this node may never learn the result.
     pub(crate) fn keep_only(&mut self, term: Option<Term>) {
         self.answer_unknown(|accepted| Some(accepted.position.term) != term);
     }
@@ -127,7 +127,7 @@ struct ReadBatch<V> {
     tag: Tag,
     /// When the machine was asked.
     asked: Instant,
-    /// Once the group is confirmed: the reads can run when this entry is applied.
+    /// Set once the batch is confirmed. Its reads can run when this entry is applied.
     read_index: Option<LogIndex>,
     reads: Vec<ReadFn<V>>,
 }
@@ -180,7 +180,7 @@ impl<V> Reads<V> {
         if needs_nothing { self.stale.push(read) } else { self.new.push(read) }
     }
 
-    /// Groups all new reads, so that the machine confirms them together under this tag. Returns how many there are.
+    /// Puts all new reads into one batch, which the machine confirms under this tag. Returns how many there are.
     pub(crate) fn group(&mut self, tag: Tag, asked: Instant) -> usize {
         let reads = core::mem::take(&mut self.new);
         let count = reads.len();
@@ -188,20 +188,20 @@ impl<V> Reads<V> {
         count
     }
 
-    /// The machine has confirmed a group.
+    /// Records the read index of a batch that the machine has confirmed.
     pub(crate) fn confirm(&mut self, tag: Tag, read_index: LogIndex) {
         if let Some(group) = self.groups.iter_mut().find(|group| group.tag == tag) {
             group.read_index = Some(read_index);
         }
     }
 
-    /// The machine has refused a group.
+    /// Fails a batch of reads that the machine has refused.
     pub(crate) fn refuse(&mut self, tag: Tag, reason: Refusal) {
         self.fail(|group| group.tag == tag, &reason.into());
     }
 
-    /// The leader has changed. Unconfirmed reads might wait forever, and so might reads that wait for entries which this
-    /// node doesn't know to be committed. They fail.
+    /// After a change of leader, fails the reads that might wait forever: unconfirmed ones, and those that wait for entries which this node doesn't
+    /// know to be committed.
     pub(crate) fn leader_changed(&mut self, committed: LogIndex) {
         self.fail(|group| group.read_index.is_none_or(|index| index > committed), &ReadError::Unavailable);
     }

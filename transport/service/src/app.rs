@@ -1,4 +1,4 @@
-//! What the author of a service writes.
+//! The `App` trait, which the author of a replicated service implements.
 
 use core::time::Duration;
 use std::time::SystemTime;
@@ -40,11 +40,11 @@ pub trait App: State {
     /// versions of your program. So add variants at the end, and use them only once all nodes run the new version: a replica that can't read
     /// a command applies nothing more until it is upgraded. `docs/upgrades.md` lists the other changes that are safe.
     type Command: Serialize + DeserializeOwned;
-    /// The result of a command. Clients may run another version too, so the same rules apply.
+    /// The result of a command. Clients may run another version, so the compatibility rules of `Command` apply to this type too.
     type Reply: Serialize + DeserializeOwned;
 
-    /// The version of the state's types. Raise it when they can't read an older state, and let [`upgrade`](Self::upgrade) do that. A node
-    /// refuses to start if it would lose a stored value.
+    /// The version of the state's types. Raise it when the new types can't read an older state, and convert that state in [`upgrade`](Self::upgrade).
+    /// A node refuses to start if it would lose a stored value.
     ///
     /// An older program reads a newer state if it knows all its fields. So when the meaning of a field changes, change its name too.
     const VERSION: u32 = 0;
@@ -141,7 +141,7 @@ pub trait App: State {
     {
     }
 
-    /// Whether a command makes the state smaller, as a deletion does. A cluster whose disks are full takes only these.
+    /// Whether a command makes the state smaller, as a deletion does. A cluster whose disks are full accepts only such commands.
     fn frees_space(_command: &Self::Command) -> bool
     where
         Self: Sized,
@@ -149,7 +149,7 @@ pub trait App: State {
         false
     }
 
-    /// Answers a question without changing anything, which is cheaper than a command. `None` if this command isn't a question.
+    /// Answers a read-only command without a log entry, which is cheaper than executing it. `None` if this command isn't read-only.
     fn query(&self, _question: Self::Command) -> Option<Self::Reply> {
         None
     }
@@ -158,7 +158,7 @@ pub trait App: State {
 impl<A: App> Context<A> {
     const HAS_TIME: () = assert!(A::USES_TIME, "set `const USES_TIME: bool = true` in the `App`");
 
-    /// The leader's wall clock when it accepted this command, or the time of an earlier command if that is later. So it never goes back.
+    /// The leader's wall clock when it accepted this command, or the time of an earlier command if that is later. So the time never goes back.
     pub fn now(&self) -> SystemTime {
         let () = Self::HAS_TIME;
         self.wall_time()
@@ -173,13 +173,13 @@ impl<A: App> Context<A> {
         self.add_timer(delay, self.moment.format.encode_command(command))
     }
 
-    /// Makes sure that a timer doesn't fire from now on. Nothing happens if it has fired or was cancelled.
+    /// Cancels a timer. Nothing happens if it has already fired or was cancelled.
     pub fn cancel(&mut self, timer: TimerId) {
         self.changes.push(TimerChange::Cancel(timer));
     }
 }
 
-/// For a node that only hosts groups, locks or registers.
+/// The empty application, for a node that only hosts groups, locks or registers.
 impl App for () {
     type Command = ();
     type Reply = ();

@@ -52,7 +52,7 @@ impl<A: App> Client<A> {
         }
     }
 
-    /// Changes how long a call may take, including all retries. It is the only deadline. Choose more than an election takes.
+    /// Sets how long a call may take, including all retries. A call has no other deadline. Choose more than an election takes.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -72,7 +72,7 @@ impl<A: App> Client<A> {
         &self.connection.cluster
     }
 
-    /// Waits. In a simulation, this takes simulated time.
+    /// Sleeps on the cluster's clock, which is simulated time in a simulation.
     pub async fn sleep(&self, time: Duration) {
         self.cluster().sleep(time).await;
     }
@@ -86,8 +86,8 @@ impl<A: App> Client<A> {
         self.execute(None, command).await
     }
 
-    /// Executes a command only if a lock of the same cluster is still held. Every node checks that at the command's own log entry, so a
-    /// holder that was paused can't write after its successor has got the lock. Pass `&held`, of the crate `synod`.
+    /// Executes a command only if a lock of the same cluster is still held. Every node checks the lock at the command's own log entry, so a holder
+    /// that was paused can't write after its successor has acquired the lock. As the fence, pass a reference to the held lock from the crate `synod`.
     ///
     /// In a group other than the default one, the leader checks the lock just before it proposes the command. So the command may be executed
     /// just after the lock is lost, but never after a fenced command of a later holder in that group.
@@ -119,7 +119,7 @@ impl<A: App> Client<A> {
         Ok(self.typed(query, Freshness::OnLeader).await?.1)
     }
 
-    /// Runs a typed query on any node. It answers at once, even if it has lost contact with the others, so the reply may be stale.
+    /// Runs a typed query on any node. The node answers at once, even if it has lost contact with the others, so the reply may be stale.
     ///
     /// # Errors
     /// Like [`ask`](Self::ask).
@@ -127,7 +127,8 @@ impl<A: App> Client<A> {
         Ok(self.typed(query, Freshness::Stale).await?.1)
     }
 
-    /// Like [`ask`](Self::ask), and follows exactly the commands that the reply doesn't reflect. [`Watch::after`] is the index of the read.
+    /// Like [`ask`](Self::ask), and also returns a watch of exactly the commands that the reply doesn't reflect. [`Watch::after`] is the index
+    /// of the read.
     ///
     /// # Errors
     /// Like [`ask`](Self::ask).
@@ -141,7 +142,7 @@ impl<A: App> Client<A> {
         Watch::remote(Arc::clone(self.cluster()), self.timeout, after)
     }
 
-    /// Follows all commands that begin after this has returned, and none that was acknowledged before it was called.
+    /// Follows all commands that begin after this method has returned, and none that was acknowledged before it was called.
     ///
     /// # Errors
     /// [`CallError`] if no node answers.
@@ -227,7 +228,7 @@ impl<A: App> Client<A> {
                 return reply_in::<Option<_>>(Format::Cbor, &outcome, CallError::Refused)?
                     .ok_or_else(no_query);
             }
-            // A stale answer may come from a node that hasn't applied the migration yet.
+            // Only a linearizable query shows that the cluster uses postcard. A stale one may reach a node that hasn't applied the migration yet.
             is_postcard = matches!(marked, Ask::Query(_));
         }
         let (outcome, _) =

@@ -22,8 +22,8 @@ use pipe::Checksum;
 pub(crate) use pipe::{Outlet, Pipe, pipe};
 use window::with_window;
 
-/// The first bytes of a CBOR value where postcard could stand instead: a state, a query, or the answer to one. They are no valid varint,
-/// length or variant of postcard. The last byte is the format version.
+/// The prefix that marks a value as CBOR where it could also be postcard: a state, a query, or the answer to a query. These bytes are no valid
+/// varint, length or variant in postcard. The last byte is the format version.
 pub(crate) const MARK: &[u8; 16] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffsynod\x03";
 
 /// The format version of [`Format::Cbor`].
@@ -66,7 +66,7 @@ impl Format {
         }
     }
 
-    /// Decodes a command that a node has accepted. Every version must read it in the same way, so later checks don't apply to postcard.
+    /// Decodes a command that is already in the log. Every version must read it in the same way, so postcard gets none of the checks of `decode`.
     pub(crate) fn decode_accepted<T: Serialize + DeserializeOwned>(
         self,
         bytes: &[u8],
@@ -77,7 +77,7 @@ impl Format {
         }
     }
 
-    /// Decodes a state into a type that can't be encoded again or sent to another thread. That rules out some checks.
+    /// Decodes a state into a type that need not be `Serialize` or `Send`. The checks that encode the value again are therefore skipped.
     pub(crate) fn decode_foreign<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
         match self {
             Self::Postcard => positional::decode_unchecked(bytes),
@@ -85,7 +85,7 @@ impl Format {
         }
     }
 
-    /// Encodes a value that has to read back.
+    /// Encodes a value. `Draft::read_back` then checks that the bytes decode without loss.
     pub(crate) fn draft<T: Serialize>(self, value: &T, limits: Limits) -> Result<Draft, CodecError> {
         let (original, bytes) = match self {
             // The summary also limits the depth, which postcard doesn't.
@@ -101,7 +101,7 @@ impl Format {
         command: &T,
     ) -> Result<Vec<u8>, CodecError> {
         let (bytes, read) = self.draft(command, Limits::MESSAGE)?.read_back::<T>()?;
-        // Variants of an untagged enum can have the same encoding.
+        // Compare the variants too, because two variants of an untagged enum can have the same encoding.
         if core::mem::discriminant(&read) != core::mem::discriminant(command) {
             return Err(CodecError::new("it reads back as another variant"));
         }
@@ -116,7 +116,7 @@ impl Format {
         }
     }
 
-    /// Splits the [`mark`](Self::mark) off.
+    /// Detects the format from the [`mark`](Self::mark), and returns it with the remaining bytes.
     pub(crate) fn of(bytes: &[u8]) -> Result<(Self, &[u8]), CodecError> {
         let [prefix @ .., _] = MARK;
         match bytes.strip_prefix(prefix).and_then(<[u8]>::split_first) {
@@ -154,7 +154,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Returns the bytes and what they read as, or fails if they lose something. The type may normalise its value.
+    /// Returns the bytes and the value that they decode to, or fails if the round trip loses data. The type may normalise its value.
     pub(crate) fn read_back<T: Serialize + DeserializeOwned>(self) -> Result<(Vec<u8>, T), CodecError> {
         let Self { format, limits, bytes, original } = self;
         match format {
@@ -164,7 +164,8 @@ impl Draft {
     }
 }
 
-/// Encodes a state as CBOR into a pipe, and returns what it reads back as. `None` if it can't be judged, because it is written differently each time.
+/// Encodes a state as CBOR into a pipe, and returns the value that the bytes decode to. `None` if the round trip can't be checked, because the
+/// state encodes differently each time.
 ///
 /// The decoded copy takes the place of the encoding in memory, chunk by chunk. Decoding while the state is encoded would save no more, and could
 /// deadlock: `Serialize` and `Deserialize` may share a lock, such as that of a string interner.
@@ -177,15 +178,15 @@ pub(crate) fn pipe_state<T: Serialize + DeserializeOwned>(
         return Ok(Some(read));
     }
     drop(window);
-    // Some states can only be judged as a whole: see `stream_state`.
+    // Some states can only be checked with their whole encoding in memory: see `stream_state`.
     let (bytes, read) = Format::Cbor.draft(state, Limits::STATE)?.read_back()?;
     Ok((Checksum::of(&[bytes]) == sent).then_some(read))
 }
 
 /// Decodes a state of `len` bytes, with its [mark](Format::mark), and buffers little more than its longest string.
 ///
-/// `None` if it takes [`Format::decode`] to judge the state: the bytes are invalid, they may have been written with other types, or a type
-/// insists on borrowing from them. A state that is accepted here is accepted there too.
+/// `None` if the caller must fall back to [`Format::decode`]: the bytes are invalid, they may have been written with other types, or a type insists
+/// on borrowing from them. A state that is accepted here is accepted there too.
 pub(crate) fn stream_state<T: Serialize + DeserializeOwned + Send>(
     stream: &mut dyn Read,
     len: u64,

@@ -1,4 +1,4 @@
-//! What all clones of a client share, whatever their application: commands and queries as bytes.
+//! The session that all clones of a client share. It handles commands and queries as bytes, so it doesn't depend on the application.
 
 use core::fmt;
 use core::time::Duration;
@@ -22,7 +22,7 @@ use crate::slots::{Reserved, Slot, Slots};
 /// cluster faster, because that is four times as many as a node takes in one batch.
 pub const MAX_IN_FLIGHT: usize = 4096;
 
-/// The same for a cluster of format version 2, where each of them needs a session.
+/// The most commands in flight in a cluster of format version 2, where each command needs a session of its own.
 const MAX_SESSIONS_IN_FLIGHT: usize = MAX_SESSIONS / 4;
 
 /// For how long queries go straight to postcard after a node has asked for it. The cluster may be migrated meanwhile.
@@ -34,16 +34,16 @@ pub struct ClientSession {
     pub(crate) slots: Arc<Slots>,
     in_flight: Semaphore,
     sessions_in_flight: Semaphore,
-    /// Held while a session is opened that has slots for everybody.
+    /// Held while a session is opened, so that concurrent callers use slots of that session instead of opening their own.
     opening: tokio::sync::Mutex<()>,
     /// Until when queries use postcard, in nanoseconds.
     postcard_until: AtomicU64,
 }
 
-/// The slot of a command without a reply. The same client uses it for its next command, which then supersedes that one.
+/// The slot of a command that got no reply. The same client reuses the slot for its next command, which then supersedes the unanswered one.
 pub(crate) type Abandoned = Mutex<Option<Reserved>>;
 
-/// A command that may be sent.
+/// The right to send one command: a session slot, and permits for the limits on commands in flight.
 pub(crate) struct Turn<'a> {
     /// `None` once the command has a reply.
     reserved: Option<Reserved>,
@@ -52,7 +52,7 @@ pub(crate) struct Turn<'a> {
 }
 
 impl ClientSession {
-    /// Opens no session until there is a command.
+    /// Creates the handle. The session itself is opened with the first command.
     pub fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
         Arc::new(Self {
             cluster,
@@ -80,7 +80,7 @@ impl ClientSession {
         Ok(turn)
     }
 
-    /// The box keeps the caller's future small, and a plain function is compiled here instead of in every program.
+    /// Boxes `find_session`. That keeps the caller's future small, and the code is compiled in this crate instead of in every program.
     fn find_session_boxed<'a, 't>(
         &'a self,
         turn: &'t mut Turn<'a>,
@@ -137,7 +137,7 @@ impl ClientSession {
     ) -> Result<Option<Bytes>, CallError> {
         match retry(&*self.cluster, ask, deadline).await {
             Ok((answer, _)) => Ok(answer.starts_with(MARK).then(|| answer.slice(MARK.len()..))),
-            // A node of format version 2 can't read it.
+            // A node of format version 2 refuses a query in CBOR.
             Err(CallError::Refused(_)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -164,7 +164,7 @@ impl ClientSession {
         limit: &'a Semaphore,
         deadline: Instant,
     ) -> Result<SemaphorePermit<'a>, CallError> {
-        // This overtakes nobody, because a free permit goes to a waiting caller first.
+        // This fast path is fair, because the semaphore gives a free permit to a waiting caller first.
         if let Ok(permit) = limit.try_acquire() {
             return Ok(permit);
         }
@@ -179,7 +179,7 @@ impl ClientSession {
         match opened.and_then(|(reply, _)| self.read_reply(reply)) {
             Ok(Reply::Opened(session)) => Ok(self.slots.add(session)),
             Ok(_) => Err(CallError::Reply),
-            // A session that nobody uses does no harm.
+            // The session may have been opened, but an unused one does no harm. The command itself wasn't sent, so its outcome is known.
             Err(CallError::Unknown(why)) => Err(CallError::Unavailable(why)),
             Err(error) => Err(error),
         }
@@ -188,7 +188,7 @@ impl ClientSession {
     fn read_reply(&self, mut bytes: Bytes) -> Result<Reply<Bytes>, CallError> {
         let (reply, format) = Reply::decode(&bytes).map_err(|error| CallError::unreadable(&error))?;
         self.slots.learn(format);
-        // The outcome ends the reply.
+        // The outcome is the tail of the reply, so it can share the reply's buffer.
         Ok(reply.map(<[u8]>::len).map(|len| {
             bytes.advance(bytes.len().saturating_sub(len));
             bytes
@@ -197,7 +197,8 @@ impl ClientSession {
 }
 
 impl Turn<'_> {
-    /// Numbers a command. A retry has the same number, and a later command has a higher one even if nobody waited for this one.
+    /// Encodes a command with the slot's next sequence number. A retry reuses the number, and a later command gets a higher one even if this
+    /// one was abandoned.
     pub(crate) fn request(
         &mut self,
         fence: Option<&[u8]>,

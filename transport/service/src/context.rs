@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{CodecError, Format};
 
-/// The surroundings of one command, which are the same on all replicas: see [`App::execute`](crate::App::execute).
+/// The log index, the time and the timers as one command sees them. They are the same on all replicas: see [`App::execute`](crate::App::execute).
 ///
 /// Timers change only if the command succeeds. A program that uses the time or a timer doesn't build unless it sets
 /// [`App::USES_TIME`](crate::App::USES_TIME).
@@ -23,7 +23,7 @@ pub struct Context<A> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) index: u64,
-    /// Since 1970.
+    /// The wall-clock time since the Unix epoch.
     pub(crate) wall: Duration,
     pub(crate) next_timer: u64,
     /// How the commands of timers are encoded.
@@ -46,7 +46,7 @@ impl TimerId {
         Self(number)
     }
 
-    /// The number, for a database.
+    /// The id as a number, for example to store it in a database.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -57,7 +57,7 @@ impl<A> Context<A> {
         Self { moment, changes: Vec::new(), app: PhantomData }
     }
 
-    /// The command's place in the log. It grows from command to command and is never used twice, so it can serve as an id or a version.
+    /// The command's log index. It grows from command to command and is never used twice, so it can serve as an id or a version.
     pub fn index(&self) -> u64 {
         self.moment.index
     }
@@ -79,7 +79,7 @@ impl<A> fmt::Debug for Context<A> {
     }
 }
 
-/// Why [`App::execute`](crate::App::execute) has no reply. The operator `?` turns any error into a [local](Self::local) one.
+/// An error of [`App::execute`](crate::App::execute). The operator `?` turns any other error into a [local](Self::local) one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApplyError {
     pub(crate) is_local: bool,

@@ -1,4 +1,4 @@
-//! Where the database of a replica is, and whose it is.
+//! The directory of a replica's database, and the note in the database that records its owner.
 
 use std::path::PathBuf;
 
@@ -6,15 +6,15 @@ use crate::state::Note;
 
 /// The key of the note that names the owner. It is above all log indexes, and below the keys of timers.
 const OWNER_NOTE: u64 = (1 << 61) - 1;
-/// Precedes the owner. After a rollback, earlier releases read the note as the oldest session, which no client has.
+/// The prefix of the owner in its note. After a downgrade, earlier releases read the note as the oldest session, which no client uses.
 const AS_SESSION: &[u8] = &[1, 0, 0];
 
-/// Empty for a state in memory.
+/// What a replica knows about its database. All fields have their defaults if the state is in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Database {
-    /// What [`State::open_in`](crate::State::open_in) has got.
+    /// The directory that was passed to [`State::open_in`](crate::State::open_in).
     pub(crate) directory: Option<PathBuf>,
-    /// The owner that the database has named when it was opened.
+    /// The owner that was stored in the database when it was opened.
     pub(crate) owner: Option<Vec<u8>>,
     /// Whether its content is known to come from this replica's log.
     pub(crate) is_own: bool,
@@ -24,7 +24,7 @@ pub(crate) fn owner_note(owner: &[u8]) -> Note {
     (OWNER_NOTE, Some([AS_SESSION, owner].concat()))
 }
 
-/// Removes the note, and returns the owner. Only an earlier release copies the note into a snapshot.
+/// Removes the owner's note from `notes`, and returns the owner. A snapshot has this note only if an earlier release wrote it.
 pub(crate) fn take_owner(notes: &mut Vec<Note>) -> Option<Vec<u8>> {
     let (_, note) = notes.remove(notes.iter().position(|(key, _)| *key == OWNER_NOTE)?);
     Some(note?.strip_prefix(AS_SESSION).filter(|owner| !owner.is_empty())?.to_vec())

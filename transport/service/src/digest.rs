@@ -1,4 +1,4 @@
-//! Notices if the copies of an application are no longer equal.
+//! Detects replicas whose states have diverged.
 //!
 //! From time to time, the leader writes a request for a check to the log. Every node computes a checksum of its state at exactly that
 //! entry, on a thread of its own. The next such request contains the leader's last checksum, and all others compare theirs with it.
@@ -38,11 +38,11 @@ pub(crate) struct Digest {
 pub struct Diverged {
     /// The states were equal after this entry, or nobody had compared them yet.
     pub after: u64,
-    /// They were different after this one.
+    /// The states were different after this entry.
     pub by: u64,
 }
 
-/// What is known about this node's state.
+/// This node's newest checksum, and the results of comparing checksums with the leader's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Digests(Arc<Mutex<Known>>);
 
@@ -55,13 +55,13 @@ struct Known {
 }
 
 impl Digests {
-    /// Whether another checksum has to be skipped. A log that is replayed can ask for many at once.
+    /// Whether too many checksums are being computed to start another. Replaying a log can request many at once.
     pub(crate) fn is_busy(&self) -> bool {
-        // Each thread has a clone.
+        // Each computing thread holds a clone of the `Arc`.
         Arc::strong_count(&self.0) > MAX_THREADS
     }
 
-    /// Computes the checksum of a state after this entry, if there is a thread for that.
+    /// Starts a thread that computes the checksum of the state after this entry. Failures are only logged.
     pub(crate) fn compute(&self, index: u64, version: u32, state: FrozenFingerprint) {
         let (this, version) = (self.clone(), Some(version & VERSION_MASK));
         let work = move || match state() {

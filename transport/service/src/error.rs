@@ -2,8 +2,8 @@
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// There was no answer in time. The command may have taken effect, or may still do so. For a client that sends one command at a time,
-    /// that ends when its next command is answered.
+    /// There was no answer in time. The command may have taken effect, or may still do so. If the client sends one command at a time, this command
+    /// can't take effect any more once the client's next command has been answered.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
     /// No node could execute the command in time. Nothing happened.
@@ -26,7 +26,8 @@ pub enum CallError {
     DiskFull(String),
 }
 
-/// How a refusal begins if it is a [`CallError::DiskFull`]. Clients of earlier releases understand it too.
+/// The prefix of a refusal's text that makes it a [`CallError::DiskFull`]. It travels as an ordinary refusal, so clients of earlier releases
+/// can read it.
 pub const DISK_FULL: &str = "the disk is full";
 
 impl CallError {
@@ -55,8 +56,8 @@ pub enum WatchError {
     /// This version can't read the command or its reply.
     #[error("this version can't read the change in entry {0}")]
     Unreadable(u64),
-    /// The node is cut off from the quorum, so there may be changes that it doesn't know. For a client's watch: that is true of every node that
-    /// it could reach within its timeout.
+    /// The node is cut off from the quorum, so it may be missing changes. A client's watch reports this only if it is true of every node that the
+    /// client could reach within its timeout.
     #[error("no node that is in contact with a quorum can be reached")]
     NoQuorum,
     /// The nodes serve no watches, because they run an older version or a bare `Service`, or an address is wrong. The cause is logged.

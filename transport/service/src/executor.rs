@@ -1,8 +1,7 @@
 //! Runs the application's code, and recovers a database after a local error.
 //!
-//! A failed transaction takes all commands since the last commit with it, but their sessions, locks and timers are in memory and have moved on.
-//! Those don't go back, because others may have seen them. Instead, the lost commands are executed again, and only their effect on the
-//! database counts.
+//! Rolling back a failed transaction undoes all commands since the last commit. But their effects on sessions, locks and timers are in memory, and
+//! are not undone, because others may have seen them. Instead, the undone commands are executed again, and only their effect on the database is kept.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +34,7 @@ pub(crate) struct Command<'a, A: App> {
     index: u64,
     format: Format,
     bytes: &'a [u8],
-    /// `None` if it is skipped.
+    /// `None` if an operator has skipped this entry.
     decoded: Option<A::Command>,
 }
 
@@ -121,7 +120,7 @@ impl<A: App> Executor<A> {
             let index = moment.index;
             let command = format.decode_accepted(bytes).map_err(|error| unreadable(index, &error))?;
             let executed = catch(|| self.app.execute(command, &mut Context::new(*moment)));
-            // Also if it is refused now, which it wasn't the first time.
+            // A refusal counts as a failure too, because this command succeeded the first time.
             if let Err(error) = executed.map_err(|panic| panicked(index, &panic))? {
                 return Err(self.fail_at(index, &error));
             }
@@ -130,7 +129,7 @@ impl<A: App> Executor<A> {
         Ok(())
     }
 
-    /// Call this before a snapshot replaces the state.
+    /// Rolls back a failed transaction, if there is one. Call this before a snapshot replaces the state.
     pub(crate) fn prepare_restore(&mut self) -> Result<(), StoreError> {
         if self.failure.is_some() {
             self.app.rollback()?;
@@ -138,7 +137,7 @@ impl<A: App> Executor<A> {
         Ok(())
     }
 
-    /// A failed restore is a local error like any other, if the database can roll it back.
+    /// Records the result of a restore. A failure only stalls the replica if `may_retry` is set and the database can roll it back.
     pub(crate) fn finish_restore(
         &mut self,
         restored: Result<(), StoreError>,
@@ -167,7 +166,7 @@ impl<A: App> Executor<A> {
     }
 }
 
-/// The state is intact, so the replica can wait for its upgrade.
+/// The error for an entry that this version can't decode. The state is intact, so the replica stalls until it is upgraded instead of stopping.
 pub(crate) fn unreadable(index: u64, cause: &dyn core::fmt::Display) -> StoreError {
     StoreError::Stalled(format!(
         "can't read the command in entry {index}: {cause}; does this program have other types than the sender?"
@@ -180,7 +179,7 @@ fn panicked(index: u64, panic: &str) -> StoreError {
     ))
 }
 
-/// The text of [`StoreError::Fatal`] would call the failure permanent.
+/// The cause of an error that will be retried, without the text of [`StoreError::Fatal`], which would call the failure permanent.
 fn cause(error: &StoreError) -> &dyn core::fmt::Display {
     match error {
         StoreError::Fatal(cause) => cause,

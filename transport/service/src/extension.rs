@@ -14,7 +14,7 @@ use crate::state::Note;
 
 /// The key of the note with the extension's state.
 pub(crate) const SECTION_NOTE: u64 = (u64::MAX >> 1) - 1;
-/// Added to the index of a command that a database stores after that state. No log index is as high.
+/// The base of the journal's keys. A command after the last stored state is a note whose key is this plus its index. No log index is as high.
 const JOURNAL_NOTES: u64 = 1 << 62;
 /// A shorter journal isn't worth compacting.
 const MIN_JOURNAL_BYTES: usize = 64 << 10;
@@ -26,7 +26,7 @@ const NOTE_BYTES: usize = 32;
 pub struct Fence(Vec<u8>);
 
 impl Fence {
-    /// For the service that grants locks.
+    /// Wraps an encoded fence. Only the service that grants locks calls this.
     #[doc(hidden)]
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(bytes)
@@ -45,10 +45,10 @@ pub trait Extension: fmt::Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// If this version can't read it. The node stops then.
     fn apply(&mut self, command: &[u8], index: u64) -> Result<Vec<u8>, StoreError>;
 
-    /// Whether a command with this [`Fence`] may be executed now. Once that has been false, it must stay so.
+    /// Whether a command with this [`Fence`] may be executed now. Once a fence has been rejected, it must never be admitted again.
     fn admits(&self, fence: &[u8]) -> bool;
 
-    /// Freezes the state. It must begin with a version.
+    /// Freezes the state. Its encoding must begin with a version.
     fn freeze(&self) -> Frozen;
 
     /// Replaces the state. `None` stands for the initial one.
@@ -65,17 +65,18 @@ pub trait Extension: fmt::Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
         Ok(false)
     }
 
-    /// For reads.
+    /// Lets a reader downcast to the concrete extension.
     fn as_any(&self) -> &dyn Any;
 }
 
-/// An extension, and what is stored of it. Nothing is, until it has executed a command.
+/// An extension, and the notes that persist it. Nothing is stored until the extension has executed a command.
 ///
-/// A database gets each command as a note, and the whole state only when those are longer than it. So a command costs amortised O(1).
+/// A database stores each command as a note in a journal. The whole state replaces the journal only once the journal is the larger of the two,
+/// so a command costs amortised O(1).
 #[derive(Debug, Default)]
 pub(crate) struct Hosted {
     extension: Option<Box<dyn Extension>>,
-    /// What a database had, until there is an extension to read it.
+    /// The notes that were loaded from a database, until an extension is attached to read them.
     unread: Vec<Note>,
     is_used: bool,
     journal: Vec<u64>,
@@ -111,7 +112,7 @@ impl Hosted {
     ) -> Result<Vec<u8>, StoreError> {
         let reply = self.extension.as_mut().ok_or_else(missing)?.apply(command, index)?;
         self.is_used = true;
-        // The condition of an entry is applied again if its command has failed.
+        // Journal each index only once. A guarded entry's condition is applied again when the entry is retried after a failure.
         if is_stored && self.journal.last() != Some(&(JOURNAL_NOTES + index)) {
             self.journal.push(JOURNAL_NOTES + index);
             self.journal_bytes += command.len() + NOTE_BYTES;

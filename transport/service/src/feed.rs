@@ -21,7 +21,7 @@ use crate::error::WatchError;
 
 /// How many bytes of commands and replies are kept for slow readers.
 const MAX_BYTES: usize = 4 << 20;
-/// A batch ends with the change that exceeds this.
+/// A batch ends with the change that takes it beyond this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
 /// What an event costs besides its bytes.
 const OVERHEAD: usize = 64;
@@ -45,12 +45,12 @@ struct Events {
     missing: u64,
     /// No further event up to this index will follow.
     applied: u64,
-    /// If it isn't [`MAX_BYTES`].
+    /// The size limit that `trim` has set. `None` means [`MAX_BYTES`].
     limit: Option<usize>,
     waiting: Vec<Waker>,
     was_watched: bool,
     is_cut_off: bool,
-    /// How often that was set.
+    /// How often `set_cut_off` was called. Each call reports one check of the quorum.
     checks: u64,
     is_over: bool,
 }
@@ -61,19 +61,19 @@ struct Head {
     index: u64,
     /// The offset of its command among all bytes that were ever added. The reply follows.
     start: usize,
-    /// Of the command and the reply.
+    /// The lengths of the command and the reply.
     lens: [u32; 2],
     formats: [Format; 2],
 }
 
 impl Feed {
-    /// Whether anybody has ever waited for an event.
+    /// Whether a reader has polled for an event since the last call of `trim`.
     pub fn was_watched(&self) -> bool {
         self.lock().was_watched
     }
 
-    /// Unless somebody has waited for an event since the last call: keeps only this many bytes, and frees the other memory. New events have
-    /// the last limit that wasn't zero, until somebody waits.
+    /// Shrinks the feed to this many bytes and frees the other memory, unless a reader has polled for an event since the last call. The last nonzero
+    /// `bytes` also limits new events, until a reader polls.
     pub fn trim(&self, bytes: usize) {
         let mut events = self.lock();
         if !core::mem::take(&mut events.was_watched) {
@@ -95,7 +95,7 @@ impl Feed {
     /// Waits for an event after this index.
     ///
     /// # Errors
-    /// Why there will be none.
+    /// If events after this index were dropped, the replica has stopped, or the node is cut off from the quorum.
     pub async fn wait(&self, after: u64) -> Result<(), WatchError> {
         poll_fn(|cx| self.lock().poll_position(after, &mut 0, cx)).await.map(drop)
     }
@@ -117,7 +117,7 @@ impl Feed {
             }
             through = head.index;
         }
-        // The next node may have restored a snapshot, and can only continue from a recent index.
+        // Report the highest possible index. If the watch moves to a node that has restored a snapshot, it can only resume from a recent one.
         let through = if heads.len() == 0 { through.max(events.applied) } else { through };
         batch.splice(..size_of_val(&through), through.to_le_bytes());
         Ok(batch.into())
@@ -153,7 +153,7 @@ impl Feed {
         events.waiting.drain(..).for_each(Waker::wake);
     }
 
-    /// The state was replaced, so nobody knows what happened up to this index.
+    /// Drops all events after the state was replaced. A reader that is behind this index gets `WatchError::Missed`.
     pub(crate) fn restart(&self, missing: u64) {
         let mut events = self.lock();
         events.heads.clear();
@@ -168,7 +168,7 @@ impl Feed {
         events.waiting.drain(..).for_each(Waker::wake);
     }
 
-    /// The first event after this index. `reported` is the last failed check that this reader has heard of.
+    /// The first event after this index. `reported` is the last failed quorum check that was reported to this reader.
     pub(crate) fn poll_after(
         &self,
         after: u64,
@@ -186,7 +186,7 @@ impl Feed {
 }
 
 impl Events {
-    /// Waits for an event after this index. A reader hears of each failed check once, so that one who retries at once doesn't starve the node.
+    /// Waits for an event after this index. A reader gets `NoQuorum` once per failed check, so that one that retries at once doesn't starve the node.
     fn poll_position(
         &mut self,
         after: u64,

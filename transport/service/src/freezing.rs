@@ -3,8 +3,9 @@
 //! A snapshot of such a clone would contain the effects of later commands, and a restart would apply them again. So a state is encoded at
 //! once, while no command is applied. That would defeat a `CowMap`, so there is one exception, which a sample of bounded size decides:
 //!
-//! A large state is encoded later if its sample has a type that is cheap to clone, and no lock or atomic. That fails if the sample has
-//! changed by then, if the rest has a lock, or if it has to be encoded twice and the results differ. From then on, states of this type are encoded at once.
+//! A large state is encoded in the background if its sample has a type that is cheap to clone, and no lock or atomic. That attempt fails if the
+//! sample has changed in the meantime, if the rest of the state has a lock, or if the state has to be encoded twice and the results differ.
+//! After such a failure, states of this type are encoded at once.
 
 use core::any::TypeId;
 use std::collections::BTreeSet;
@@ -22,12 +23,12 @@ type Step<R> = Box<dyn FnOnce() -> Result<R, CodecError> + Send>;
 /// A result that may still have to be computed.
 pub(crate) struct Deferred<R> {
     work: Step<R>,
-    /// If the state is still to be encoded.
+    /// The receiving end of the encoder's pipe. `None` if the state has already been encoded.
     outlet: Option<Outlet>,
 }
 
 impl<R: Send> Deferred<R> {
-    /// Meanwhile writes what goes into the pipe. The outer error is that of `out`, or of starting a thread.
+    /// Computes the result, and meanwhile copies the pipe's bytes to `out`. The outer error is that of `out`, or of starting a thread.
     pub(crate) fn compute(self, out: &mut dyn Write) -> io::Result<Result<R, CodecError>> {
         let Some(outlet) = self.outlet else { return Ok((self.work)()) };
         let (mut work, mut result) = (Some(self.work), None);
@@ -67,7 +68,7 @@ type Surveyor<'a> = &'a dyn Fn(Extent) -> Result<Survey, CodecError>;
 /// When a state is encoded.
 #[derive(Clone, Copy)]
 enum Plan {
-    /// At once, and it needs no large stack.
+    /// At once, on the caller's thread, because the state is too small to need a large stack.
     Small,
     AtOnce,
     Later {
@@ -83,7 +84,7 @@ impl Plan {
         }
         let can_wait =
             sample.has_shared_type && sample.mutable_type.is_none() && !unfrozen_types().contains(&id);
-        // A type that is written differently each time can't be watched for changes.
+        // Require two equal samples. If a type serializes differently each time, `check` couldn't tell whether the state has changed.
         if can_wait && survey(Extent::Sample).is_ok_and(|second| second.hash == sample.hash) {
             return Self::Later { sample_hash: sample.hash };
         }
@@ -104,7 +105,7 @@ impl Plan {
                 let finish = with_large_stack(encode);
                 Box::new(move || with_large_stack(finish?))
             }
-            // The outlet provides the stack.
+            // `Outlet::write_during` runs this on a thread with a large stack.
             Self::Later { .. } => Box::new(move || encode()?()),
         }
     }
@@ -121,7 +122,7 @@ impl Plan {
     }
 }
 
-/// Returns the error for a state of this type that can't be encoded later.
+/// Records that states of this type can't be encoded in the background, and returns the error for the failed attempt.
 pub(crate) fn encode_at_once_from_now_on(id: TypeId, why: &str) -> CodecError {
     unfrozen_types().insert(id);
     CodecError::new(format_args!("{why}; from now on, commands wait while it is encoded"))

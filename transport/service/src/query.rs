@@ -64,7 +64,7 @@ pub trait Query<A>: Serialize + DeserializeOwned {
     /// The result.
     type Reply: Serialize + DeserializeOwned;
 
-    /// Computes the reply. Commands wait meanwhile.
+    /// Computes the reply. The replica applies no commands while this runs.
     fn run(self, app: &A) -> Self::Reply;
 }
 
@@ -103,7 +103,7 @@ impl<A> Queries<A> {
         }
     }
 
-    /// `None` unless this is a typed query. `index` is that of the last command.
+    /// Answers a typed query, or returns `None` for any other request. `index` is that of the last applied command.
     pub(crate) fn answer(&self, app: &A, index: u64, request: &[u8]) -> Option<Bytes> {
         let [TYPED | FOR_LEADER, len, rest @ ..] = request.strip_prefix(MARK)? else { return None };
         let (name, query) = rest.split_at_checked(usize::from(*len))?;
@@ -133,7 +133,7 @@ pub(crate) enum Freshness {
     OnLeader,
 }
 
-/// `None` if the name is too long.
+/// Encodes the request for a typed query. `None` if the name has over 255 bytes.
 pub(crate) fn request(name: &str, query: &[u8], freshness: Freshness) -> Option<Ask> {
     let kind = if matches!(freshness, Freshness::OnLeader) { FOR_LEADER } else { TYPED };
     let head = [kind, u8::try_from(name.len()).ok()?];
@@ -146,7 +146,7 @@ pub fn is_for_leader(request: &[u8]) -> bool {
     request.strip_prefix(MARK).is_some_and(|rest| rest.starts_with(&[FOR_LEADER]))
 }
 
-/// The index and the outcome.
+/// Splits the reply to a typed query into the log index and the outcome.
 pub(crate) fn split_reply(reply: &[u8]) -> Option<(u64, &[u8])> {
     reply.split_first_chunk().map(|(index, outcome)| (u64::from_le_bytes(*index), outcome))
 }

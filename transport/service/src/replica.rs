@@ -88,7 +88,7 @@ impl<A: App> Replica<A> {
         Ok(replica)
     }
 
-    /// `None` if the state is in memory. Otherwise the owner that its database has named when it was opened, if any.
+    /// The owner that was stored in the database when it was opened, if any. The outer `None` means that the state is in memory.
     #[doc(hidden)]
     pub fn owner(&self) -> Option<Option<&[u8]>> {
         self.stored.map(|_| self.database.owner.as_deref())
@@ -119,7 +119,7 @@ impl<A: App> Replica<A> {
         self.with_any_extension(Box::new(extension))
     }
 
-    /// Like [`with_extension`](Self::with_extension), whatever their type.
+    /// Like [`with_extension`](Self::with_extension), for a boxed extension of any type.
     #[doc(hidden)]
     pub fn with_any_extension(mut self, extension: Box<dyn Extension>) -> Result<Self, StoreError> {
         self.extension.attach(extension).map(|()| self)
@@ -180,7 +180,7 @@ impl<A: App> Replica<A> {
     pub fn check(&self) -> Bytes {
         let mut digest = self.digests.newest().unwrap_or_default();
         if self.format == Format::Postcard {
-            // Older nodes couldn't read them. Without names, types can't change unless `VERSION` does.
+            // Omit the layouts, which older nodes can't read. Postcard needs none, because its types can't change unless `VERSION` does.
             digest.state.layouts.clear();
         }
         Request::Check(digest).encode()
@@ -258,7 +258,7 @@ impl<A: App> Replica<A> {
         }
     }
 
-    /// The reply borrows its outcome from the empty buffer.
+    /// Applies one entry. `outcome` must be empty, and the reply borrows from it.
     fn execute<'a>(
         &mut self,
         entry: &Entry,
@@ -277,12 +277,12 @@ impl<A: App> Replica<A> {
                 self.sessions.open_for(index, owner);
                 Ok(Reply::Opened(index))
             }
-            // To anybody else, the session doesn't exist.
+            // Only its owner may use a session. Anybody else is told that it has expired.
             Request::Call(Call { client, .. }) if self.sessions.is_foreign(client, owner) => {
                 Ok(Reply::Expired)
             }
             Request::Call(Call { client, slot, number, fence, format, command }) => {
-                // Also if it is a retry, so that all nodes stall at the same entry.
+                // Decode the command even if it is a retry, so that all nodes that can't read it stall at the same entry.
                 let command = self.executor.read(index, format, command)?;
                 let is_admitted =
                     fence.map_or(Ok(true), |fence| self.extension.get().map(|it| it.admits(fence)))?;
@@ -327,7 +327,7 @@ impl<A: App> Replica<A> {
     /// Compares the leader's last checksum, and begins the next one.
     fn compare(&mut self, index: u64, leader: &Digest) -> Result<(), StoreError> {
         self.digests.compare(leader);
-        // Only what is committed is in a snapshot of a database.
+        // Commit first, because a snapshot of a database contains only committed changes.
         self.commit_changes()?;
         if !self.digests.is_busy() {
             match self.app().freeze_fingerprint() {
@@ -346,7 +346,7 @@ impl<A: App> Replica<A> {
     ) -> Result<(), StoreError> {
         let executed = self.execute_all(commands, replies, has_callers);
         self.executor.feed.advance(self.last);
-        // A replica that waits for its upgrade keeps no transaction open.
+        // Commit the entries before the stall, so that a replica that waits for its upgrade keeps no transaction open.
         if matches!(executed, Err(StoreError::Stalled(_)))
             && self.executor.is_intact()
             && self.stored != Some(self.last)
@@ -393,7 +393,7 @@ impl<A: App> Replica<A> {
                 "the snapshot has `App::VERSION` {version}, this program has {own}, and {why}"
             ))
         };
-        // Only names show whether an older program understands all of a newer state.
+        // Without `upgrade`, accept only a newer state in CBOR: its field names show whether this older program understands all of it.
         if version < A::VERSION || Format::of(&state)?.0 == Format::Postcard {
             return Err(refused("`App::upgrade` doesn't convert it"));
         }
@@ -403,7 +403,7 @@ impl<A: App> Replica<A> {
         })
     }
 
-    /// Takes over what a snapshot holds besides the states.
+    /// Adopts a snapshot's last index, sessions, timers and format.
     fn continue_after(&mut self, last: u64, Notes { sessions, timers, format, .. }: Notes) {
         self.executor.feed.restart(last);
         (self.last, self.sessions, self.executor.timers, self.format) = (last, sessions, timers, format);
@@ -464,7 +464,7 @@ impl<A: App> Service for Replica<A> {
         }
         let (format, question) = Format::of(question)?;
         if format == Format::Cbor && self.format == Format::Postcard {
-            // Without the mark, the client asks again in postcard.
+            // The cluster still uses postcard. An answer without `MARK` makes the client ask again in postcard.
             return Ok(Bytes::new());
         }
         let answer = match format.decode(question, Limits::MESSAGE) {
@@ -492,7 +492,7 @@ impl<A: App> Service for Replica<A> {
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
         let (version, last, mut notes) = read_head(snapshot)?;
-        // A snapshot that ends with entries of the protocol looks newer than a database with the same commands.
+        // Skip the restore if the database already has the snapshot's last command. Such a snapshot looks newer if it ends with protocol entries.
         if self.database.is_own && last > 0 && (self.stored, self.last) == (Some(last), last) {
             return Ok(());
         }
@@ -503,7 +503,7 @@ impl<A: App> Service for Replica<A> {
             self.restore_state(version, snapshot)?;
             changes.map_or(Ok(()), |changes| self.executor.app.commit(last, &changes))
         });
-        // `App::upgrade` replaces the application itself, which no rollback undoes.
+        // Allow a retry only for the same version: `App::upgrade` replaces the application itself, which no rollback undoes.
         self.executor.finish_restore(restored, version == A::VERSION)?;
         self.extension.restore(core::mem::take(&mut notes.extension))?;
         self.continue_after(last, notes);

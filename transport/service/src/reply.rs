@@ -17,14 +17,14 @@ pub(crate) enum Reply<B = Vec<u8>> {
     Expired,
     /// The client has already sent a later request, or the reply was too long to keep. Nothing changed now, but an earlier attempt may have taken effect.
     Superseded,
-    /// The request was for the service itself.
+    /// The request has no outcome for a client: it was a checksum, a stamp or a format switch, or its guard's condition was false.
     Checked,
 }
 
 /// The continuation bit of a varint.
 const MORE: u8 = 0x80;
 
-/// The variant and a varint.
+/// The most bytes before a reply's outcome: the variant and a varint.
 const MAX_HEAD_BYTES: usize = 12;
 
 impl<'a> Reply<&'a [u8]> {

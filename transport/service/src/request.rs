@@ -34,7 +34,7 @@ use crate::digest::{Digest, Fingerprint, MAX_LAYOUTS, VERSION_MASK};
 const HAS_VERSION: u64 = 1 << 63;
 const VERSION_SHIFT: u32 = 55;
 const OWNED: u8 = 10;
-/// The fields of kind 8 besides the fence and the command.
+/// The bytes that a request of kind 8 takes besides the fence and the command.
 const CALL_BYTES: usize = 24;
 const STAMP_BYTES: usize = 25;
 
@@ -101,7 +101,7 @@ impl<'a> Request<'a> {
                 out.put_u64_le(*number);
                 out.put_u16_le(*slot);
                 out.put_u8((*format == Format::Cbor).into());
-                // An empty fence must not turn into none.
+                // Length zero means no fence, so encode an empty fence as one zero byte. Otherwise the command would run unfenced.
                 let fence = fence.map_or(&[][..], |fence| if fence.is_empty() { &[0] } else { fence });
                 out.put_u32_le(u32::try_from(fence.len()).unwrap_or(u32::MAX));
                 out.extend_from_slice(fence);
@@ -222,7 +222,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The limit is 584 years.
+/// A duration in nanoseconds. It saturates at 584 years.
 pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -35,8 +35,8 @@ pub(crate) struct Sessions {
     by_use: BTreeMap<u64, u64>,
     /// Invariant: the sum of [`Session::bytes`].
     bytes: usize,
-    /// The keys of the notes that have changed since the last call of [`Self::take_changes`], each with the client and the slot that it
-    /// belongs to. `None` if nobody wants to know.
+    /// The keys of the notes that have changed since the last call of [`Self::take_changes`], each with the client and the slot that it belongs to.
+    /// `None` until the first call, so a state in memory tracks no changes.
     changed: Option<BTreeMap<u64, (u64, u16)>>,
 }
 
@@ -131,7 +131,7 @@ impl Sessions {
         }
     }
 
-    /// Removes the session that has been idle for longest. If the first one in the list is up to date, all others were used later.
+    /// Removes the session that has been idle for longest. Stale entries of `by_use` are refreshed until the first one is up to date.
     fn take_idlest(&mut self) -> Option<(u64, Session)> {
         loop {
             let (listed, client) = self.by_use.pop_first()?;
@@ -149,7 +149,7 @@ impl Sessions {
         changed.into_iter().map(|(key, (client, slot))| Ok((key, self.note(client, slot)?))).collect()
     }
 
-    /// All sessions.
+    /// The notes of all sessions and their slots.
     pub(crate) fn notes(&self) -> Result<Vec<Note>, StoreError> {
         let slots = self.by_client.iter().flat_map(|(client, it)| it.keys().map(move |key| (*client, key)));
         slots.map(|(client, (slot, key))| Ok((key, self.note(client, slot)?))).collect()
@@ -166,7 +166,7 @@ impl Sessions {
     }
 
     pub(crate) fn from_notes(mut notes: Vec<Note>) -> Result<Self, StoreError> {
-        // A session has a lower key than its further slots.
+        // Sort by key, so that each session is read before its further slots, which have higher keys.
         notes.sort_unstable_by_key(|(key, _)| *key);
         let mut sessions = Self::default();
         for (key, note) in notes {

@@ -59,7 +59,7 @@ pub fn extension_section(snapshot: &mut dyn Read) -> Result<Option<Vec<u8>>, Sto
     Ok(notes.into_iter().find(|(key, _)| *key == SECTION_NOTE).and_then(|(_, section)| section))
 }
 
-/// Postcard has none, so that format version 2 can read everything.
+/// The note with the format version. A postcard cluster has no such note, so that nodes of format version 2 can read its state.
 pub(crate) fn format_note(format: Format) -> Vec<Note> {
     Vec::from_iter((format == Format::Cbor).then(|| (FORMAT_NOTE, Some(vec![VERSION]))))
 }

@@ -16,9 +16,9 @@ use crate::freezing::{Deferred, encode_at_once_from_now_on, freeze};
 /// The state of an [`App`](crate::App): how it gets into snapshots, and out of them.
 ///
 /// Every type with `Clone`, `Serialize` and `Deserialize` has this trait. Such a state is read back before it becomes a snapshot, and may nest
-/// [`MAX_STATE_DEPTH`](crate::MAX_STATE_DEPTH) levels deep. See [`App::VERSION`](crate::App::VERSION) for how it may change.
+/// [`MAX_STATE_DEPTH`](crate::MAX_STATE_DEPTH) levels deep. See [`App::VERSION`](crate::App::VERSION) for how its types may change.
 ///
-/// No command is applied while it is cloned and encoded. So keep large collections in a [`CowMap`](crate::CowMap): its clone takes constant
+/// No command is applied while the state is cloned and encoded. So keep large collections in a [`CowMap`](crate::CowMap): its clone takes constant
 /// time, and is encoded in the background.
 ///
 /// Implement the trait yourself if the state lives in a database. A node then checks only
@@ -61,7 +61,7 @@ pub trait State: Send + 'static {
     /// after a [local error](crate::ApplyError::local), also if no transaction is open. The replica then executes the undone commands again.
     ///
     /// # Errors
-    /// If the database fails. It is called again later.
+    /// If the database fails. The replica calls this method again later.
     fn rollback(&mut self) -> Result<bool, StoreError> {
         Ok(false)
     }
@@ -105,7 +105,7 @@ pub trait State: Send + 'static {
 pub type Note = (u64, Option<Vec<u8>>);
 
 impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
-    /// The caller is a `State` that wraps this one, and older nodes may have to read the result. So it is postcard if possible.
+    /// Uses postcard if possible, and otherwise CBOR. The caller is a `State` that wraps this one, and older nodes may have to read the result.
     fn freeze(&self) -> Result<Frozen, StoreError> {
         let whole = |format: Format, state: &T| format.draft(state, Limits::STATE).map(StateDraft::Whole);
         let drafts = move |state: &T, _| Ok([Format::Postcard, Format::Cbor].map(|it| whole(it, state)));
@@ -135,7 +135,8 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
         Ok(frozen(format.mark(), freeze(self, draft, move |draft| Ok((&[][..], checked(draft, format)?)))))
     }
 
-    /// A replica that has restarted holds normalised values, so all replicas hash the state as it reads back, if it does.
+    /// Hashes the state after a round trip through CBOR, so that it matches a restarted replica, whose values are normalised. If the round trip
+    /// fails, the live state is hashed.
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
         let both =
             |state: &T, pipe| Ok((Fingerprint::of(state)?, StateDraft::attempt(Format::Cbor, state, pipe)?));
@@ -160,7 +161,7 @@ pub fn from_snapshot<T: DeserializeOwned>(snapshot: &[u8]) -> Option<T> {
 /// The encoding of a state.
 enum StateDraft<T> {
     Whole(Draft),
-    /// It has gone into a pipe, and reads as this value.
+    /// The bytes have gone into a pipe. This is the value that they decode to.
     Piped(T),
 }
 
@@ -190,7 +191,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateDraft<T> {
     }
 }
 
-/// Fails unless the state reads back, because the log is purged on the strength of it.
+/// Fails unless the state reads back. Once the snapshot is saved, the log is purged, so an unreadable snapshot would lose data.
 fn checked<T: Serialize + DeserializeOwned + Send + 'static>(
     draft: Result<StateDraft<T>, CodecError>,
     format: Format,

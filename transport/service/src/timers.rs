@@ -24,7 +24,7 @@ use crate::guard;
 use crate::request::{Request, nanos};
 use crate::state::Note;
 
-/// The key of the clock's note. That of a timer is its id more. No log index is as high, and the extension's keys are higher.
+/// The key of the clock's note. A timer's key is this plus its id. No log index is as high, and the extension's keys are higher.
 const CLOCK_NOTE: u64 = 1 << 61;
 /// An earlier release takes this for a slot of a session that doesn't exist, and refuses the state instead of dropping its timers.
 const CLOCK_PREFIX: [u8; 2] = [0, 0];
@@ -36,7 +36,8 @@ pub(crate) struct Timers {
     stored: StoredTimers,
     /// Invariant: when each pending timer is due, and its id.
     queue: BTreeSet<(u64, u64)>,
-    /// The ids whose notes have changed, with zero for the clock. `None` if nobody wants to know.
+    /// The ids whose notes have changed, with zero for the clock. `None` until `take_changes` is first called, so a state in memory tracks no
+    /// changes.
     changed: Option<BTreeSet<u64>>,
 }
 
@@ -47,7 +48,7 @@ pub(crate) struct StoredTimers {
     pending: CowMap<u64, Timer>,
 }
 
-/// Times are in nanoseconds.
+/// The log's clock, the wall clock, and the last timer id. Times are in nanoseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 struct Clock {
     /// The index of the last stamp.
@@ -163,7 +164,7 @@ impl Timers {
 }
 
 impl StoredTimers {
-    /// A replica that has never seen a stamp has none, so earlier releases can read its state.
+    /// The notes of the clock and the timers. A replica that has never seen a stamp has no such notes, so earlier releases can read its state.
     pub(crate) fn notes(&self) -> Result<Vec<Note>, StoreError> {
         self.ids().map(|id| self.note(id)).collect()
     }

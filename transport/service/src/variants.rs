@@ -46,7 +46,7 @@ impl Variants {
             }
             Format::Postcard => {
                 let (position, _) = postcard::take_from_bytes::<u32>(command).ok()?;
-                // Aliases shift the names.
+                // Look up the name only if the enum has no aliases. With aliases, positions in `names` don't match those of the variants.
                 let name =
                     self.names.get(position as usize).filter(|_| self.names.len() == self.count as usize);
                 let describe =
@@ -68,7 +68,7 @@ impl Variants {
     }
 }
 
-/// A unit variant is a string, and any other one is a map with one key.
+/// The name of a CBOR command's variant. A unit variant is a string, and any other one is a map with one key.
 fn variant_name(command: &[u8]) -> Option<&str> {
     let mut input = Decoder::new(command);
     if input.datatype().ok()? == Type::Map && input.map().ok()? != Some(1) {

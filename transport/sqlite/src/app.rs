@@ -93,7 +93,7 @@ impl<A: SqlApp> Sqlite<A> {
         self
     }
 
-    /// Read-only access for a short query. Commands wait meanwhile.
+    /// Read-only access for a short query. The replica applies no commands meanwhile.
     ///
     /// # Errors
     /// If the replica is stalled, or this program doesn't know the schema of the database.
@@ -124,7 +124,7 @@ impl<A: SqlApp> App for Sqlite<A> {
     type Command = A::Command;
     type Reply = A::Reply;
 
-    /// Any statement may read the time, for example through the default of a column.
+    /// Always true, because any statement may read the time, for example through the default of a column.
     const USES_TIME: bool = true;
 
     fn execute(&mut self, command: A::Command, cx: &mut Context<A>) -> Result<A::Reply, ApplyError> {

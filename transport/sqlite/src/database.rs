@@ -21,7 +21,8 @@ const APPLICATION_ID: i32 = 0x5379_6e64;
 const FORMAT: i32 = 1;
 const PAGE_BYTES: u64 = 4096;
 const CACHED_STATEMENTS: usize = 64;
-/// Only another program can hold the write lock. A stalled replica retries anyway, and hands over its leadership meanwhile.
+/// How long to wait for the write lock, which only another program can hold. It is short because a stalled replica retries anyway, and hands
+/// over its leadership meanwhile.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(100);
 const RESTORE_CACHE_BYTES: u64 = 32 << 20;
 
@@ -56,7 +57,7 @@ pub(crate) struct Database {
     options: Options,
     /// Why this program must not use the schema of the database.
     mismatch: Option<Error>,
-    /// Whether commands were undone that the replica still counts as applied. It calls `rollback` before it repeats them.
+    /// Whether commands were undone that the replica still counts as applied. The replica calls `rollback` before it repeats them.
     has_lost_commands: bool,
     is_restoring: bool,
     /// Whether the application may have a table with `AUTOINCREMENT`.
@@ -65,7 +66,7 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) fn open(directory: &Path, options: Options) -> Result<Self, Error> {
-        // A mistake in a migration should stop the first upgraded node, and not the first command that needs the migration.
+        // Try all migrations in memory, so that a mistake stops the first upgraded node, and not the first command that needs the migration.
         let mut trial = Self::new(Connection::open_in_memory()?, PathBuf::new(), options)?;
         trial.create()?;
         trial.begin()?;
@@ -93,7 +94,7 @@ impl Database {
         }
         this.load_version()?;
         match &this.mismatch {
-            // An older program can still store the log and vote.
+            // Refuse edited SQL, but open a database that is newer than this program. The replica stalls, but can still store the log and vote.
             Some(mismatch) if this.tx.version <= options.migrations.len() => Err(mismatch.clone()),
             _ => Ok(this),
         }
@@ -142,12 +143,12 @@ impl Database {
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = Connection::open_with_flags(&self.path, flags)?;
         set_cache(&connection, self.options.cache_bytes)?;
-        // The transaction only begins with its first read.
+        // Read at once, because SQLite fixes a transaction's view only with its first read.
         connection.execute_batch("BEGIN; SELECT applied FROM _synod_applied")?;
         Ok(connection)
     }
 
-    /// Leaves the transaction open, so that the tables change together with the applied index.
+    /// Restores a snapshot, and leaves the transaction open, so that the tables change together with the applied index.
     pub(crate) fn restore(&mut self, input: &mut dyn Read) -> Result<(), Error> {
         self.rollback()?;
         let restored = self.configure(true).and_then(|()| {
@@ -176,7 +177,7 @@ impl Database {
         }
         if self.is_restoring {
             self.configure(false)?;
-            // The undone pages would stay in the write-ahead log, on a disk that they may have filled.
+            // Truncate SQLite's write-ahead log. Otherwise the pages of the failed restore would stay on a disk that they may have filled.
             self.tx.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;
         }
         self.load_version()?;
@@ -204,7 +205,7 @@ impl Database {
         this.configure(false).map(|()| this)
     }
 
-    /// Has no effect on foreign keys while a transaction is open.
+    /// Switches between the settings for a restore and those for commands. SQLite ignores the change to foreign keys while a transaction is open.
     fn configure(&mut self, is_restoring: bool) -> Result<(), Error> {
         self.is_restoring = true;
         let connection = &self.tx.connection;
@@ -218,7 +219,7 @@ impl Database {
         Ok(())
     }
 
-    /// Returns whether the database is empty.
+    /// Refuses a database of another program or format. Returns whether the database is empty.
     fn check_format(&self) -> Result<bool, Error> {
         let sql = "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
                    FROM pragma_application_id, pragma_user_version";
@@ -309,7 +310,8 @@ impl Database {
         executed
     }
 
-    /// An insert that is ignored still raises the sequence. Once that is exhausted, every replica would get `SQLITE_FULL`, and stall.
+    /// Refuses a command that exhausts an `AUTOINCREMENT` sequence, which even an ignored insert can do. Otherwise the next insert would stall
+    /// every replica with `SQLITE_FULL`.
     fn check_sequences(&self) -> Result<(), Error> {
         let sql = "/*synod*/ SELECT 1 FROM sqlite_sequence WHERE seq = 9223372036854775807";
         match self.has_sequences && self.tx.connection.prepare_cached(sql)?.exists([])? {

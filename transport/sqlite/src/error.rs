@@ -1,4 +1,4 @@
-//! Tells the errors that every replica gets from those of one machine.
+//! Separates deterministic errors, which every replica gets, from errors that are local to one host.
 
 use core::fmt;
 
@@ -94,7 +94,7 @@ impl From<rusqlite::Error> for Error {
                 | E::ToSqlConversionFailure(_)
                 | E::MultipleStatement
         );
-        // A cached statement reports the same mistake without its SQL, and a command may store the text.
+        // Leave out the SQL, as the error of a cached statement does. The text must be equal on all replicas, because a command may store it.
         let message = match error {
             E::SqlInputError { msg, .. } => msg,
             error => error.to_string(),

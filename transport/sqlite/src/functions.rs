@@ -14,7 +14,7 @@ use crate::guard::Guard;
 
 const MAX_RANDOM_BYTES: usize = 1 << 20;
 
-/// Their results depend on the history of the connection, or on the build of SQLite.
+/// The refused functions, each with advice for the error. Their results depend on the history of the connection, or on the build of SQLite.
 const REFUSED: [(&str, &str); 9] = [
     ("last_insert_rowid", "; use RETURNING"),
     ("changes", "; use the result of `execute`"),
@@ -74,7 +74,7 @@ fn define(
     let (guard, flags) = (guard.clone(), FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS);
     Ok(connection.create_scalar_function(name, arguments, flags, move |call| {
         function(&guard, call).map_err(|error| {
-            // SQLite reports every error of a function as an error in the SQL.
+            // Record a local error in the guard. SQLite reports every error of a function as an error in the SQL, which would look deterministic.
             if error.is_local() {
                 guard.fail(&error);
             }

@@ -25,13 +25,13 @@ pub(crate) struct Guard(Arc<Mutex<Shared>>);
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     author: Author,
-    /// What `'now'` means, since 1970.
+    /// The time that `'now'` stands for, since the Unix epoch.
     pub(crate) now: Duration,
     /// The state of the generator behind `random()`.
     pub(crate) random: u64,
     /// Why the authorizer has denied the current statement.
     pub(crate) denial: Option<String>,
-    /// Decides the outcome of the command, whatever the application returns.
+    /// An error that becomes the outcome of the command, whatever the application returns.
     pub(crate) failure: Option<Error>,
 }
 
@@ -57,7 +57,7 @@ impl Guard {
 
     /// Runs SQL of this author.
     pub(crate) fn run<T>(&self, author: Author, run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-        // Also after a panic, which a node survives in a query.
+        // Restore the previous author even after a panic, because a node survives a panic in a query.
         let _restore = Restore(self, core::mem::replace(&mut self.lock().author, author));
         run().map_err(|error| {
             let denial = self.lock().denial.take();

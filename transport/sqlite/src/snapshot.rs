@@ -37,7 +37,7 @@ const BLOB: u8 = 4;
 /// The counters of `AUTOINCREMENT`. The table always exists, because `_synod_migrations` has such a counter.
 const SEQUENCES: &str = "sqlite_sequence";
 
-/// Keeps the kind of an error of `out`, by which a node recognises a full disk.
+/// Writes the dump. An error of `out` keeps its `ErrorKind`, by which a node recognises a full disk.
 pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     out.write_all(MAGIC)?;

@@ -4,7 +4,7 @@ use rusqlite::Connection;
 
 use crate::error::Error;
 
-/// `hidden` in `pragma_table_xinfo`.
+/// Values of the column `hidden` in `pragma_table_xinfo`.
 const ORDINARY: i64 = 0;
 const GENERATED_VIRTUAL: i64 = 2;
 

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::guard::{Author, Guard};
 use crate::syntax::check_statement;
 
-/// Begins our own cached statements. They were prepared without restrictions, so the application must not get them from the cache.
+/// The prefix of our own cached statements. They were prepared without restrictions, so the application must not get them from the cache.
 pub(crate) const OWN: &str = "/*synod*/";
 
 /// Runs the SQL of a command or a query.
@@ -65,7 +65,7 @@ impl Transaction {
             let writes = !statement.readonly();
             let mut rows = statement.query(params)?;
             let first = rows.next()?.map(convert).transpose();
-            // A write can still fail at its end, and dropping the rows would hide that.
+            // Run a write to its end. It can still fail there, and dropping the rows would hide that.
             while writes && rows.next()?.is_some() {}
             Ok(first?)
         })
@@ -128,7 +128,7 @@ impl Transaction {
     }
 
     fn check(&self, sql: &str) -> Result<(), Error> {
-        // Without the transaction, SQLite would commit this statement by itself.
+        // Fail if SQLite has ended the transaction. Otherwise this statement would be committed by itself.
         if self.is_writable && self.connection.is_autocommit() {
             self.guard.fail(&Error::local("SQLite has ended the transaction"));
         }

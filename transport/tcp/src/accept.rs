@@ -31,9 +31,9 @@ use crate::{role::Role, tls::TlsMode};
 
 /// How long to wait when the system can't accept a connection, for example because too many files are open.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// How long a connection over the limit has for its first byte. Peers send it without waiting for a round trip.
+/// How long a connection beyond `max_handshakes` may take to send its first byte. Peers send it without waiting for a round trip.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_millis(250);
-/// Anyone can cause a warning here, so there is at most one in this time.
+/// The acceptor logs at most one warning in this time, because anyone who connects can cause one.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where connections come from. Only the system's sockets can be passed on as [guests](TcpOptions::guests).
@@ -159,7 +159,8 @@ impl Acceptor {
         }
     }
 
-    /// The caller may keep the connection of a check to replace the stalled one. It then sends up to two more hellos: a claim, and the ordinary one.
+    /// Serves a connection after a liveness check. The caller may keep it to replace the stalled one, and then sends up to two more hellos: a
+    /// claim, and the ordinary one.
     async fn continue_after_check(&self, mut stream: Box<dyn Stream>, address: SocketAddr) {
         let (limit, late) = (self.options.handshake_timeout, (None, ConnectionError::HandshakeTimeout));
         for _ in 0..2 {
@@ -265,7 +266,7 @@ impl Acceptor {
         Ok((hello, Some((class, pass))))
     }
 
-    /// Refuses copies, and answers inquiries. Returns whether it has answered.
+    /// Refuses a caller that runs on a copy of a peer's data directory, and answers inquiries. Returns whether it has answered.
     async fn screen(
         &self,
         stream: &mut dyn Stream,
@@ -276,7 +277,7 @@ impl Acceptor {
             return Ok(false);
         }
         if let Some(class) = checked_class(hello) {
-            // After a pause of this process, the caller has given up long ago.
+            // A failure deserves no warning: if this process was paused, the caller has given up long ago.
             if let Err(error) = self.answer_check(stream, hello.from, class).await {
                 tracing::debug!(peer = ?hello.from, ?class, "cannot answer a check: {error}");
             }
@@ -294,7 +295,7 @@ impl Acceptor {
             Some(known) => self.guard.find_rival(hello, reachable, known).await,
             None => None,
         };
-        // The failures aren't blamed on the peer, whose own connections are fine.
+        // Report these failures without the peer's id, because the real peer's connections are fine.
         let failed = |error| (None, error);
         if let Some(rival) = rival {
             self.warn(format_args!(
@@ -315,7 +316,8 @@ impl Acceptor {
         self.guard.accept_claim(stream, hello).await.map(|()| true).map_err(failed)
     }
 
-    /// A receiver that doesn't answer in time is slow to read, which explains the silence.
+    /// Tells a peer whether its connection of this class has stalled. If our receiver doesn't answer in time, the answer is no: a slow reader
+    /// explains the silence.
     async fn answer_check(
         &self,
         stream: &mut dyn Stream,

@@ -20,7 +20,7 @@ use crate::route::Route;
 use crate::status::Status;
 use crate::sync::{Mutex, MutexGuard};
 
-/// How many removed peers are remembered. After that, no unknown peer is accepted any more, because it could be one of them.
+/// How many removed peers are remembered. Beyond this limit, all unknown peers are refused, because any of them could be a removed one.
 const MAX_REMOVED: usize = 1024;
 
 /// Held by every connection from a peer. It expires when the peer is removed.
@@ -70,7 +70,7 @@ struct State<C, S> {
     closed: bool,
     /// The data directories that were known at closing, which a node that stops may have yet to store.
     last_stores: BTreeMap<NodeId, u64>,
-    /// To be dropped after unlocking, because that wakes other tasks.
+    /// Senders that were replaced or removed. They are dropped after unlocking, because dropping one wakes other tasks.
     ended: Vec<S>,
 }
 
@@ -80,9 +80,9 @@ struct Peer<S> {
     /// Where its newest incarnation says that it can be reached.
     learned: Option<SocketAddr>,
     newest: Option<Incarnation>,
-    /// Its data directory, if that is known.
+    /// The id of the data directory that the peer must have, if one is expected or pinned.
     store: Option<u64>,
-    /// The data directory with which it has connected last.
+    /// The id of the data directory with which the peer has connected last.
     seen: Option<u64>,
     pass: Arc<()>,
     sender: Option<S>,
@@ -218,7 +218,7 @@ impl<C: PeerConnection, S> Admission<C, S> {
         self.lock().stores()
     }
 
-    /// Uses what sends frames to this peer. Returns `None` if the peer is unknown.
+    /// Runs a closure on this peer's sender. Returns `None` if the peer is unknown.
     pub(crate) fn with_sender<T>(&self, id: NodeId, run: impl FnOnce(&S) -> T) -> Option<T> {
         self.lock().peers.get(&id)?.sender.as_ref().map(run)
     }
@@ -242,7 +242,7 @@ impl<C: PeerConnection, S> Admission<C, S> {
         true
     }
 
-    /// Removes all peers for good, and wakes the receiver, so that it notices the end. Returns what sent frames to them.
+    /// Removes all peers for good, and wakes the receiver, so that it notices the end. Returns the peers' senders.
     pub(crate) fn close(&self) -> Vec<S> {
         let mut state = self.lock();
         (state.closed, state.max_learned, state.changed) = (true, 0, true);
@@ -262,7 +262,7 @@ impl<C: PeerConnection, S> Admission<C, S> {
         address: Option<SocketAddr>,
     ) -> Result<Pass, Refusal> {
         let mut state = self.lock();
-        // A wiped node also counts its incarnations from the start, so this comes first.
+        // Check the data directory before the incarnation. A wiped node restarts its incarnations, and would be refused for the wrong reason.
         if state.peers.get(&id).and_then(|peer| peer.store).is_some_and(|known| known != store) {
             return Err(Refusal::Store);
         }

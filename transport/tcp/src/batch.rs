@@ -53,7 +53,7 @@ impl Batch {
         Poll::Ready(())
     }
 
-    /// Makes this a batch of bytes that are no frame.
+    /// Fills the batch with raw bytes instead of frames, such as a ping.
     pub(crate) fn fill_with(&mut self, bytes: &'static [u8]) {
         self.encode();
         self.chunks.push_back(Chunk::Shared(Bytes::from_static(bytes)));
@@ -116,8 +116,8 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    /// For short frames, calling the checksum costs more than computing it. So the length takes the checksum's place at first,
-    /// and one call covers it together with the pieces that are copied behind it.
+    /// Appends a frame with its header. For short frames, the overhead of a checksum call exceeds the computation. So the checksum field holds a copy
+    /// of the length at first, and one call covers that copy together with the pieces that are copied behind it.
     fn add(&mut self, frame: &Frame) {
         // The length is within the frame limit, which fits into 32 bits.
         let [a, b, c, d] = u32::try_from(frame.len()).unwrap_or(u32::MAX).to_le_bytes();

@@ -29,6 +29,6 @@ impl Stats {
     }
 }
 
-// The compiler can't infer these through the boxed closure that starts a peer's tasks. That closure changes none of what it captures.
+// The compiler can't infer these traits through the boxed closure that starts a peer's tasks. They hold, as it mutates nothing that it captures.
 impl UnwindSafe for TcpTransport {}
 impl RefUnwindSafe for TcpTransport {}

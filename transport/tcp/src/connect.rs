@@ -17,7 +17,7 @@ use crate::network::Stream;
 use crate::options::TcpOptions;
 use crate::route::Route;
 
-/// The system's resolver asks the next server after 5 s.
+/// How long a DNS lookup may take. It allows for one dead server, since the system's resolver asks the next one after 5 s.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// While a lookup hangs, the known addresses are tried at this interval, so that an outage of DNS doesn't delay a reconnect.
 const SLOW_LOOKUP: Duration = Duration::from_secs(1);
@@ -40,8 +40,8 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Makes one attempt. `last` is the address that worked last, and `failures` counts all failed attempts so far. `checked` is the
-    /// connection to `last` that has found its predecessor stalled. Using it saves two of three TLS handshakes.
+    /// Makes one attempt to connect. `last` is the address that worked last, and `failures` counts all failed attempts so far. `checked` is the
+    /// connection to `last` on which a liveness check found the previous one stalled. Reusing it saves two of three TLS handshakes.
     pub(crate) async fn connect(
         &self,
         last: Option<SocketAddr>,

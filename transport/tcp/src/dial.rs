@@ -143,7 +143,7 @@ impl Dialler {
         let (peer, class, name) = (self.queue.peer, self.queue.class, self.connector.route.name.as_deref());
         let is_news = match (error, *warned) {
             (ConnectionError::Stalled | ConnectionError::Lost(io::ErrorKind::TimedOut), _) => true,
-            // Round-robin DNS gives another address each time.
+            // Don't warn again for another address, because round-robin DNS gives a different one each time.
             (ConnectionError::NotLoopback(_), Some(ConnectionError::NotLoopback(_))) => false,
             (
                 ConnectionError::RefusedByPeer(_)
@@ -154,7 +154,7 @@ impl Dialler {
             ) => *warned != Some(error),
             _ => false,
         };
-        // That is normal while a node replaces another at its address, and the receiver warns of it.
+        // `Refusal::Receiver` gets no warning here. It is normal while a node replaces another at its address, and the refusing node warns.
         if is_news && error != ConnectionError::RefusedByPeer(crate::error::Refusal::Receiver) {
             tracing::warn!(?peer, ?class, name, "{error}");
             *warned = Some(error);
@@ -237,7 +237,7 @@ impl Dialler {
         Ok(writes)
     }
 
-    /// Starts a timer only if the first poll doesn't finish. The monitor keeps running meanwhile.
+    /// Polls a write or a flush, with the write timeout. The timer starts only if the first poll is pending. The monitor keeps running meanwhile.
     async fn within_timeout(
         &self,
         stream: &mut dyn Stream,

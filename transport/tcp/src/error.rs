@@ -61,32 +61,32 @@ pub enum Refusal {
     /// The connection doesn't start like one of ours. It gets no answer.
     #[error("does not speak this protocol")]
     Magic,
-    /// It uses another version of the protocol.
+    /// The sender uses another version of the protocol.
     #[error("speaks another version of the protocol")]
     Version,
     /// The handshake has a wrong checksum.
     #[error("sent a damaged handshake")]
     Damaged,
-    /// It belongs to another cluster.
+    /// The sender belongs to another cluster.
     #[error("belongs to another cluster")]
     Cluster,
-    /// It wants to reach another node, so some address is wrong.
+    /// The sender wants to reach another node, so some address is wrong.
     #[error("wants to reach another node")]
     Receiver,
     /// The sender is not a peer of the node that refused. It was removed, or unknown peers are not accepted.
     #[error("is not a known peer")]
     Sender,
-    /// The sender has another data directory than the node with its id. It has forgotten what it promised, so it must not take part
-    /// under that id.
+    /// The sender's data directory isn't the one that is known for its id. The sender has lost its votes and its log, so it must not take part under
+    /// that id.
     #[error("has lost the disk that this cluster knows; replace the member")]
     Store,
     /// A newer incarnation of the sender has already connected.
     #[error("is an older incarnation of a node that has restarted since")]
     Incarnation,
-    /// It asks for a class of frames that doesn't exist.
+    /// The sender asks for a class of frames that doesn't exist.
     #[error("asks for a class that does not exist")]
     Class,
-    /// Its frame limit is higher than that of the node that refused.
+    /// The sender's frame limit is higher than that of the node that refused.
     #[error("may send larger frames than are accepted here")]
     FrameLimit,
     /// The sender is unknown, and the node that refused may not connect to the address in the handshake.
@@ -128,7 +128,7 @@ impl Refusal {
         (15, Self::Copy),
     ];
 
-    /// Whether a node says this only after it has checked that it is the one that the sender wants to reach.
+    /// Whether this refusal proves that the sender has reached the intended node, because it comes only after the receiver's id was checked.
     pub(crate) fn identifies_receiver(self) -> bool {
         matches!(
             self,

@@ -1,11 +1,12 @@
-//! Keeps copies of a data directory out.
+//! Keeps processes that run on a copy of a node's data directory out of the cluster.
 //!
-//! Incarnations can't tell a copy from a restart, because a copy counts them up, too. And open connections prove nothing, because they
-//! outlive a host that has lost power. So before a peer lets a new process replace the one it knows, it probes the addresses of that one.
-//! If it still answers, the new one is a copy.
+//! Incarnations can't tell a copy from a restart, because a copy counts them up, too. And open connections prove nothing, because they outlive a host
+//! that has lost power. So before a peer lets a new process replace the one it knows, it probes the addresses of the old process. If the old process
+//! still answers, the new one is a copy.
 //!
-//! A process claims its id before each connection, which changes nothing at the peer. At its start, it makes no connection until all peers have
-//! had their say. So one peer that reaches the original protects it at all others.
+//! Before each connection, a process sends a *claim*, which asks whether it may act under its id, and doesn't yet replace the old process at
+//! the peer. At its start, a process makes no connection for frames until all peers have answered its claim or timed out. So one peer that
+//! reaches the original keeps the copy out of all others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -26,7 +27,7 @@ use crate::options::TcpOptions;
 use crate::progress::{Progress, Superseded};
 use crate::status::Status;
 
-/// For how many peers anything is remembered.
+/// The most peers that each of the guard's maps remembers.
 const MAX_PEERS: usize = 1024;
 /// How long a node that has moved waits for a partition to end, if the original could be behind it with a quorum.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,13 +50,14 @@ struct State {
     is_running: bool,
     superseded: Option<Superseded>,
     progress: Progress,
-    /// The peers that have accepted a claim, and the progress that each has confirmed. `None` if it doesn't know claims.
+    /// The peers that have accepted a claim, and the progress that each has confirmed. `None` for a peer that doesn't support claims.
     accepted_by: BTreeMap<NodeId, Option<u64>>,
-    /// The peers whose memory of this node was checked. One that is rolled back to an earlier release still stores what it was told since.
+    /// The peers whose record of this node's progress was checked. Unlike `accepted_by`, this doesn't change if a peer is downgraded to a
+    /// release without claims, because that peer still stores the progress that it was told.
     compared: BTreeMap<NodeId, ()>,
     /// The process of each peer that was admitted last.
     incumbents: BTreeMap<NodeId, Caller>,
-    /// The process of each peer for which no rival was found last, and when. That spares its connections the probes.
+    /// For each peer, the last process for which no rival was found, and when. Its further connections then need no probes for a while.
     vetted: BTreeMap<NodeId, (Caller, Instant)>,
 }
 
@@ -63,7 +65,7 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Found {
     Process(Process),
-    /// The node runs there, but doesn't know probes.
+    /// The node runs there, but its release doesn't support probes.
     Unidentified,
     Nobody,
     /// The host is down, or behind a partition.
@@ -134,7 +136,8 @@ impl Guard {
         verdict.map_or(Ok(()), Err)
     }
 
-    /// Returns once this process may connect to a peer, which can be never. Without a `stream`, the claim gets a connection of its own.
+    /// Claims this node's id at a peer, and waits until this process may run, which may be never. Without a `stream`, the claim gets its own
+    /// connection.
     pub(crate) async fn clear(
         &self,
         peer: NodeId,
@@ -155,7 +158,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Tells the connected peers. The others hear of it with the next claim.
+    /// Reports this node's progress to the connected peers. The others learn it with the next claim.
     pub(crate) async fn report(self: &Arc<Self>, progress: u64) {
         let mut claims = JoinSet::new();
         for (peer, address) in self.advance(progress) {
@@ -170,7 +173,7 @@ impl Guard {
         while claims.join_next().await.is_some() {}
     }
 
-    /// Returns the peers that know less.
+    /// Raises this node's progress. Returns the connected peers that have confirmed a lower value, with their addresses.
     fn advance(&self, progress: u64) -> Vec<(NodeId, SocketAddr)> {
         let mut state = self.lock();
         state.progress.own = state.progress.own.max(progress);
@@ -215,8 +218,8 @@ impl Guard {
         Ok(())
     }
 
-    /// Returns this node's progress, unless the peer remembers more. What this process has counted since its start makes up for nothing that an
-    /// earlier one has reported.
+    /// Returns this node's progress, or `None` if the peer remembers more, which means that the data directory is outdated. The first comparison with
+    /// a peer uses the progress at the start, so that progress made since then can't hide an outdated directory.
     fn compare_progress(&self, peer: NodeId, remembered: u64) -> Option<u64> {
         let mut state = self.lock();
         let has_reported = state.compared.contains_key(&peer);
@@ -283,7 +286,7 @@ impl Guard {
             known.extend(incumbent.and_then(|(_, address)| *address).into_iter().chain(reachable));
         }
         let found = self.probe_all(hello.from, known).await;
-        // Several addresses can lead to the caller itself.
+        // Find the caller's own instance id, so that it isn't taken for a rival if several addresses lead to it.
         let instance = match reachable.and_then(|address| found.get(&address)) {
             Some(Found::Process(it)) if it.incarnation == hello.incarnation => Some(it.instance),
             _ => None,
@@ -317,7 +320,7 @@ impl Guard {
         for address in addresses.into_iter().filter(|it| it.port() != 0 && !it.ip().is_unspecified()) {
             let guard = Arc::clone(self);
             probes.spawn(async move {
-                // The caller's handshake must survive the wait.
+                // Wait only half the handshake timeout, so that the handshake that has caused this probe doesn't time out.
                 let probed = timeout(guard.options.handshake_timeout / 2, guard.probe(id, address)).await;
                 (address, probed.unwrap_or(Found::Silence))
             });
@@ -357,7 +360,7 @@ fn is_silence(error: ConnectionError) -> bool {
     )
 }
 
-/// Beyond the limit, the lowest id gives way: ids grow, so that member has probably left.
+/// Inserts an entry, and evicts the lowest id beyond `MAX_PEERS`. Ids grow, so that member has probably left.
 fn insert<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V) {
     map.insert(key, value);
     if map.len() > MAX_PEERS {

@@ -22,7 +22,7 @@ const PREFIX_BYTES: usize = 10;
 pub(crate) const HELLO_BYTES: usize = 86;
 const ANSWER_BYTES: usize = 12;
 const ACCEPTED: u8 = 0;
-/// In the version of an answer: the acceptor understands [pings](crate::liveness). Earlier releases don't look at that version.
+/// A flag in the version field of an answer: the acceptor understands [pings](crate::liveness). Earlier releases ignore that field.
 const OFFERS_PINGS: u16 = 1 << 8;
 /// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1).
 pub(crate) const TLS_HANDSHAKE: u8 = 22;
@@ -38,7 +38,7 @@ pub(crate) struct Hello {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// The dialling node's data directory.
+    /// The id of the dialling node's data directory.
     pub(crate) store: u64,
     /// Where the dialling node accepts connections.
     pub(crate) address: SocketAddr,

@@ -146,7 +146,7 @@ pub(crate) fn next_frame(
     if buffer.len() < *frame_len {
         return Ok(None);
     }
-    // The length takes the checksum's place for a moment, so that one call covers it and the payload.
+    // Overwrite the checksum field with the length, so that one call covers the length and the payload.
     let covered = buffer.get_mut(len_bytes.len()..*frame_len).unwrap_or_default();
     put_prefix(covered, len_bytes);
     if crc32c::crc32c(covered) != sum {

@@ -12,7 +12,7 @@ use crate::handshake::{Hello, connection_error};
 use crate::network::{Network, Stream};
 use crate::options::TcpOptions;
 
-/// Plus the number of a class: asks whether the sender's connection of that class has [stalled](crate::liveness). The answer is followed by a
+/// `CHECK` plus the number of a class asks whether the sender's connection of that class has [stalled](crate::liveness). The answer is followed by a
 /// record that begins with 1 if it has, and otherwise with 0. The sender may go on with a claim and an ordinary hello on the same connection.
 pub(crate) const CHECK: u8 = 240;
 /// Asks which process listens at an address. The answer is followed by a [`Process`].
@@ -28,9 +28,9 @@ pub(crate) type Words = [u64; 4];
 pub(crate) struct Process {
     pub(crate) store: u64,
     pub(crate) incarnation: Incarnation,
-    /// Random, because two copies of a directory can have the same incarnation.
+    /// A random id of the process. The incarnation isn't enough, because two copies of a data directory can have the same one.
     pub(crate) instance: u64,
-    /// False while it is only asking whether it may run.
+    /// False while the process is only asking its peers whether it may run.
     pub(crate) is_running: bool,
 }
 

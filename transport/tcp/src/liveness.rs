@@ -4,12 +4,13 @@
 //! short enough for that: `TCP_USER_TIMEOUT` also ends a connection whose receiver is only slow, and a proxy that acknowledges bytes without
 //! forwarding them satisfies both it and keepalive.
 //!
-//! So the receiver acknowledges what it reads, and the sender pings it if there is nothing else to send. Silence alone proves nothing, because
-//! the link or the peer may be slow. It only makes the sender *check*: it asks over a new connection whether the receiver is waiting in vain
-//! on the old one. Only if the answer is yes, and the old connection is still silent then, is that replaced.
-//! The new connection takes its place, so a replacement costs one TLS handshake.
+//! So the receiver acknowledges what it reads, and the sender pings it if there is nothing else to send. Silence alone proves nothing, because the
+//! link or the peer may be slow. It only makes the sender *check*: the sender asks over a new connection whether the receiver is waiting in vain on
+//! the old one. Only if the answer is yes, and the old connection is still silent, does the new connection replace it. So a replacement costs one TLS
+//! handshake.
 //!
-//! Earlier releases reject these bytes. So a sender pings only if the answer to its hello offers it, and a receiver acknowledges only after a ping.
+//! Earlier releases reject pings and acknowledgements. So a sender pings only if the answer to its hello offers it, and a receiver acknowledges
+//! only after a ping.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -29,16 +30,16 @@ use crate::inquiry::{self, CHECK, read_record};
 use crate::network::{Network, Stream};
 use crate::options::TcpOptions;
 
-/// It looks like the header of an empty frame, but never has that frame's checksum.
+/// A ping on the wire. It looks like the header of an empty frame, but doesn't have that frame's checksum.
 pub(crate) const PING: [u8; 8] = *b"\0\0\0\0PING";
 /// The receiver has read a ping, and so everything before it.
 const PONG: u8 = b'p';
 /// The receiver has read something.
 const PROGRESS: u8 = b'r';
 
-/// The [`TcpOptions::silence_timeout`] in ticks. They are counted, so that a pause of this process isn't blamed on the connection.
+/// The [`TcpOptions::silence_timeout`] in ticks. Counting ticks instead of time keeps a pause of this process from being blamed on the connection.
 const SILENT_TICKS: u32 = 2;
-/// Data and Bulk can have megabytes in flight, which a replacement loses. So TCP gets time for several retransmissions.
+/// The longer limit for the classes Data and Bulk. A replacement loses their megabytes in flight, so TCP gets time for several retransmissions.
 const SILENT_TICKS_WITH_DATA: u32 = 3 * SILENT_TICKS;
 
 /// The sender's side of one connection.
@@ -75,7 +76,7 @@ type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 struct Check {
     replacement: BoxFuture<Option<Box<dyn Stream>>>,
-    /// Whether an acknowledgement has come meanwhile. The check still ends in order, or the peer would warn of it.
+    /// Whether an acknowledgement has come since the check began. The check still runs to its end, because the peer would warn of an aborted one.
     is_refuted: bool,
 }
 
@@ -84,7 +85,7 @@ impl<'a> Monitor<'a> {
         let period = subject.options.tick();
         let mut ticks = interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // These were about an earlier connection.
+        // Discard pending alarms, which were raised before this connection existed.
         while alarm.own.try_recv().is_ok() {}
         Self {
             subject,
@@ -165,7 +166,8 @@ impl<'a> Monitor<'a> {
         Ok(())
     }
 
-    /// Control is always watched, so that an election finds it working. The other classes have no timer while they are idle.
+    /// Whether the timer must run. The class Control is always watched, so that it works when an election needs it. The others have no timer
+    /// while idle.
     fn expects_input(&self) -> bool {
         self.subject.class == Class::Control
             || self.has_written
@@ -223,7 +225,8 @@ pub(crate) fn poll_input<'a>(
     Poll::Ready(bytes.get(..len).filter(|read| !read.is_empty()).ok_or(ConnectionError::Closed))
 }
 
-/// Connects the monitors for one peer. A firewall that has forgotten one connection has probably forgotten the idle ones too.
+/// Lets a monitor that finds a stall alert the others for the same peer. A firewall that has forgotten one connection has probably forgotten
+/// the idle ones too.
 pub(crate) struct Alarm {
     own: mpsc::Receiver<()>,
     all: [mpsc::Sender<()>; 3],
@@ -280,7 +283,7 @@ impl Acknowledger {
         }
     }
 
-    /// Meaningful only just after the connection was polled.
+    /// Whether nothing has arrived for a whole tick. Meaningful only just after the connection was polled.
     pub(crate) fn is_stalled(&self) -> bool {
         self.received_at.elapsed() >= self.interval
     }
@@ -288,7 +291,7 @@ impl Acknowledger {
     /// Writes what is owed, as far as that is possible without waiting.
     pub(crate) fn send(&mut self, cx: &mut Context<'_>, stream: &mut dyn Stream) {
         if let Poll::Ready(Err(error)) = self.poll_send(cx, stream) {
-            // The sender's last frames may still be readable. The read after them reports the end.
+            // Keep the connection, because the sender's last frames may still be readable. The read after them reports the end.
             tracing::debug!("cannot acknowledge frames: {error}");
             (self.owed_pongs, self.owes_progress, self.needs_flush) = (0, false, false);
         }

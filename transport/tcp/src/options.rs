@@ -35,11 +35,12 @@ pub struct TcpOptions {
     pub id: NodeId,
     /// Must grow with every start of the node. Peers refuse older incarnations.
     pub incarnation: Incarnation,
-    /// Identifies this node's data folder: a random number that was created with it. Peers that know another one refuse this node;
-    /// see [`Peers::expect_store`](crate::Peers::expect_store).
+    /// Identifies this node's data directory: a random number that was created with it. Peers that know another number for this node refuse it; see
+    /// [`Peers::expect_store`](crate::Peers::expect_store).
     pub store: u64,
-    /// Keeps copies of data directories out: a process that still runs can't be replaced, and one from an old backup is refused. Set it to
-    /// what this node has stored, and call [`Peers::introduce`](crate::Peers::introduce). With `None`, the newest incarnation always wins.
+    /// Enables the check for copied data directories: a process that still runs can't be replaced, and one from an old backup is refused. Set
+    /// it to the progress that this node has stored, and call [`Peers::introduce`](crate::Peers::introduce). With `None`, the newest
+    /// incarnation always wins.
     pub progress: Option<Progress>,
     /// The address to listen on. With port 0, the system chooses a port.
     pub listen: SocketAddr,
@@ -53,7 +54,7 @@ pub struct TcpOptions {
     /// How many nodes that aren't in `peers` may connect and become peers. With 0, all of them are refused, and addresses are
     /// never learned.
     ///
-    /// Default 16, which is enough to replace a large cluster and bounds what invented ids cost.
+    /// Default 16, which is enough to replace all members of a large cluster, and bounds the cost of callers with made-up ids.
     pub max_learned_peers: usize,
     /// The largest frame in bytes, in both directions. Should be the same on all nodes.
     ///
@@ -79,11 +80,11 @@ pub struct TcpOptions {
     pub handshake_timeout: Duration,
     /// A connection is closed if writing makes no progress for this long.
     ///
-    /// Default 10 s. It only frees the socket, because protocols notice failures earlier. On Linux, it also applies to
-    /// unacknowledged data. TCP keep-alive finds dead idle connections within minutes.
+    /// Default 10 s. This timeout only frees the socket, because protocols notice failures earlier. On Linux, it also applies to unacknowledged data.
+    /// TCP keep-alive finds dead idle connections within minutes.
     pub write_timeout: Duration,
-    /// If the peer acknowledges nothing for this long, it is asked over a new connection whether the old one has stalled, and only then is that
-    /// replaced. Data and Bulk wait three times as long, unless another connection to the peer has stalled. From 2 ms to an hour.
+    /// If the peer acknowledges nothing for this long, this node asks it over a new connection whether the old one has stalled, and replaces the old
+    /// one only if so. The classes Data and Bulk wait three times as long, unless another connection to the peer has stalled. From 2 ms to an hour.
     ///
     /// Default 500 ms: half an election timeout, and longer than TCP needs to repeat a lost packet.
     pub silence_timeout: Duration,

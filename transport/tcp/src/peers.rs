@@ -47,7 +47,7 @@ impl Peers {
     /// [`TcpError::Name`], and those of [`set`](Self::set). A failed lookup shows in [`last_error`](Self::last_error).
     pub fn set_name(&self, peer: NodeId, name: &str) -> Result<(), TcpError> {
         let name = parse_address(name).map_err(|source| TcpError::Name { peer, source })?;
-        // The records of a host name are checked when they are dialled. Our own address always passes.
+        // Check only a literal address here. A host name's records are checked when dialled, so our own address, which always passes, stands in.
         self.options.check_peer(peer, name.parse().unwrap_or(self.options.listen))?;
         self.admission.set_name(peer, name)
     }
@@ -62,14 +62,14 @@ impl Peers {
         self.admission.expect_store(peer, store);
     }
 
-    /// From now on, accepts each peer only with the data directory with which it connects first. After a restart, this node has to be told again: see
-    /// [`stores`](Self::stores) and [`expect_store`](Self::expect_store).
+    /// From now on, accepts each peer only with the data directory with which it connects first. The pins are kept in memory: to keep them across a
+    /// restart, save [`stores`](Self::stores) and pass each one to [`expect_store`](Self::expect_store).
     pub fn pin_stores(&self) {
         self.admission.pin_stores();
     }
 
-    /// The data directory of each peer, if it is known: the expected one, or else the one with which the peer has connected. After the transport has
-    /// closed, these are the last ones.
+    /// The id of each peer's data directory, if it is known: the expected one, or else the one with which the peer has connected. After the transport
+    /// has closed, this returns the ids that were known at that time.
     pub fn stores(&self) -> BTreeMap<NodeId, u64> {
         self.admission.stores()
     }

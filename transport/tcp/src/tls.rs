@@ -111,7 +111,7 @@ impl Tls {
         Ok(Self { reloader: Arc::new(Reloader::new(source, profile)?), mode: TlsMode::default() })
     }
 
-    /// Sets the mode. It is for the callers of [`accept`](Self::accept) and [`connect`](Self::connect), which always use TLS.
+    /// Sets the mode. It only tells callers when to use [`accept`](Self::accept) and [`connect`](Self::connect), which themselves always use TLS.
     #[must_use]
     pub fn with_mode(self, mode: TlsMode) -> Self {
         Self { mode, ..self }
@@ -132,8 +132,8 @@ impl Tls {
         self.mode
     }
 
-    /// Who we are to others. A [`PemFiles::client`] without a certificate has an empty name. Its role is [`Role::ReadOnly`], and
-    /// so is that of a `client` or `server` whose certificate names no role and gets none by default.
+    /// The name and the role in our own certificate. A [`PemFiles::client`] without a certificate has an empty name and the role [`Role::ReadOnly`].
+    /// A `client` or `server` whose certificate names no role has that role too, unless a default role is set.
     pub fn credentials(&self) -> Credentials {
         self.reloader.current().credentials.clone()
     }
@@ -260,7 +260,7 @@ impl fmt::Debug for Tls {
     }
 }
 
-// Credentials are only replaced as a whole. Without these, the feature would take the traits away from `TcpOptions`.
+// These hold because credentials are only replaced as a whole. Without them, the feature `tls` would take both traits away from `TcpOptions`.
 impl UnwindSafe for Tls {}
 impl RefUnwindSafe for Tls {}
 

@@ -25,7 +25,7 @@ use crate::peers::Peers;
 use crate::senders::Senders;
 use crate::status::{Stats, Status};
 
-/// How many checks of silent connections wait for the receiver. Further ones are told that it is slow.
+/// How many liveness checks may wait for the receiver. Further ones get the answer "not stalled", because the receiver is evidently slow.
 const QUESTIONS: usize = 256;
 
 /// Connects a node to its peers over TCP, and sends and receives frames.
@@ -64,7 +64,7 @@ impl TcpTransport {
     /// Like [`bind`](Self::bind), on another network than the system's TCP.
     ///
     /// # Errors
-    /// The same. [`TcpOptions::guests`] and [`TcpOptions::send_buffer_bytes`] are refused, because they need sockets.
+    /// As for `bind`. [`TcpOptions::guests`] and [`TcpOptions::send_buffer_bytes`] are refused, because they need sockets.
     pub async fn bind_on(network: Arc<dyn Network>, options: TcpOptions) -> Result<Self, TcpError> {
         options.check()?;
         if options.guests.is_some() || options.send_buffer_bytes.is_some() {
@@ -138,7 +138,7 @@ impl TcpTransport {
     /// Like [`Peers::set`].
     ///
     /// # Errors
-    /// The same.
+    /// As for `Peers::set`.
     pub fn set_peer(&mut self, peer: NodeId, address: SocketAddr) -> Result<(), TcpError> {
         self.peers().set(peer, address)
     }
@@ -234,7 +234,7 @@ impl TcpTransport {
         taken
     }
 
-    /// Every connection must just have been polled. One that we don't have delivers nothing either.
+    /// Answers the pending liveness checks. Every connection must just have been polled. A connection that doesn't exist counts as stalled.
     fn answer_questions(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(Question { peer, class, is_stalled })) = self.questions.poll_recv(cx) {
             let connection = self.incoming.iter().find(|it| (it.peer, it.class) == (peer, class));

@@ -1,18 +1,18 @@
 //! Group commit: many threads share one write and one sync.
 //!
-//! A sync takes milliseconds, whether it covers one batch or a thousand. So batches gather while a sync runs, and the
-//! next sync makes all of them durable together.
+//! A sync takes milliseconds, whether it covers one batch or a thousand. So batches gather while a sync runs, and the next sync makes all of them
+//! durable together. Here, a *commit* is the batches that share one write and one sync.
 //!
 //! ```text
 //!  submit ──▶ gathering ──start_commit──▶ being written ──write_commit──▶ finish_commit ──▶ durable
 //!             (locked)     (locked)      (unlocked: other batches gather)  (locked)
 //! ```
 //!
-//! There is no thread of its own. A thread that wants to wait while no group is being written writes the next group
-//! itself, for everyone who has submitted by then. A failure is final and reaches everyone.
+//! The queue has no thread of its own. A thread that wants to wait while no commit is being written writes the next commit itself, for everyone who
+//! has submitted by then. A failure is final and reaches everyone.
 //!
-//! The threads that a group has released are likely to submit again at once. If the next group started without them, the threads
-//! would split into two halves that take turns, and each would wait for two syncs. So the next group starts only once all of them
+//! The threads that a commit has released are likely to submit again at once. If the next commit started without them, the threads
+//! would split into two halves that take turns, and each would wait for two syncs. So the next commit starts only once all of them
 //! have resumed. That needs no timer, and never waits for a thread that has left the log.
 //!
 //! A notification is a system call even if nobody waits, and a thread that is woken while the lock is held goes back to sleep on
@@ -30,20 +30,20 @@ pub(crate) trait Gathering {
     /// Batches that are written together.
     type Commit;
 
-    /// Takes the batches that have gathered. Returns `None` if there are none, or if a group is being written.
+    /// Takes the batches that have gathered. Returns `None` if there are none, or if a commit is being written.
     fn start_commit(&mut self) -> Option<Self::Commit>;
 
-    /// Returns once the group is durable. The lock is not held.
+    /// Returns once the commit is durable. The lock is not held.
     fn write_commit(group: &mut Self::Commit) -> Result<(), String>;
 
-    /// Called once the group is durable.
+    /// Called once the commit is durable.
     fn finish_commit(&mut self, group: Self::Commit);
 }
 
-/// The queue in front of a device.
+/// Collects the batches for a device into commits, and wakes their submitters once they are durable.
 pub(crate) struct CommitQueue<G> {
     state: Mutex<State<G>>,
-    /// Notified when a group is durable or the log has failed. Threads that wait for group `n` use `n % 2`.
+    /// Notified when a commit is durable or the log has failed. Threads that wait for commit `n` use `n % 2`.
     synced: [Condvar; 2],
     /// Notified for the sync thread, when there are new batches or the store closes.
     work: Condvar,
@@ -52,16 +52,16 @@ pub(crate) struct CommitQueue<G> {
 
 struct State<G> {
     gathering: G,
-    /// Number of the newest batch that was submitted, that belongs to a started group, and that is durable.
+    /// The numbers of three batches: the newest that was submitted, the newest in a started commit, and the newest that is durable.
     submitted: u64,
     started: u64,
     durable: u64,
-    /// Groups started.
+    /// How many commits were started.
     groups: u64,
     /// Bytes of the batches that are not durable yet.
     gathering_bytes: usize,
     writing_bytes: usize,
-    /// Threads that sleep in `sync`: their batch is durable, is being written, or is gathering.
+    /// How many threads sleep in `sync`, counted by whether their batch is durable, is being written, or is gathering.
     released: usize,
     wait_for_writing: usize,
     wait_for_gathering: usize,
@@ -105,7 +105,7 @@ impl<G: Gathering> CommitQueue<G> {
         f(&mut self.lock().gathering)
     }
 
-    /// How many batches were submitted and how many groups were started.
+    /// How many batches were submitted and how many commits were started.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let state = self.lock();
         (state.submitted, state.groups)
@@ -145,7 +145,7 @@ impl<G: Gathering> CommitQueue<G> {
         Ok((number, std::mem::take(&mut state.sync_thread_sleeps)))
     }
 
-    /// Returns once batch `number` is durable. If no group is being written, this thread writes the next one.
+    /// Returns once batch `number` is durable. If no commit is being written, this thread writes the next one.
     pub(crate) fn sync(&self, number: u64) -> Result<(), StoreError> {
         let mut state = self.lock();
         if state.durable >= number {
@@ -171,7 +171,7 @@ impl<G: Gathering> CommitQueue<G> {
         Ok(())
     }
 
-    /// If the window is full, returns once its oldest group is durable. Other threads may have filled it again by then.
+    /// If the window is full, returns once its oldest commit is durable. Other threads may have filled it again by then.
     pub(crate) fn make_room(&self) -> Result<(), StoreError> {
         let state = self.lock();
         let oldest = (state.waiting_bytes() >= self.window_bytes).then_some(state.durable + 1);
@@ -184,14 +184,14 @@ impl<G: Gathering> CommitQueue<G> {
         if group % 2 == 0 { even } else { odd }
     }
 
-    /// One thread of a group is enough: it writes for the others.
+    /// Wakes one of the threads that wait for this commit. That thread writes it for all of them.
     fn wake_leader(&self, group: Option<u64>) {
         if let Some(group) = group {
             self.synced(group).notify_one();
         }
     }
 
-    /// Makes a group durable, then wakes everyone who waits for it.
+    /// Makes a commit durable, then wakes everyone who waits for it.
     fn write_commit(&self, (mut group, last): (G::Commit, u64)) -> Result<(), String> {
         let guard = FailOnPanic { queue: self, is_written: false };
         let result = G::write_commit(&mut group);
@@ -221,7 +221,7 @@ impl<G: Gathering> CommitQueue<G> {
         self.work.notify_all();
     }
 
-    /// The sync thread: writes groups until the store closes or fails. It calls `pause` after each, without the lock.
+    /// The sync thread: writes commits until the store closes or fails. It calls `pause` after each, without the lock.
     pub(crate) fn write_until_closed(&self, pause: impl Fn()) {
         let mut state = self.lock();
         while state.failed.is_none() {
@@ -241,7 +241,7 @@ impl<G: Gathering> CommitQueue<G> {
         }
     }
 
-    /// Lets the sync thread look for a group.
+    /// Lets the sync thread look for a commit.
     pub(crate) fn wake_sync_thread(&self) {
         self.work.notify_all();
     }
@@ -252,7 +252,7 @@ impl<G: Gathering> CommitQueue<G> {
         self.work.notify_all();
     }
 
-    /// Called when the sync thread has ended, or was never started. No group is written from now on.
+    /// Called when the sync thread has ended, or was never started. No commit is written from now on.
     pub(crate) fn sync_thread_ended(&self) {
         let mut state = self.lock();
         state.sync_thread_ended = true;
@@ -306,13 +306,13 @@ impl<G: Gathering> State<G> {
         }
     }
 
-    /// The number of the next group, if it may start and a thread sleeps that could write it.
+    /// The number of the next commit, if it may start and a thread sleeps that could write it.
     fn next_to_start(&self) -> Option<u64> {
         let may_start = self.released == 0 && self.durable == self.started;
         (may_start && self.wait_for_gathering > 0).then_some(self.groups + 1)
     }
 
-    /// The next group and the number of its last batch.
+    /// The next commit and the number of its last batch.
     fn start_commit(&mut self) -> Option<(G::Commit, u64)> {
         let group = self.gathering.start_commit()?;
         self.groups += 1;
@@ -330,7 +330,7 @@ impl<G: Gathering> State<G> {
     }
 }
 
-/// Makes the log fail if the thread that writes a group panics.
+/// Makes the log fail if the thread that writes a commit panics.
 struct FailOnPanic<'a, G: Gathering> {
     queue: &'a CommitQueue<G>,
     is_written: bool,

@@ -1,4 +1,4 @@
-//! Writes groups to segments, one after the other. Each is durable before the next one is written.
+//! Writes group commits to segments, one after the other. Each is durable before the next one is written.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher};
@@ -25,7 +25,7 @@ pub(crate) fn segment_name(sequence: u64) -> String {
     format!("{sequence:016}.wal")
 }
 
-/// Where a group will be written.
+/// Where the record of a group commit will be written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentOffset {
     pub(crate) segment: u64,
@@ -44,13 +44,13 @@ pub(crate) struct Device {
     pub(crate) offset: usize,
     /// Everything before this stream position is durable.
     pub(crate) synced: u64,
-    /// What the log held after the last group.
+    /// What the log held after the last group commit.
     pub(crate) checkpoint: Checkpoint,
     /// Sequence numbers of all segments, oldest first, including the current one.
     pub(crate) segments: VecDeque<u64>,
-    /// Those of them that are known to be damaged. They get no further groups.
+    /// The segments that are known to be damaged. They get no further group commits.
     pub(crate) damaged: Vec<u64>,
-    /// Whether the next group starts a small segment.
+    /// Whether the next group commit starts a small segment.
     pub(crate) shrinks: bool,
     pub(crate) space: SpaceWait,
 }
@@ -92,8 +92,8 @@ impl Device {
         }
     }
 
-    /// Writes a group at its place and returns once it is durable. `after` describes the log including this group.
-    /// Segments before `keep_from` are no longer needed then.
+    /// Writes the record of a group commit at `place`, and returns once it is durable. `after` describes the log including this record. Then the
+    /// segments before `keep_from` are removed.
     ///
     /// The device must not be used after an error.
     pub(crate) fn write(
@@ -133,7 +133,7 @@ impl Device {
         self.handle.sync_data().map_err(self.error("syncing"))?;
         let least = SEGMENT_HEAD + CHECKPOINT + len + RESERVE;
         let sequence = self.head.sequence + 1;
-        // After a small segment, a few more bytes must not take a whole one again.
+        // Grow by doubling, so that a log that has just shrunk doesn't allocate a full-size segment for a few more bytes.
         let doubled = usize::try_from(self.head.size).unwrap_or(usize::MAX).saturating_mul(2);
         let size =
             self.segment_bytes.min(if self.shrinks { SMALL_SEGMENT } else { doubled.max(SMALL_SEGMENT) });

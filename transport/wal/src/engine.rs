@@ -1,5 +1,5 @@
-//! The log behind [`Wal`](crate::Wal) and [`WalStore`](crate::WalStore): a [`CommitQueue`] in front of one device. The
-//! thread that writes a group takes the device out of the queue while it does so.
+//! The log behind [`Wal`](crate::Wal) and [`WalStore`](crate::WalStore): a [`CommitQueue`] in front of one device. The thread that writes a group
+//! commit takes the device out of the queue while it does so.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub(crate) struct Engine {
     segment_bytes: u64,
 }
 
-// Only `files` lacks these, and it has no state that a panic could leave half changed.
+// Only `files` lacks these traits, and it has no state that a panic could leave half changed.
 impl std::panic::UnwindSafe for Engine {}
 impl std::panic::RefUnwindSafe for Engine {}
 
@@ -39,33 +39,33 @@ impl std::panic::RefUnwindSafe for Engine {}
 pub struct Counters {
     /// Batches submitted.
     pub batches: u64,
-    /// Groups written, each with one sync.
+    /// Group commits written. Each covers one or more batches with one sync.
     pub groups: u64,
 }
 
 /// What the queue's lock protects.
 pub(crate) struct Shared {
     log: Log,
-    /// Absent while a group is being written, and forever after a failure.
+    /// Absent while a group commit is being written, and forever after a failure.
     device: Option<Device>,
     handles: BTreeMap<u64, Arc<dyn Handle>>,
     pub(crate) extents: Extents,
     /// Whether the log was asked to continue in a small segment.
     shrinks: bool,
-    /// A buffer to reuse for the next group.
+    /// A buffer to reuse for the next group commit.
     spare: RecordBuilder,
-    /// Keeps others out of the directory.
+    /// The lock on the directory, which keeps others from opening the log.
     lock: Option<Box<dyn Send + Sync>>,
 }
 
-/// A group and everything needed to write it.
+/// A group commit, and everything needed to write it.
 pub(crate) struct Commit {
     device: Device,
     record: RecordBuilder,
     place: SegmentOffset,
-    /// What the log holds once this group is written.
+    /// What the log holds once this commit is written.
     after: Checkpoint,
-    /// Older segments can be removed then.
+    /// Segments before this one can be removed once this commit is durable.
     keep_from: u64,
 }
 
@@ -155,7 +155,7 @@ impl Engine {
         self.queue.with(|shared| shared.extents.damaged.keys().next_back().copied())
     }
 
-    /// If the segment is the current one, the log leaves it at once.
+    /// Records that a segment is damaged. If it is the current one, the log continues in a new segment at once.
     pub(crate) fn note_damage(&self, segment: u64, damage: Damage) {
         self.queue.with(|shared| shared.extents.note_damage(segment, damage));
         self.queue.wake_sync_thread();
@@ -223,7 +223,7 @@ impl Gathering for Shared {
     fn start_commit(&mut self) -> Option<Commit> {
         let SegmentHead { sequence, size, .. } = self.device.as_ref()?.head;
         let shrinks = std::mem::take(&mut self.shrinks) && size > SMALL_SEGMENT as u64;
-        // An empty group is enough to leave a segment.
+        // Without batches, commit only to leave a segment that is damaged or too large. An empty record is enough for that.
         if self.log.group.is_empty() && !shrinks && !self.extents.damaged.contains_key(&sequence) {
             return None;
         }
@@ -326,7 +326,7 @@ impl FileRange {
         self.slots.first().map_or(0, |slot| slot.segment)
     }
 
-    /// The error is a message for the reader, and its cause.
+    /// Reads the entries and appends them to `out`. The error is a message for the caller, and its cause.
     fn read(&self, dir: &Path, out: &mut Vec<Entry>) -> Result<(), (String, WalError)> {
         let Some((from, to)) = self.ends() else { return Ok(()) };
         let file = || dir.join(segment_name(self.segment()));

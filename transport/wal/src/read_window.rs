@@ -1,6 +1,6 @@
 //! Reads a segment from front to back, and keeps only the part that recovery still needs.
 //!
-//! So opening a log takes memory for its largest group, and not for a whole segment.
+//! So opening a log takes memory for its largest record, and not for a whole segment.
 
 use std::io;
 
@@ -31,7 +31,7 @@ impl<'a> Window<'a> {
         self.start + self.bytes.len()
     }
 
-    /// Empty unless all these bytes are in memory.
+    /// The bytes between two offsets. Empty unless all of them are in memory.
     pub(crate) fn get(&self, from: usize, to: usize) -> &[u8] {
         let range = from.checked_sub(self.start).zip(to.checked_sub(self.start));
         range.and_then(|(from, to)| self.bytes.get(from..to)).unwrap_or_default()
@@ -86,7 +86,7 @@ impl<'a> Window<'a> {
             }
             at += chunk.len();
         }
-        // Linux counts cached pages as data. The zeros we have read must not slow down the next start.
+        // Evict the zeros that we have read. Linux counts cached pages as data, so the next start would read them all again.
         self.handle.drop_cache(self.end() as u64);
         Ok(())
     }

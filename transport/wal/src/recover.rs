@@ -11,7 +11,7 @@
 //! 2. **corrupt** if a valid header behind it says `synced upto` a position beyond it. The record had been durable.
 //! 3. **corrupt** if its trailer is there and none of its 512-byte sectors reads as zeros. The whole write arrived, so
 //!    it was damaged later. (A record with an unreadable header is taken to end at the last byte that isn't zero.)
-//! 4. **torn** otherwise: the sync of this group never returned. We overwrite it with zeros.
+//! 4. **torn** otherwise: the sync of this record never returned. We overwrite it with zeros.
 //!
 //! Everything behind the last position that is known to be durable is then written and synced again. After a failed
 //! sync, the page cache may hold bytes that never reached the device.
@@ -37,7 +37,7 @@ use crate::zero_fill::ZeroFill;
 pub struct Recovery {
     /// Segments read.
     pub segments: u64,
-    /// Valid groups.
+    /// Valid records with batches, one for each group commit.
     pub groups: u64,
     /// Bytes of valid records.
     pub bytes: u64,
@@ -219,7 +219,7 @@ impl Segment<'_> {
                 }
                 Kind::Checkpoint => return self.corrupt(at, end, "a checkpoint inside a segment"),
             }
-            // Visit only now, so that visitors see only groups that can be read.
+            // Visit only after the replay, so that visitors see only records that can be read.
             visit(ScannedRecord { segment: self.head, offset: at, head, body });
             let claimed = head.synced_upto.saturating_sub(self.head.start);
             durable_end = durable_end.max(usize::try_from(claimed).unwrap_or(usize::MAX).min(at));

@@ -20,7 +20,7 @@ impl Segments {
         self.0.upgrade().map_or(0, |engine| engine.written_bytes())
     }
 
-    /// Whether a segment was preallocated with at least 1 MiB more than both its contents and today's
+    /// Whether a segment was preallocated with at least 1 MiB more than both its contents and the current setting of
     /// [`segment_bytes`](crate::Options::segment_bytes) need.
     pub fn is_oversized(&self) -> bool {
         self.0.upgrade().is_some_and(|engine| engine.is_oversized())

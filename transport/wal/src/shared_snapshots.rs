@@ -42,7 +42,7 @@ struct Directory {
     _lock: Box<dyn Send + Sync>,
 }
 
-// Only `files` and the lock lack these, and they have no state that a panic could leave half changed.
+// Only `files` and the lock lack these traits, and they have no state that a panic could leave half changed.
 impl std::panic::UnwindSafe for Directory {}
 impl std::panic::RefUnwindSafe for Directory {}
 
@@ -155,7 +155,7 @@ impl SnapshotStore for GroupSnapshots {
 
     fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
         let installed = self.store.install(announced);
-        // The file may have its name even if a later step has failed.
+        // Record the id even after an error, because the file may have been renamed before a later step failed.
         if self.store.has_file() {
             self.shared.lock().stored.insert(self.id);
         }

@@ -84,7 +84,7 @@ impl FileSnapshotStore {
     /// Like [`inspect`](Self::inspect), for one file, such as those of [`SharedSnapshots`](crate::SharedSnapshots).
     ///
     /// # Errors
-    /// The same.
+    /// As for `inspect`.
     pub fn inspect_file(path: impl AsRef<Path>) -> Result<Option<SnapshotMeta>, WalError> {
         let path = path.as_ref();
         let file = open_if_exists(&ReadOnlyFiles, path)
@@ -159,7 +159,7 @@ impl FileSnapshotStore {
         error
     }
 
-    /// The new snapshot can't be written. On a full disk or after a transient error, this frees its space, and the store stays usable.
+    /// Abandons a new snapshot that can't be written. On a full disk or after a transient error, this frees its space, and the store stays usable.
     fn fail_incoming(&mut self, error: &std::io::Error) -> StoreError {
         self.incoming = None;
         if !is_full(error.kind()) && !is_transient(error) {
@@ -171,8 +171,9 @@ impl FileSnapshotStore {
         }
     }
 
-    /// A file without the magic number looks like somebody else's, and an attempt to replace it would end the store. If the store has a
-    /// scrubber, that reports the file as damaged instead, so the owner can keep it before the next snapshot replaces it.
+    /// Checks whether the current snapshot has lost its magic number. It then looks like another program's file, and an attempt to replace it
+    /// would fail the store for good. If the store has a scrubber, the file is marked as damaged instead, so that the owner can save it before
+    /// the next snapshot replaces it.
     fn find_damaged_magic(&self) -> Option<Damage> {
         let has_scrubber = Arc::weak_count(&self.latest) > 0;
         let old = self.latest.lock().clone().filter(|old| has_scrubber && old.damage.get().is_none())?;
@@ -182,14 +183,14 @@ impl FileSnapshotStore {
         is_damage.then(|| old.damage.get_or_init(damage).clone())
     }
 
-    /// Writes the frame of a complete snapshot, and gives it its name. That isn't durable yet.
+    /// Writes the header and the configuration of a complete snapshot, syncs it, and renames it. The rename isn't durable yet.
     fn publish(&self, mut new: Installed, replaces_damage: bool) -> std::io::Result<()> {
         let (head, tail) = &new.frame;
         new.file.write_at(tail, HEAD as u64 + new.meta.len)?;
         new.file.write_at(head, 0)?;
         new.file.sync_data()?;
         if self.closes_files {
-            // The kernel may forget a failed write-back while nobody has the file open. The sync succeeds then.
+            // Read the file back. The kernel may forget a failed write-back while nobody has the file open, and the sync then succeeds.
             let file = self.files.open(&self.temporary()).map_err(failed_open)?;
             verify(&self.temporary(), file).map_err(std::io::Error::other)?;
             new.file = Reopened::at(&self.files, &new.path);
@@ -198,7 +199,7 @@ impl FileSnapshotStore {
         let mut latest = self.latest.lock();
         self.files.rename(&self.temporary(), &new.path)?;
         let old = latest.replace(Arc::new(new));
-        // Closing a large file that has no name takes long.
+        // Unlock before dropping the old snapshot, because closing a large unlinked file is slow.
         drop(latest);
         drop(old);
         Ok(())

@@ -18,10 +18,10 @@ use crate::space::SpaceWait;
 /// The work that [`WalStore::open`] passes to a thread of the caller. Run it once. It returns after the store is closed.
 pub type SyncWork = Box<dyn FnOnce() + Send>;
 
-/// A [`LogStore`] on disk, for drivers that poll. `submit` only copies into memory. A thread provided by the caller
-/// writes and syncs, and the batches that arrive meanwhile form the next group.
+/// A [`LogStore`] on disk, for drivers that poll. `submit` only copies into memory. A thread provided by the caller writes and syncs, and the batches
+/// that arrive meanwhile form the next group commit.
 ///
-/// A machine with cells can't use it, because finding the newest value of a key in a log would mean reading all of it. Take
+/// A protocol that stores cells (values by key) can't use this store, because finding the newest value of a key would mean reading the whole log. Use
 /// `synod-redb` instead.
 ///
 /// ```compile_fail,E0277
@@ -75,7 +75,7 @@ impl WalStore {
         self.engine.join()
     }
 
-    /// Counts batches and groups since the log was opened.
+    /// Counts batches and group commits since the log was opened.
     pub fn counters(&self) -> Counters {
         self.engine.counters()
     }

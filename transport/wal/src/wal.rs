@@ -70,7 +70,7 @@ impl Wal {
         let mut entries = vec![Entry { position, kind: EntryKind::Command, payload }];
         let ticket = self.when_there_is_room(|| {
             self.engine.submit_with(false, |log| {
-                // Other threads may have appended since the last attempt.
+                // Compute the position again for each attempt, because other threads may have appended since the last one.
                 position = Position { term, index: log.index.last().index.next() };
                 entries.iter_mut().for_each(|entry| entry.position = position);
                 Batch {
@@ -144,7 +144,7 @@ impl Wal {
         self.engine.read(first, last, max_bytes, out)
     }
 
-    /// Counts batches and groups since the log was opened.
+    /// Counts batches and group commits since the log was opened.
     pub fn counters(&self) -> Counters {
         self.engine.counters()
     }

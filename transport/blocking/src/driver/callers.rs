@@ -10,11 +10,11 @@ use synod_transport::machine::{Event, Role};
 use crate::error::CallError;
 use crate::shared::{Deadline, Read, Reply, answer};
 
-/// Dropping the [`Reply`] of a proposal tells its caller that the outcome is unknown.
+/// The proposals and reads in progress. Dropping the [`Reply`] of a proposal tells its caller that the outcome is unknown.
 pub(super) struct Callers<V> {
     /// Proposals that the machine hasn't accepted or refused yet.
     offered: BTreeMap<Tag, (Deadline, Reply)>,
-    /// Proposals by their place in the log. Another leader's entry at the same index has another term.
+    /// Proposals by their position in the log. Another leader's entry at the same index has another term.
     accepted: BTreeMap<Position, (Tag, Deadline, Reply)>,
     /// Proposals that are answered at the end of the round.
     decided: Vec<(Reply, Result<Bytes, CallError>)>,
@@ -80,7 +80,7 @@ impl<V> Callers<V> {
                 }
             }
             Event::Role { role, term, .. } => {
-                // Another leader decides whether the entries of an earlier term survive, and this node may never learn it.
+                // Give up on proposals of earlier terms. Another leader decides whether they survive, and this node may never learn the result.
                 self.accepted.retain(|position, _| role == Role::Leader && position.term == term);
                 for PendingRead { verdict, .. } in self.reads.values_mut() {
                     if verdict.as_ref().is_none_or(|it| it.as_ref().is_ok_and(|index| *index > committed)) {

@@ -11,7 +11,7 @@ use synod_transport::store::snapshot::Chunk;
 
 const FIRST_BYTES: usize = 32 << 10;
 
-/// A copy waits at least this long, unless the chunk needs less time on the slowest link.
+/// A chunk is resent only after this time, or after the time that it needs on the slowest link if that is shorter.
 const SHORTEST_WAIT: Duration = Duration::from_millis(500);
 
 /// The time for one byte on the slowest link: 1 Mbit/s, of which a fifth is overhead.
@@ -28,7 +28,7 @@ struct Sent {
     /// The snapshot and the offset.
     chunk: (Position, u64),
     at: Instant,
-    /// How long a copy waits.
+    /// How long to wait before this chunk may be sent again.
     wait: Duration,
 }
 

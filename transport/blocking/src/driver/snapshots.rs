@@ -32,7 +32,7 @@ pub(super) struct Snapshots {
     newest: Option<SnapshotMeta>,
     /// Whether the machine has yet to hear of the snapshot that the node has started with.
     is_unreported: bool,
-    /// Bounded, because the driver takes no frames until these are stored.
+    /// Received chunks that aren't stored yet. The queue is bounded, because the driver takes no frames until they are.
     received: VecDeque<(Chunk, Bytes)>,
     /// The last entry that was applied after the latest snapshot, or after the latest attempt to take one.
     last_applied: Option<Position>,
@@ -58,7 +58,7 @@ impl Snapshots {
         if applied < purged {
             return Err(NodeError::SnapshotMissing { applied, purged });
         }
-        // A log may end before a received snapshot, until the machine hears of that.
+        // Check the log only if the service is ahead of the snapshot. A log may end before a received snapshot until the machine hears of it.
         if own > snapshots.index() {
             check_end(own, log)?;
         }
@@ -109,7 +109,7 @@ impl Snapshots {
     ) -> Result<Option<(Class, Frame)>, NodeError> {
         let Some((store, chunk)) = self.store.as_ref().zip(message.chunk()) else { return Ok(None) };
         let Some(bytes) = self.pacing.admit(to, chunk, Instant::now(), max_bytes) else {
-            // The peer still needs this snapshot.
+            // Nothing is sent, but the request shows that the transfer is still running.
             self.last_sent = (chunk.offset > 0).then(Instant::now).or(self.last_sent);
             return Ok(None);
         };
@@ -118,7 +118,7 @@ impl Snapshots {
             is_newest.then(|| store.read_chunk(chunk.offset, bytes)).transpose()
         });
         let Some(part) = self.unless_fatal(read)?.flatten() else { return Ok(None) };
-        // The first chunk also goes to a peer that is down.
+        // The first chunk doesn't count as a running transfer, because it is also sent to a peer that is down.
         if chunk.offset > 0 {
             self.last_sent = Some(Instant::now());
         }
@@ -141,12 +141,13 @@ impl Snapshots {
             self.restart_count();
             return Ok(self.report_newest());
         }
-        // After an error, zero makes the transfer begin again. But zero bytes would be all of an empty snapshot.
+        // After an error, report zero bytes, so that the transfer restarts. Report nothing for an empty snapshot, where zero would mean complete.
         let stored = self.unless_fatal(received)?.unwrap_or(0);
         Ok((snapshot.len > 0).then_some((snapshot, stored)))
     }
 
-    /// A new snapshot makes a peer that is receiving the last one start again. So only bytes count then, and four times as many are allowed.
+    /// Whether to take a snapshot. A peer that is receiving the last one would have to start again, so during a transfer only bytes count, and
+    /// four times as many are allowed.
     fn is_due(&self, options: &Options) -> bool {
         let most_bytes = options.snapshot_after_bytes.max(self.newest.as_ref().map_or(0, |it| it.len));
         if self.last_sent.is_some_and(|at| at.elapsed() < SENDING) {
@@ -156,7 +157,7 @@ impl Snapshots {
         }
     }
 
-    /// After an error, the log stays as it is, and the node tries again when the next snapshot is due.
+    /// Takes a snapshot. After an error, the log stays as it is, and the node tries again when the next snapshot is due.
     fn take(&mut self, snapshot: SnapshotMeta, service: &impl Service) -> Option<Report> {
         self.restart_count();
         let store = self.store.as_deref_mut()?;

@@ -61,7 +61,7 @@ impl Link {
     }
 
     pub(super) fn register(&self, stream: TcpStream) -> io::Result<RegisteredStream<'_>> {
-        // On some systems, an accepted socket inherits the mode of its listener.
+        // On some systems, an accepted socket inherits the non-blocking mode of its listener.
         stream.set_nonblocking(false)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -99,7 +99,7 @@ impl Link {
         }
     }
 
-    /// The same for an incoming connection.
+    /// Records why an incoming connection has failed. A repeated error from the same host is logged only once.
     pub(super) fn report_incoming(&self, from: SocketAddr, error: &ConnectionError) {
         if !self.is_open() {
             return;
@@ -119,7 +119,7 @@ impl Socket {
 }
 
 impl RegisteredStream<'_> {
-    /// Makes this the only connection for a peer's frames of a class. A peer whose host has crashed never closes its earlier one.
+    /// Closes any earlier connection for this peer and class. A peer whose host has crashed never closes its own.
     pub(super) fn supersede(&self, source: (NodeId, Class)) {
         for socket in &mut lock(&self.link.sockets).open {
             if Arc::ptr_eq(&socket.stream, &self.stream) {

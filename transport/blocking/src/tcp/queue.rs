@@ -94,7 +94,7 @@ impl<T> Queue<T> {
         }
         state.bytes += len + ITEM_BYTES;
         state.items.push_back((item, len + ITEM_BYTES));
-        // Only an empty queue is waited for.
+        // A consumer waits only while the queue is empty, so only the first item needs a notification.
         if state.items.len() == 1 {
             self.notify(state);
         }

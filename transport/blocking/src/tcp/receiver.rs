@@ -65,7 +65,7 @@ fn serve(link: &Link, stream: TcpStream) -> Result<(), ConnectionError> {
     };
     connection.supersede((from, class));
     wire::write_answer(stream, None)?;
-    // Two followers may have nothing to tell each other for days.
+    // Remove the read timeout after the handshake, because two followers may exchange no frames for days.
     stream.set_read_timeout(None)?;
     let [control, data, bulk] = &link.incoming;
     let queue = match class {
@@ -95,7 +95,7 @@ fn check(link: &Link, hello: Hello) -> Result<Hello, Refusal> {
     }
 }
 
-/// The refusal is the error to report, even if the caller has left before it could be told.
+/// Tells the caller why it is refused. Returns the refusal as the error, even if the caller has left before it could be told.
 fn refuse(stream: &TcpStream, refusal: Refusal) -> Result<(), ConnectionError> {
     drop(wire::write_answer(stream, Some(refusal)));
     Err(ConnectionError::Refused(refusal))

@@ -22,7 +22,7 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(50);
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// How much longer than expected the answer to a probe may take before a new connection is tried. Linux repeats a lost packet after 200 ms.
 const LATE_AFTER: Duration = Duration::from_millis(250);
-/// How long the answer may still take once that has succeeded, besides two round trips.
+/// How long the answer to a probe may still take once a new connection has been dialled, in addition to two round trips.
 const GRACE: Duration = Duration::from_millis(100);
 
 pub(super) struct Sender {
@@ -82,7 +82,7 @@ impl Sender {
         let mut writer = BufWriter::new(&*confirmed.connection.stream);
         let written = frames.iter().try_for_each(|frame| wire::write_frame(&mut writer, frame));
         let written = written.and_then(|()| writer.flush());
-        // After an error, dropping the writer would wait for the socket once more.
+        // Discard the buffer. After an error, dropping the `BufWriter` would flush it, and wait for the socket once more.
         drop(writer.into_parts());
         written?;
         Ok(confirmed)
@@ -101,13 +101,13 @@ impl Sender {
                 continue;
             }
             let dialled = Instant::now();
-            // If that fails, the network or the peer is down, and the old connection may outlast it.
+            // If dialling fails, the network or the peer is down. Keep waiting, because the old connection may outlast the outage.
             let Ok(new) = self.dial() else { continue };
             if old.is_answered_within(dialled.elapsed() * 2 + GRACE)? {
                 return Ok(Confirmed::new(old.connection, asked));
             }
             let new = self.introduce(new)?;
-            // A peer that was paused has answered or closed the old connection by now.
+            // Report a stall only if the old connection is still silent. A peer that was merely paused has answered or closed it by now.
             if matches!(old.is_answered_within(Duration::from_millis(1)), Ok(false)) {
                 self.note_stall(old.at);
             }

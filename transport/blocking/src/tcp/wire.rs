@@ -24,7 +24,7 @@ pub(super) const MAX_FRAME_BYTES: usize = 4 << 20;
 const MAGIC: [u8; 8] = *b"SYNODBL1";
 const MAGIC_OF_SYNOD_TCP: [u8; 8] = *b"SYNODTCP";
 const PROBE: u32 = u32::MAX;
-/// Their numbers in an answer.
+/// The number that stands for each refusal in an answer.
 const REFUSALS: [(u32, Refusal); 6] = [
     (1, Refusal::SynodTcp),
     (2, Refusal::Protocol),
@@ -88,12 +88,12 @@ pub(super) fn write_frame(to: &mut impl Write, frame: &Frame) -> io::Result<()> 
     pieces().try_for_each(|piece| to.write_all(piece))
 }
 
-/// The peer answers once it has read everything that was sent before.
+/// Sends a probe, which the peer answers once it has read everything that was sent before.
 pub(super) fn write_probe(mut to: impl Write) -> io::Result<()> {
     to.write_all(&u64::from(PROBE).to_le_bytes())
 }
 
-/// False if the read has timed out.
+/// Reads the answer to a probe. Returns false if the read has timed out.
 pub(super) fn read_probe_answer(mut from: impl Read) -> io::Result<bool> {
     match read::<1>(&mut from) {
         Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {

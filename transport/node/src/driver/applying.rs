@@ -23,7 +23,7 @@ where
     N: Transport + Inbound,
     V: Service + Send + 'static,
 {
-    /// Gets the service back once it has done its work.
+    /// Once the service has finished its turn, takes it back and handles the results. Returns whether a turn has ended.
     pub(super) fn end_turn(
         &mut self,
         now: Instant,
@@ -95,7 +95,7 @@ where
             return Ok(is_due);
         }
         self.reads.take_due(self.applied.index, &mut turn.reads);
-        // After a restored snapshot, the host continues where it did before until the machine has heard of the snapshot.
+        // Take no entries until the machine has heard of a restored snapshot. Until then, the host would continue from its old position.
         if self.committed.is_empty() && self.snapshots.is_reported() {
             self.host.take_committed(self.options.max_batch_bytes, &mut self.committed)?;
         }
@@ -138,7 +138,7 @@ where
         self.role.0 == Role::Leader
     }
 
-    /// A restore never ends a stall, because the snapshot may not cover the commands that wait.
+    /// Updates the stall after a restore. A restore never ends a stall, because the snapshot may not cover the commands that wait.
     fn note_restore(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
         match (&mut self.stall, unapplied) {
             (Some(stall), None) => (stall.unapplied.unrestored, stall.retry_at) = (None, now),

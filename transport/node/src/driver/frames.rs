@@ -22,8 +22,8 @@ where
     N: Transport + Inbound,
     V: Service + Send + 'static,
 {
-    /// The process may be paused at any moment. A frame or a read must not be handled as if it had arrived before a pause, because
-    /// leases depend on that. So this reads the clock after taking the frames.
+    /// Passes received frames to the machine. This reads the clock after taking the frames, because the process may be paused at any moment, and
+    /// leases require that no frame or read is handled as if it had arrived before a pause.
     pub(super) fn take_frames(&mut self, timer: &Timer, cx: &mut Context<'_>) -> Result<bool, NodeError> {
         if !self.host.has_room() {
             return Ok(false);
@@ -68,7 +68,7 @@ where
         outcome.map(|()| taken > 0)
     }
 
-    /// A late frame of the peer would make it look alive again, so those come first.
+    /// Tells the machine that a peer is down, but only after all buffered frames. A late frame would make the peer look alive again.
     pub(super) fn take_peer_down(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, HostError> {
         if !self.frames.is_empty() || !self.host.has_room() {
             return Ok(false);

@@ -29,7 +29,7 @@ pub(super) use output::{Encoded, Summary};
 use read::Doubts;
 use renames::Renames;
 
-/// Most commands fit, so that their buffer never grows.
+/// The initial capacity of an encoding's buffer. Most commands fit, so their buffer never grows.
 const FIRST_CAPACITY: usize = 512;
 /// Beyond this size, saving the memory of a second encoding matters more than speed.
 const LARGE_BYTES: usize = 64 << 10;
@@ -46,12 +46,12 @@ pub(super) fn encode_in_chunks(value: &impl Serialize, limits: Limits) -> Result
     write::write(value, Encoded::in_chunks(), limits.depth).map(Encoded::into_chunks)
 }
 
-/// Also says which items are structs, variants or sets.
+/// Like `encode`, and also records which items are structs, variants or sets.
 pub(super) fn encode_marked(value: &impl Serialize, limits: Limits) -> Result<Encoded, CodecError> {
     write::write(value, Encoded::marked(), limits.depth)
 }
 
-/// Fails only if the value is too deep: other errors are left to the format that will encode it.
+/// Summarizes a value without storing its encoding. Fails only if the value is too deep: other errors are left to the format that will encode it.
 pub(super) fn summarize(value: &impl Serialize, limits: Limits) -> Result<Option<Summary>, CodecError> {
     match write::write(value, Summary::default(), limits.depth) {
         Err(error) if error.is_too_deep() => Err(error),
@@ -92,8 +92,8 @@ pub(super) fn stream<T: Serialize + DeserializeOwned>(
     (kept == window.histogram).then_some(value)
 }
 
-/// Like [`decode`], without a way to encode the value again. This doesn't notice a variant that `#[serde(other)]` takes in, nor what happens
-/// to numbers and sets in serde's buffer.
+/// Like [`decode`], for a type that can't be encoded again. This doesn't notice an unknown variant that `#[serde(other)]` absorbs, nor numbers that
+/// are rounded or duplicates that are dropped in values that serde buffers.
 pub(super) fn decode_foreign<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
     let (value, doubts) = read::read::<T>(bytes, limits.depth, None)?;
     check_foreign(bytes, &doubts, &|bytes| read::read::<T>(bytes, limits.depth, None).is_ok())?;
@@ -110,7 +110,7 @@ fn encodes_to(value: &impl Serialize, bytes: &[u8], limits: Limits) -> Result<bo
 /// The result of decoding bytes and encoding the value again.
 type Recoded = Result<(Encoded, Doubts), CodecError>;
 
-/// Judges an input that doesn't come back as it was, and returns the renames that it needs. This isn't generic, so it is compiled once.
+/// Checks an input that changes in a round trip for lost data, and returns the renames needed to read it. Not generic, so it is compiled once.
 fn examine<'a>(
     stored: &'a [u8],
     origin: Origin,

@@ -58,7 +58,7 @@ pub(super) fn beside_large_stack<T: Send, U>(
     theirs.zip(ours).ok_or_else(|| io::Error::other("the thread has ended without a result"))
 }
 
-/// It isn't generic, because the code that starts a thread would be compiled again for each type of state.
+/// Implements `beside_large_stack`. It isn't generic, so that the code that starts a thread isn't compiled again for each type of state.
 fn run_both(work: Box<dyn FnOnce() + Send + '_>, meanwhile: Box<dyn FnOnce() + '_>) -> io::Result<()> {
     thread::scope(|scope| {
         let thread = large_stack().spawn_scoped(scope, work)?;

@@ -1,10 +1,10 @@
-//! A hash map that is decoded and encoded again has another order, so encodings are compared without theirs.
+//! Compares encodings regardless of order, because a hash map that is decoded and encoded again has another order.
 
-/// Serde presents sets as sequences, so only the name of the type tells them apart.
+/// Whether the elements of this type have no meaningful order. Serde presents sets as sequences, so only the type name tells them apart.
 pub(crate) fn is_unordered(type_name: &str) -> bool {
     let name = outer_name(type_name);
     let iterators = ["hash::map::Iter", "hash::map::Keys", "hash::map::Values", "hash::set::Iter"];
-    // The type of a sequence that serde has buffered is unknown.
+    // The type of a sequence that serde has buffered is unknown, so assume that it may be a set.
     let is_buffered = type_name.contains("private::ser::content::Content");
     name.ends_with("Set")
         || name.ends_with("Heap")

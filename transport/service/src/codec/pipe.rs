@@ -9,10 +9,10 @@ use super::error::CodecError;
 use super::limits::beside_large_stack;
 use super::window::{QUEUE, Window};
 
-/// The end of the encoder.
+/// The sending end, which the encoder holds.
 pub(crate) struct Pipe(SyncSender<Vec<u8>>);
 
-/// The end of the writer.
+/// The receiving end, which the snapshot's writer holds.
 pub(crate) struct Outlet(Receiver<Vec<u8>>);
 
 /// The length and the CRC-32C of an encoding.
@@ -32,7 +32,7 @@ impl Outlet {
 }
 
 impl Pipe {
-    /// Sends all chunks. The window frees each of them once it has been read.
+    /// Sends a copy of all chunks. Returns their checksum, and a window over them that frees each chunk once it has been read.
     pub(super) fn send(self, chunks: Vec<Vec<u8>>) -> Result<(Checksum, Window), CodecError> {
         for chunk in &chunks {
             self.0.send(chunk.clone()).map_err(|_| CodecError::new("its bytes can't be written"))?;

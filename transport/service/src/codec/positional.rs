@@ -36,7 +36,7 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], limits: Limi
     Ok(value)
 }
 
-/// Reads back what a value with this summary has encoded to. Returns the encoding of what was read, which [`decode`] accepts, too.
+/// Checks that `bytes` decode to the value that `original` summarizes. Returns the decoded value and its encoding, which [`decode`] accepts, too.
 pub(super) fn read_back<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     original: Option<&Summary>,
@@ -45,7 +45,7 @@ pub(super) fn read_back<T: Serialize + DeserializeOwned>(
     let (value, tally) = read_bounded::<T>(bytes, limits)?;
     let (summary, kept) = (summarize(&value, limits)?, encode(&value)?);
     let is_right = if same_but_for_order(&kept, bytes) {
-        // Two values can have the same postcard, if a field is skipped.
+        // Compare the summaries too: if a field is skipped, two different values can have the same postcard encoding.
         summary.as_ref() == original
     } else {
         let change = Change::of(&value, (bytes, tally), &kept, limits)?;
@@ -65,7 +65,7 @@ struct Change {
 }
 
 impl Change {
-    /// Fails unless the value stays as it is from now on. A normalised one does. One with a skipped variant doesn't: serde counts that
+    /// Fails unless a second round trip leaves the value unchanged. A normalised value passes. One with a skipped variant doesn't: serde counts that
     /// variant when it writes the number of another, but not when it reads it.
     fn of<T: Serialize + DeserializeOwned>(
         value: &T,

@@ -21,7 +21,7 @@ pub(super) struct Window {
     start: usize,
     /// How many bytes have not arrived in `buffer` yet.
     pending: u64,
-    /// Of all bytes that have.
+    /// The histogram of all bytes that have arrived in `buffer` so far.
     pub(super) histogram: Histogram,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn with_window<T: Send>(
     fed.map(|()| decoded)
 }
 
-/// Ends with the stream, or when the decoder has given up.
+/// Sends the stream to the decoder in chunks, until the stream ends or the decoder has given up.
 #[expect(clippy::needless_pass_by_value, reason = "dropping the sender ends the decoder's input")]
 fn feed(stream: &mut dyn Read, chunks: SyncSender<Vec<u8>>) -> io::Result<()> {
     loop {
@@ -54,7 +54,7 @@ impl Window {
         Self { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() }
     }
 
-    /// For a stream that is in memory.
+    /// A window over chunks that are already in memory.
     pub(super) fn over(chunks: Vec<Vec<u8>>) -> Self {
         let ((sender, receiver), len) = (channel(), chunks.iter().map(|chunk| chunk.len() as u64).sum());
         // The receiver is still here, so this can't fail.
@@ -71,7 +71,7 @@ impl Window {
         self.buffer.get(self.start..).unwrap_or_default()
     }
 
-    /// Consumes the next `count` bytes. A false length buffers nothing if it exceeds the stream.
+    /// Consumes the next `count` bytes. If the stream is shorter, this returns `None` without buffering, so a false length costs no memory.
     #[inline]
     pub(super) fn take(&mut self, count: usize) -> Option<&[u8]> {
         if count > self.remaining() || self.ahead(count).len() < count {

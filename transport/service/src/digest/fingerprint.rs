@@ -20,7 +20,7 @@ type Hashed = Result<u64, CodecError>;
 /// The most layouts that are kept, because they travel in a log entry.
 pub(crate) const MAX_LAYOUTS: usize = 1024;
 
-/// A hash of the name of a struct with a hash of its fields' names, or that of a variant with its number.
+/// A pair of hashes: of a struct's name and its field names, or of a variant's name and its number.
 pub(crate) type Layout = (u32, u32);
 
 /// A frozen state that computes its fingerprint.
@@ -40,7 +40,7 @@ impl Fingerprint {
         Ok(Self { checksum, layouts: hasher.layouts })
     }
 
-    /// For a state that writes its own snapshots.
+    /// The checksum of a snapshot's bytes, for a state that writes its own snapshots.
     pub(crate) fn of_bytes(state: Frozen) -> io::Result<Self> {
         let mut checksum = Checksum(0);
         state(&mut checksum).map(|()| Self { checksum: checksum.0, ..Self::default() })
@@ -132,7 +132,7 @@ impl Hasher {
         hash
     }
 
-    /// Names matter only for layouts, which a survey doesn't report.
+    /// Hashes the name of a type, field or variant. A survey skips the work, because names matter only for layouts, which it doesn't report.
     #[inline]
     fn name(&self, name: &str) -> u64 {
         if self.survey.is_some() { 0 } else { hash_bytes(name.as_bytes()) }
@@ -154,7 +154,7 @@ impl Hasher {
         name
     }
 
-    /// `number` is that of the variant.
+    /// Begins to hash a collection or a struct. `number` is the index of the variant, or zero outside an enum.
     fn items(&mut self, name: u64, number: u32) -> Items<'_> {
         Items {
             hasher: self,
@@ -213,7 +213,7 @@ impl<'a> ser::Serializer for &'a mut Hasher {
         self.serialize_f64(value.into())
     }
 
-    /// The bits of a NaN depend on the processor.
+    /// Every NaN gets the same hash, because its bits depend on the processor.
     fn serialize_f64(self, value: f64) -> Hashed {
         Ok(mix(4, if value.is_nan() { u64::MAX } else { value.to_bits() }))
     }
@@ -376,7 +376,8 @@ impl Items<'_> {
         self.fields = Some(mix(self.fields.unwrap_or(0), name));
     }
 
-    /// No field has the type `str`, so such a value is the variant of a tagged enum. Each variant has its own layout.
+    /// Hashes the value of a field or a map entry. No field has the type `str`, so such a value is an enum's tag. It is mixed into the name,
+    /// because each variant has its own layout.
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed {
         let hash = self.hasher.nested(value)?;
         if type_name::<T>() == type_name::<str>() || type_name::<T>().ends_with("AdjacentlyTaggedEnumVariant")

@@ -32,7 +32,7 @@ const SHARED_TYPES: [&str; 8] =
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extent {
     Sample,
-    /// Only looks for types, so its hash means nothing.
+    /// Visits the whole value, but only to look for types. The resulting hash means nothing.
     Everything,
 }
 
@@ -64,7 +64,7 @@ impl Survey {
     /// Notes a value, and says whether to look inside.
     #[inline]
     pub(super) fn visits(&mut self, type_name: &'static str, depth: usize) -> bool {
-        // The compiler evaluates this, so numbers and strings cost nothing.
+        // The optimiser reduces this condition to a constant, so numbers and strings cost nothing.
         if type_name.len() > "&usize".len() && type_name != core::any::type_name::<String>() {
             self.note(type_name);
         }

@@ -3,7 +3,7 @@
 use x509_parser::prelude::X509Certificate;
 use x509_parser::public_key::PublicKey;
 
-/// The texts are constants, because `ConnectionError::Tls` holds one.
+/// Builds the message for an unsupported algorithm as a constant, because `ConnectionError::Tls` holds a `&'static str`.
 macro_rules! unsupported {
     ($what:literal) => {
         concat!(

@@ -41,9 +41,9 @@ const FOREVER: Range<Duration> = Duration::ZERO..Duration::from_secs(253_402_300
 /// ```
 pub struct Authority {
     issuer: Issuer<'static, Signer>,
-    /// Follow each issued certificate, if this authority isn't a root.
+    /// The chain that is appended to each issued certificate. Empty if this authority is a root.
     intermediates: Vec<CertificateDer<'static>>,
-    /// Its own certificate comes first.
+    /// The CA certificates to trust, beginning with this authority's own.
     pub(super) trusted: Vec<CertificateDer<'static>>,
     certificate_pem: String,
     key_pem: String,
@@ -68,7 +68,7 @@ impl Authority {
     /// The CA that [`Tls::from_secret_file`](crate::Tls::from_secret_file) derives from this file.
     ///
     /// # Errors
-    /// The same.
+    /// As for `Tls::from_secret_file`.
     pub fn from_secret_file(path: impl AsRef<Path>) -> Result<Self, TlsError> {
         Self::from_secrets(&File::read(path.as_ref())?)
     }

@@ -66,7 +66,7 @@ fn has_marker(line: &str) -> bool {
 }
 
 fn unmarked(line: &str) -> Kind {
-    // A trailing comment is a part of the secret, but says nothing about it.
+    // Classify the line without its trailing comment. The comment still counts as a part of the secret, but its words prove nothing.
     let comment = [" #", "\t#", " //", " ;", " --"].iter().filter_map(|marker| line.find(marker)).min();
     let line = comment.filter(|at| *at >= MIN_TOKEN_BYTES).and_then(|at| line.get(..at)).unwrap_or(line);
     let is_token = |part: &str| part.is_ascii() && part.len() >= MIN_TOKEN_BYTES && !is_mostly_words(part);

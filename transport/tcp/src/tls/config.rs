@@ -154,7 +154,7 @@ pub(super) struct Config {
     signers: Vec<CertificateDer<'static>>,
     /// The subjects of the CAs of all secrets but the first.
     retiring: Vec<Vec<u8>>,
-    /// The clients of those CAs that were logged.
+    /// The clients of the `retiring` CAs that have already been named in a warning.
     named: Mutex<BTreeSet<String>>,
 }
 
@@ -172,7 +172,7 @@ impl Config {
                 let trusted: Vec<_> = certificates(&all);
                 let others = trusted.iter().skip(1).filter(|der| Some(*der) != trusted.first());
                 retiring.extend(others.filter_map(|der| Some(pem::parse(der)?.subject().as_raw().to_vec())));
-                // OpenSSL tries only the first intermediate, and clients are likeliest to know the oldest CA.
+                // Put the longest-known CA first: OpenSSL tries only the first intermediate, and clients are likeliest to know the oldest CA.
                 let known = previous.map_or(&[][..], |it| &it.signers);
                 all.truncate(MAX_SIGNING_SECRETS);
                 all.sort_by_key(|it| known.iter().take_while(|der| !it.trusted.contains(der)).count());
@@ -296,7 +296,7 @@ impl Config {
         }
     }
 
-    /// Our certificate as a client's, unless we are only a server.
+    /// Our own chain, to be verified for use as a client, or as a server if we never dial.
     fn chain(&self) -> Option<Chain<'_>> {
         let usage = if self.profile.side == Side::Server { Usage::Server(None) } else { Usage::Client };
         self.identity.as_ref().map(|it| Chain { leaf: &it.leaf, intermediates: &it.issuers, usage })
@@ -344,7 +344,7 @@ impl Config {
     }
 }
 
-/// Sessions are never resumed, because that would skip the check against the current CAs.
+/// Builds the rustls configurations. Sessions are never resumed, because that would skip the check against the current CAs.
 fn configure(
     identity: Option<&Identity>,
     trust: &Arc<Trust>,

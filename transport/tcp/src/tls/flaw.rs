@@ -29,7 +29,7 @@ pub(super) enum Cause {
 pub(super) enum Severity {
     /// The other side may trust CAs that we don't, as when clients have a CA of their own.
     Unverified,
-    /// They may work in the only direction in which they are used.
+    /// The credentials lack a role or a key usage, but may still work in the only direction in which they are used.
     Restricted,
     Unusable,
 }

@@ -66,7 +66,7 @@ fn unusable_key(file: &File, certificates: &[CertificateDer<'_>]) -> Flaw {
     }
 }
 
-/// The CA certificates of a file. Others must not become trust anchors, or their holders could issue any role.
+/// The CA certificates of a file. Other certificates must not become trust anchors, or their holders could issue any role.
 pub(super) fn authorities(file: &File) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let is_old_root =
         |it: &X509Certificate<'_>| it.version() == X509Version::V1 && it.subject() == it.issuer();

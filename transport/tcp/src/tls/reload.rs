@@ -1,6 +1,6 @@
 //! Keeps credentials up to date without a background task: whoever needs them checks the files, at most once a second.
 //!
-//! Contents are compared, because timestamps miss quick rewrites and files that were copied with theirs.
+//! The files' contents are compared, because timestamps miss quick rewrites, and copies that preserve the timestamp.
 //!
 //! New files are verified against their own CAs, and replace the current credentials unless they fare worse than those. Files that
 //! were refused are tried again at each check, because time alone can change the result. While a certificate or its key is
@@ -38,7 +38,7 @@ pub(super) struct Reloader {
 }
 
 impl Reloader {
-    /// Accepts credentials with a flaw, because there are no others, and they may become valid or be replaced.
+    /// Loads the first credentials. A flaw only causes a warning, because there are no others, and they may become valid or be replaced.
     pub(super) fn new(source: Source, profile: Profile) -> Result<Self, TlsError> {
         let contents = source.read()?;
         let this = Self::with_contents(source, profile, contents)?;
@@ -144,7 +144,7 @@ impl Reloader {
         }
         let config = self.successor(&previous, contents, now)?;
         warn_of(&config, Flaw::worst(config.flaws(self.is_server.load(Ordering::Relaxed), now)));
-        // This is how a leaked CA is replaced in an emergency, so the old one must not stay in use.
+        // Only warn if no CA is shared with the previous credentials. That is how a leaked CA is replaced, so the old one must not stay in use.
         if !config.trust.overlaps(&previous.trust) {
             tracing::warn!(
                 source = ?self.source,
@@ -156,7 +156,7 @@ impl Reloader {
         Ok(true)
     }
 
-    /// Takes only the CA file, if it fits the certificate that is in use. The caller has an error to report in any case.
+    /// After a failed reload, takes only the CA file, if it fits the certificate in use. Errors are ignored, because the caller already reports one.
     fn replace_authorities(&self, now: UnixTime) {
         let previous = self.current();
         let (Source::Pem { ca: Some(path), .. }, Contents::Pem { own, ca: Some(old) }) =

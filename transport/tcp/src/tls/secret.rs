@@ -12,7 +12,7 @@ use super::files::File;
 const MIN_CHARS: usize = 32;
 /// Fewer than one in ten million random strings of 32 hexadecimal digits have fewer distinct characters.
 const MIN_DISTINCT_CHARS: usize = 8;
-/// Changing either of these would change every cluster's CA.
+/// The salt and the info string of HKDF. Changing either would change the CA of every cluster that uses a secret.
 const SALT: &[u8] = b"synod-tcp secret v1";
 const INFO: &[u8] = b"certificate authority ed25519";
 /// What precedes the seed in the PKCS#8 form of an Ed25519 key (RFC 8410, section 10.3).
@@ -87,7 +87,7 @@ pub(super) fn derive_key(secret: &str) -> Result<KeyPair, TlsError> {
     KeyPair::try_from([PKCS8_PREFIX.as_slice(), &seed].concat()).map_err(TlsError::issue)
 }
 
-/// Catches mistakes. No check can tell whether a secret is random, and a handshake lets anyone test guesses offline.
+/// Refuses secrets that are obviously weak. No check can tell whether a secret is random, and a handshake lets anyone test guesses offline.
 fn check(secret: &str) -> Result<(), &'static str> {
     let chars: Vec<_> = secret.chars().collect();
     let has_period = |period| chars.iter().zip(chars.iter().skip(period)).all(|(a, b)| a == b);

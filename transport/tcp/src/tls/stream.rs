@@ -15,7 +15,7 @@ use crate::error::ConnectionError;
 use crate::handshake::linger;
 use crate::network::Stream;
 
-/// rustls reads 4 KiB at a time. This saves most of those system calls.
+/// The size of the read buffer below rustls. rustls reads 4 KiB at a time, so the buffer saves most of its system calls.
 const READ_BYTES: usize = 32 << 10;
 
 /// Prepares a stream for rustls.
@@ -42,7 +42,7 @@ pub(super) fn denied(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, ConnectionError::Tls(reason))
 }
 
-/// A refusal that names the CA, for which the constant text of its source has no room.
+/// A refusal that names the expired CA. It wraps a `ConnectionError::Tls`, whose constant text can't include the name.
 #[derive(Debug, thiserror::Error)]
 #[error("TLS: {text}")]
 struct CaExpired {
@@ -59,7 +59,7 @@ fn ca_expired(anchor: &Anchor) -> io::Error {
 pub(super) struct TlsStream<S>(pub(super) S, pub(super) Arc<Config>);
 
 impl<S: AsyncBufRead + Unpin> TlsStream<S> {
-    /// A write fails if the server has refused us and closed the connection. Then its alert says why.
+    /// Explains a failed write. If the server has refused us and closed the connection, the error is replaced by the reason in its alert.
     fn written<T>(&mut self, cx: &mut Context<'_>, result: io::Result<T>) -> Poll<io::Result<T>> {
         Poll::Ready(result.map_err(|error| match Pin::new(&mut self.0).poll_fill_buf(cx) {
             Poll::Ready(Err(alert)) => late_refusal(&alert, &self.1).unwrap_or(error),
@@ -193,7 +193,7 @@ fn refusal(error: &io::Error, config: &Config) -> Option<io::Error> {
     }))
 }
 
-/// The other side's refusal of our certificate. A server's arrives after our part of the handshake has ended.
+/// Explains an alert with which the other side has refused our certificate. A server's alert arrives after our part of the handshake has ended.
 ///
 /// An alert is only a number, so we verify our own certificate to learn more.
 fn late_refusal(error: &io::Error, config: &Config) -> Option<io::Error> {

@@ -31,7 +31,7 @@ use crate::role::Role;
 #[derive(Debug)]
 pub(super) struct Trust {
     anchors: Vec<Anchor>,
-    /// With all anchors, expired or not.
+    /// The stock verifiers for all anchors, expired or not.
     all: Stock,
     /// Intermediates that we know. They serve only to recognise a chain that lacks one.
     known: Vec<CertificateDer<'static>>,
@@ -88,7 +88,7 @@ impl Trust {
         Ok(Self { all: Stock::new(&anchors, &provider)?, anchors, known, peer_by_default, provider })
     }
 
-    /// A chain whose CA has expired gets `ExpiredContext` with that CA's time, so the other side gets the alert for an expiry.
+    /// Verifies a chain. If its CA has expired, the error is `ExpiredContext` with that CA's time, so the other side gets the alert for an expiry.
     pub(super) fn verify(&self, chain: Chain<'_>, now: UnixTime) -> Result<(), Error> {
         self.all
             .verify(chain, now)
@@ -151,7 +151,7 @@ impl Trust {
         }
     }
 
-    /// Looks at the keys of the chain's issuers.
+    /// Describes an unsupported key among the chain's issuers, if there is one.
     fn unsupported_key(&self, chain: Chain<'_>) -> Option<&'static str> {
         let issuers: Vec<_> = chain.parsed().map(|it| it.issuer().as_raw().to_vec()).collect();
         let all = self.anchors.iter().filter_map(|it| pem::parse(&it.der)).chain(chain.parsed());

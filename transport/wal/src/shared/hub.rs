@@ -1,6 +1,6 @@
 //! What the handles and the two threads share, and who holds the lock when.
 //!
-//! The lock is taken before the engine's. It is never held during I/O, or while a waker is woken or dropped.
+//! The hub's lock is taken before the engine's. It is never held during I/O, or while a waker is woken or dropped.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
@@ -47,7 +47,7 @@ impl Hub {
         self.locked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs something that may append records. Woken any earlier, the sync thread would only wait for the lock.
+    /// Runs a closure that may append records, and wakes the sync thread only after unlocking. Any earlier, that thread would just wait for the lock.
     pub(super) fn write<T>(&self, write: impl FnOnce(&mut Locked) -> T) -> T {
         let mut locked = self.lock();
         let result = write(&mut locked);
@@ -70,7 +70,7 @@ impl Hub {
     /// See [`SharedLog::shrink`](super::SharedLog::shrink).
     pub(super) fn shrink(&self) {
         let mut locked = self.lock();
-        // Purged records and the overhead of each sync are garbage too, which the regions don't know.
+        // Compare with the bytes on disk. Purged records and the overhead of each sync are garbage too, but the regions don't count them.
         let needed = 2 * locked.state.regions.live() + SMALL_SEGMENT as u64;
         if self.engine.written_bytes() > needed || self.engine.is_oversized() {
             self.engine.shrink();
@@ -95,7 +95,7 @@ impl Hub {
         let mut slots = self.locate(key, range, max_bytes)?;
         loop {
             let Err(error) = self.read_slots(range.0, &slots, out) else { return Ok(()) };
-            // The entries may have been rewritten since, and their old copies purged.
+            // Retry if the entries have moved: they may have been rewritten since they were located, and their old copies purged.
             let current = self.locate(key, range, max_bytes)?;
             if current == slots {
                 return Err(match error {
@@ -162,7 +162,7 @@ impl Hub {
         Some((chunk, is_read.then_some(entries)))
     }
 
-    /// The second half.
+    /// The second half of a step of reclaiming: appends what is still live of a chunk from `read_chunk`.
     pub(crate) fn write_chunk(&self, (chunk, entries): (Chunk, Option<Vec<Entry>>)) {
         let written = self.write(|Locked { state, rewriter, is_closed }| {
             if *is_closed { Ok(()) } else { rewriter.finish(state, &self.engine, (&chunk, entries)) }
@@ -170,7 +170,7 @@ impl Hub {
         written.unwrap_or_else(|error| self.fail(error));
     }
 
-    /// Lets the groups of the last sync run before the next one starts.
+    /// Delays the next sync until the groups of the last one have taken their receipts, but for at most `LONGEST_PAUSE`.
     fn wait_for_takers(&self) {
         let is_early = |it: &mut Locked| it.state.takers.are_expected();
         drop(self.taken.wait_timeout_while(self.lock(), LONGEST_PAUSE, is_early));
@@ -234,7 +234,7 @@ pub(super) fn works(hub: &Arc<Hub>) -> [SyncWork; 2] {
     [Box::new(sync), Box::new(reclaim)]
 }
 
-/// Notices the end of a thread, even if it never ran, or if a group's waker has panicked on it.
+/// Fails the log when a thread ends, even if the thread never ran, or if a group's waker has panicked on it.
 struct FailOnDrop(Arc<Hub>, &'static str);
 
 impl Drop for FailOnDrop {

@@ -11,7 +11,7 @@ struct Region {
     live: u64,
 }
 
-/// Invariant: there is at least one region, and only the last one grows.
+/// The total and the live bytes of the underlying log, by region. Invariant: there is at least one region, and only the last one grows.
 #[derive(Debug)]
 pub(super) struct Regions {
     list: VecDeque<Region>,
@@ -95,7 +95,8 @@ impl Regions {
         self.bytes -= self.list.drain(..count).map(|region| region.bytes).sum::<u64>();
     }
 
-    /// If there is too much garbage: the end of the oldest regions in which it outweighs the live bytes the most.
+    /// Where a rewrite should end: after the run of oldest regions in which garbage exceeds the live bytes the most. `None` if there is too
+    /// little garbage.
     pub(super) fn cutoff(&self) -> Option<u64> {
         if self.bytes <= 2 * self.live + self.segment_bytes {
             return None;

@@ -14,7 +14,7 @@ use crate::options::Options;
 
 /// The size of a chunk in bytes, unless segments are small or one entry is larger.
 const CHUNK: usize = 256 << 10;
-/// The most bytes that are rewritten for one sync. With the largest window, they stay well below what may wait for the disk.
+/// The most bytes that are rewritten for one sync. Together with the largest window, this stays well below `MAX_WAITING`.
 const MAX_BUDGET: u64 = 64 << 20;
 /// How many slots are skipped at most while the lock is held.
 const MAX_SKIPPED: usize = 4096;
@@ -45,7 +45,7 @@ pub(super) struct Rewriter {
     budget: u64,
     /// How much the groups had submitted when the budget was set.
     submitted: u64,
-    /// Nothing happens until this batch is durable.
+    /// The rewriter pauses until the batch with this number is durable.
     awaited: u64,
 }
 
@@ -90,7 +90,7 @@ impl Rewriter {
     }
 
     fn start_pass(&mut self, state: &mut State, engine: &Engine) {
-        // A later cutoff would copy the same entries again and again, and free nothing.
+        // Keep the old cutoff while an unreadable entry blocks the purge. A later one would copy the same entries again and again, and free nothing.
         if self.stuck.is_none() {
             let damaged = engine.newest_damaged();
             if std::mem::take(&mut self.rewrites_all) || damaged > self.evacuated {

@@ -18,7 +18,7 @@ pub(super) enum Head {
     Scalar(Scalar),
 }
 
-/// Strings are still in the input.
+/// A decoded scalar. For `Text`, `Bytes` and `Packed`, the string itself has not been consumed yet.
 #[derive(Clone, Copy)]
 #[cfg_attr(test, derive(PartialEq, Debug))]
 pub(super) enum Scalar {

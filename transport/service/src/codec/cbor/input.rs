@@ -1,6 +1,6 @@
 //! Where the deserializer gets its items: from a slice, or from a stream.
 //!
-//! Inlining the shortcuts saves time only in an optimised build, and costs every program compile time.
+//! The fast paths are inlined only in optimised builds. In a debug build, inlining would save no time and would slow every program's compilation.
 
 use std::borrow::Cow;
 
@@ -45,7 +45,7 @@ pub(super) trait Input<'de> {
 
     fn byte_string(&mut self) -> Read<&[u8]>;
 
-    /// Where the next item begins. `None` in a stream, to which nobody can return.
+    /// The offset of the next item. `None` in a stream, which can't be read a second time.
     fn offset(&self) -> Option<usize>;
 
     fn remaining(&self) -> usize;
@@ -191,7 +191,7 @@ fn string(window: &mut Window) -> Result<Decoder<'_>, Error> {
     window.take(len).map(Decoder::new).ok_or_else(Error::end_of_input)
 }
 
-/// Counts off an item of an array or a map. `left` is `None` if a break will end it.
+/// Whether an array or a map has another item. Decrements `left`, which is `None` if the length is indefinite.
 #[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn has_next<'de>(input: &mut impl Input<'de>, left: &mut Option<u64>) -> Read<bool> {
     if left.is_none() && input.peek(|input| input.datatype())? == Type::Break {

@@ -15,7 +15,7 @@ use super::number::Number;
 use super::tags;
 use crate::codec::error::CodecError;
 
-/// What is found out about an item of this size is remembered. Otherwise a walk would scan a deep value once for each level.
+/// The end and the signature of an item of at least this size are cached. Otherwise a walk would scan a deep value once for each level.
 const LARGE_ITEM_BYTES: usize = 256;
 
 /// A whole encoding, with the ends and the signatures of its large items by their offsets.
@@ -149,12 +149,12 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Stands for the hashes of scalars. It ignores their order, duplicates in an array, keys that are strings, the type of a number, and the
+/// A combined hash of the scalars in an item. It ignores their order, duplicates in an array, keys that are strings, the type of a number, and the
 /// usual defaults: null, false, zero and the empty string.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Signature {
     pub(super) sum: u64,
-    /// Probably stays the same if a few scalars are added or removed.
+    /// The largest hash of a scalar. Unlike `sum`, it probably stays the same if a few scalars are added or removed.
     pub(super) max: u64,
 }
 

@@ -24,7 +24,7 @@ type Checked = Result<(), CodecError>;
 /// Decodes bytes, and encodes the value again.
 type Recode<'a> = dyn Fn(&[u8]) -> Option<Vec<u8>> + 'a;
 
-/// Replacements for a value: a string, and a float. No ordinary type reads both without a trace.
+/// What a probe puts in place of a value: a string, or a float. A type that reads the value fails or changes on at least one of them.
 const OTHER_TEXT: &[u8] = b"\x6c\0synod probe";
 const OTHER_NUMBER: &[u8] = b"\xfa\x3f\x9d\x70\xa4";
 
@@ -43,7 +43,8 @@ const MAX_NAMES: usize = 8;
 /// Which types have written the input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::codec) enum Origin {
-    /// Those that read it. They may normalise a number, but if it changes its type, another variant of an untagged enum has taken it.
+    /// The types that read the input also wrote it. They may normalise a number. But if a number changes its type, the wrong variant of an
+    /// untagged enum has read it.
     SameTypes,
     Unknown,
 }
@@ -67,7 +68,7 @@ pub(super) fn check(stored: &[u8], kept: &Encoded, origin: Origin, recode: &Reco
         (Document::new(stored), Document::new(&kept.bytes), Histogram::of(&kept.bytes));
     let (cleared, names, places) = Default::default();
     let mut comparison = Comparison { stored, kept, histogram, origin, recode, cleared, names, places };
-    // A name that the type writes is known to it.
+    // A variant name that the type writes is one that it knows, so that name needs no probe.
     for (at, mark) in kept.marks().iter().filter(|(_, mark)| is_name(mark)) {
         comparison.cleared.extend(kept.name_at(*at).map(|name| Question::Variant(mark.type_name, name)));
     }
@@ -88,7 +89,7 @@ struct EnclosingField<'a> {
     field: &'a str,
 }
 
-/// What a probe finds out. The answer is the same for all values.
+/// A question about the types that a probe answers. The answer is the same for all values, so a yes is cached.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Question<'a> {
     /// Does this enum know this name?
@@ -106,7 +107,7 @@ enum Question<'a> {
 struct Comparison<'a> {
     stored: &'a [u8],
     kept: &'a Encoded,
-    /// Of `kept`.
+    /// The byte histogram of `kept`.
     histogram: Histogram,
     origin: Origin,
     recode: &'a Recode<'a>,
@@ -162,7 +163,8 @@ impl<'a> Comparison<'a> {
         let Some(variant) = name.text() else { return Ok(()) };
         let question = Question::Variant(mark.type_name, variant);
         let names = self.names.entry((place, self.kept.name_at(kept.at))).or_default();
-        // One probe shows that this variant doesn't take in unknown names, unless the pair is wrong. Then the names may be any data.
+        // One probe shows that this variant doesn't absorb unknown names. Limit the probes, because if the entries were paired wrongly, the
+        // names may be arbitrary data.
         if !self.cleared.contains(&question) && *names < MAX_NAMES {
             *names += 1;
             if !self.ask(question, |this| this.has_effect(name, OTHER_TEXT))? {
@@ -175,7 +177,7 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Serde writes a struct with a flattened field as a map of indefinite length.
+    /// Whether a map is really a struct with a flattened field, which serde writes as a map of indefinite length.
     fn has_only_fields(&self, map: Item<'a>) -> Result<bool, CodecError> {
         let entries = map.entries()?;
         let is_field = |entry: &Entry<'a>| self.kept.is_literal(entry.key);
@@ -203,7 +205,7 @@ impl<'a> Comparison<'a> {
             let Err(loss) = self.items(old.value, new.value, EnclosingField { variant: "", ..place }) else {
                 continue;
             };
-            // That is what `skip_deserializing` does to a name that stays, and `skip_serializing` to one that vanishes.
+            // Allow a loss on purpose: by `skip_deserializing` if the field's name is written again, and by `skip_serializing` if it vanishes.
             let is_dropped = |this: &Self| match old.key.bytes == new.key.bytes {
                 true => !this.is_read(old.value),
                 false => !this.has_effect(stored, &rebuild(stored, without(&all, old))),
@@ -232,7 +234,7 @@ impl<'a> Comparison<'a> {
         let len = |item: Item<'a>, entries: &[_]| item.packed().map_or(entries.len(), <[u8]>::len);
         let (before, after) = (len(stored, &pairing.stored), len(kept, &pairing.kept));
         if unique.is_some() {
-            // Like the kept entries. Most normalisations keep this order.
+            // Sort the stored entries as the kept ones are sorted. Most normalisations keep this order.
             pairing.stored.sort_by_key(|entry| entry.key.bytes);
         }
         if unique.is_some() || before != after {
@@ -306,7 +308,7 @@ impl<'a> Comparison<'a> {
         self.probe(item, other).as_ref() != Some(&self.histogram)
     }
 
-    /// Stands for what is kept if this item is replaced.
+    /// Decodes the input with this item replaced, and returns the histogram of the value's encoding. `None` if that fails.
     fn probe(&self, item: Item<'a>, other: &[u8]) -> Option<Histogram> {
         let changed = [self.stored.get(..item.at)?, other, self.stored.get(item.range().end..)?].concat();
         (self.recode)(&changed).map(|kept| Histogram::of(&kept))

@@ -13,7 +13,7 @@ use crate::codec::error::CodecError;
 pub(super) struct Key<'a> {
     pub(super) text: &'a str,
     pub(super) value: Range<usize>,
-    /// A hash of all keys of its map, which stands for the struct.
+    /// A hash of all keys in the same map, which identifies the struct.
     pub(super) siblings: u64,
     /// The first value of its map, if that is a string. In a tagged enum, it is the variant.
     pub(super) tag: &'a str,
@@ -30,7 +30,7 @@ pub(super) fn keys_where(
     Ok(found)
 }
 
-/// The bytes have been decoded or encoded before, so their depth is limited.
+/// Visits the string keys of all maps. The recursion is bounded, because the bytes have already passed the depth limit of a decoder or an encoder.
 pub(super) fn for_each_key<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Key<'a>)) -> Result<(), CodecError> {
     walk(&mut Decoder::new(bytes), visit)
 }

@@ -1,4 +1,4 @@
-//! Serde converts any number to a float, and rounds it without an error.
+//! Detects numbers that would be rounded. Serde converts any number to a float, and rounds it without an error.
 
 use core::fmt;
 

@@ -180,7 +180,7 @@ impl Output for Encoded {
     }
 }
 
-/// Stands for a value, whatever the order of its maps.
+/// A summary for comparing two values. It doesn't depend on the order of their maps.
 #[derive(Default, PartialEq, Eq)]
 pub(in crate::codec) struct Summary {
     pub(super) histogram: Histogram,

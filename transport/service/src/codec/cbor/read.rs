@@ -33,14 +33,15 @@ const INITIAL_F64: u8 = 0xfb;
 /// The ways in which a type may have lost a part of its input.
 #[derive(Default)]
 pub(super) struct Doubts {
-    /// Where the values begin that it has ignored, in order.
+    /// The offsets of the values that the type has ignored, in order.
     pub(super) ignored: Vec<usize>,
-    /// Where the sets begin that may have merged elements.
+    /// The offsets of the sets that may have dropped duplicates.
     pub(super) sets: Vec<usize>,
-    /// Whether it has buffered a map or an array.
+    /// Whether serde has buffered a map or an array, so that fields may have been dropped unseen.
     pub(super) may_have_buffered_fields: bool,
     pub(super) has_unknown_variant: bool,
-    /// Whether it has buffered another value, or read keys or elements that may be equal. In a stream, this also replaces the offsets.
+    /// Whether serde has buffered any value, or read keys or elements that may be equal. A stream has no offsets, so it sets this instead of
+    /// adding to `ignored` and `sets`.
     is_unseen: bool,
 }
 
@@ -78,7 +79,7 @@ struct Reader<'de, I> {
     depth: usize,
     max_depth: usize,
     doubts: Doubts,
-    /// What the next identifier probably is.
+    /// The struct that the next identifier probably names a field of.
     fields: Expected,
     renames: Option<&'de Renames<'de>>,
 }
@@ -137,7 +138,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
         value
     }
 
-    /// Each item is asked several times, so the common types are told from the initial byte (RFC 8949, appendix B).
+    /// The type of the next item. This is called several times per item, so common types are told from the initial byte (RFC 8949, appendix B).
     fn datatype(&mut self) -> Read<Type> {
         match self.input.initial_byte() {
             Some(0x00..=0x1b) => Ok(Type::U64),
@@ -155,7 +156,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
 
     /// Notes that the next item is read as a value of this type.
     fn note_sequence(&mut self, type_name: &str) {
-        // The initial bytes of arrays with less than two elements.
+        // 0x80 and 0x81 begin arrays with fewer than two elements, which can't have duplicates.
         if !matches!(self.input.initial_byte(), Some(0x80 | 0x81)) && is_unordered(type_name) {
             match self.input.offset().filter(|_| drops_duplicates(type_name)) {
                 Some(offset) => self.doubts.sets.push(offset),
@@ -204,7 +205,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
         Ok(())
     }
 
-    /// Consumes what precedes the value of an option. Returns whether there is one.
+    /// Consumes the null or the tag of an `Option`. Returns whether a value follows.
     fn option(&mut self) -> Read<bool> {
         match self.datatype()? {
             Type::Null => self.input.next(|input| input.null()).map(|()| false),
@@ -222,7 +223,7 @@ macro_rules! items {
     )*};
 }
 
-/// `Saturating` clamps a number that is out of range, but the plain integer refuses it.
+/// Reads a `Saturating` as a plain integer, so that a number that is out of range is refused instead of clamped.
 macro_rules! integers {
     ($($method:ident($type:ty) as $visit:ident),*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
@@ -234,7 +235,7 @@ macro_rules! integers {
     )*};
 }
 
-/// The compiler evaluates this.
+/// Whether two types have the same name. The optimiser reduces this to a constant.
 fn is_same<T, U>() -> bool {
     type_name::<T>() == type_name::<U>()
 }
@@ -312,7 +313,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         ignored
     }
 
-    /// Some types write bytes and ask for a `Vec<u8>`, which postcard doesn't tell apart.
+    /// Also accepts a byte string. Some types write bytes and ask for a `Vec<u8>`, which works in postcard.
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         if !type_name::<V::Value>().starts_with("alloc::vec::Vec<") {
             self.note_sequence(type_name::<V::Value>());
@@ -323,7 +324,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         }
     }
 
-    /// Others write a `Vec<u8>` and ask for bytes.
+    /// Also accepts a packed sequence. Some types write a `Vec<u8>` and ask for bytes.
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         self.skip_tag(tags::U8_ARRAY)?;
         self.item(visitor)
@@ -338,7 +339,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Read<V::Value> {
-        // It writes a struct, but asks for a newtype.
+        // `RawValue` serializes as a struct, but deserializes as a newtype.
         if name == "$serde_json::private::RawValue" {
             return self.item(visitor);
         }
@@ -354,7 +355,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         visitor.visit_enum(self.variant(Expected { owner, names, map: None })?)
     }
 
-    /// Like the serializer.
+    /// Must match the serializer, whose `is_human_readable` gives the reason.
     fn is_human_readable(&self) -> bool {
         true
     }
@@ -375,7 +376,7 @@ impl<'de, I: Input<'de>> Items<'_, 'de, I> {
         self.reader.nested(|reader| seed.deserialize(reader)).map(Some)
     }
 
-    /// Every item takes at least a byte, so a false length can't reserve much memory.
+    /// The size hint, capped at the remaining bytes so that a false length can't reserve much memory. Every item takes at least a byte.
     fn hint(&self) -> Option<usize> {
         self.left
             .and_then(|left| usize::try_from(left).ok())
@@ -406,7 +407,7 @@ impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
     type Error = CodecError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
-        // Different bytes are different keys if they are strings or primitives, whose names have no path.
+        // Strings and primitives (type names without a path) are distinct keys if their bytes differ. Other keys may compare equal and be merged.
         if self.fields.names.is_empty()
             && !self.reader.doubts.is_unseen
             && !is_same::<S::Value, String>()
@@ -484,7 +485,7 @@ impl<'de, I: Input<'de>> de::VariantAccess<'de> for Variant<'_, 'de, I> {
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Read<V::Value> {
         if !self.has_data {
-            // A unit variant has got its first fields.
+            // The variant was stored as a unit variant and has gained fields since, so read it from an empty map.
             return visitor.visit_map(MapDeserializer::new(core::iter::empty::<((), ())>()));
         }
         self.reader.deserialize_struct(self.owner, fields, visitor)

@@ -12,7 +12,7 @@ use super::names::keys_where;
 use super::output::{Encoded, Role};
 use crate::codec::error::CodecError;
 
-/// How often the input is decoded, and how many unknown names it may have.
+/// The limits on how often the input is decoded, and on how many unknown names it may have.
 const MAX_PASSES: usize = 64;
 const MAX_GUESSES: usize = 256;
 
@@ -30,7 +30,7 @@ pub(super) struct Renames<'a> {
     /// The input, as long as new guesses are allowed.
     stored: Option<&'a [u8]>,
     guesses: RefCell<Vec<Guess>>,
-    /// The guess that the decoder has used last. An error is put down to it.
+    /// The guess that the decoder has used last. If decoding fails, this guess is taken to be wrong.
     last: Cell<Option<usize>>,
 }
 
@@ -73,7 +73,7 @@ impl<'a> Renames<'a> {
         Ok(None)
     }
 
-    /// What a name stands for that isn't among the expected ones.
+    /// The position of the field or variant that an unexpected name is currently guessed to mean.
     pub(super) fn resolve(&self, expected: Expected, name: &str) -> Option<usize> {
         let mut guesses = self.guesses.borrow_mut();
         let is_same = |it: &Guess| {
@@ -139,7 +139,7 @@ impl Guess {
         for (at, _) in kept.marks().iter().filter(|(_, mark)| mark.role == Role::Struct { owner }) {
             let entries = document.item(*at)?.entries()?;
             let keys: Vec<_> = entries.iter().filter_map(|entry| entry.key.text()).collect();
-            // All variants of an enum have the same owner.
+            // All variants of an enum have the same owner, so skip those whose keys show that they are another variant.
             if keys.iter().all(|key| names.contains(key) || unknown.iter().any(|name| name == key)) {
                 writes_name |= keys.contains(&self.name.as_str());
                 writes_candidate |= tried.and_then(|it| names.get(it)).is_some_and(|it| keys.contains(it));
@@ -154,7 +154,7 @@ impl Guess {
         Ok(is_right)
     }
 
-    /// Stands for all values under this name.
+    /// A combined signature of all values whose key is this name.
     fn values_in(&self, bytes: &[u8]) -> Result<u64, CodecError> {
         let (document, keys) = (Document::new(bytes), keys_where(bytes, |key| key.text == self.name)?);
         keys.iter()

@@ -9,7 +9,7 @@ use super::lost::unknown;
 use super::names::{Key, for_each_key};
 use crate::codec::error::CodecError;
 
-/// Bytes that are no text, and a map whose key is a list.
+/// The replacement values: a byte string that isn't UTF-8, and a map whose key is a list.
 const POISONS: [&[u8]; 2] = [b"\x41\xff", b"\xa1\x80\x41\xff"];
 
 /// Each probe copies the input and decodes a part of it, so their number is limited: in total, for one field of one struct, and for the

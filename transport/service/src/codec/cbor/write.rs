@@ -42,7 +42,7 @@ impl<W: Output> Writer<W> {
         if self.depth == self.max_depth {
             return Err(CodecError::too_deep(self.max_depth));
         }
-        // No field has the type `str`. A tag comes first, so its mark has the type of the enum.
+        // No field has the type `str`, so this is a literal, such as an enum's tag. A tag comes first, so its mark gets the type of the enum.
         if type_name::<T>() == type_name::<str>() {
             self.mark(Role::Literal);
         }
@@ -162,7 +162,8 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         self.mark(Role::Sequence).array(len)
     }
 
-    /// As an array, a `Vec<u8>` would take up to twice its size. The name of the type only selects the shorter of two valid encodings.
+    /// Writes a sequence of `u8` as a byte string, since an array would take up to twice the size. The type name only selects the shorter of
+    /// two valid encodings.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Done {
         self.current = type_name::<I>();
         self.mark(Role::Sequence);
