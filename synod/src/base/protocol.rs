@@ -84,7 +84,7 @@ impl ProtocolTag {
     }
 
     fn apply(self, random: ClusterId) -> ClusterId {
-        let mark = match self {
+        let tag = match self {
             // A random id may begin with another protocol's tag by chance. Zero its first byte then.
             Self::Raft if Self::of(random) != Self::Raft => vec![0],
             Self::Raft => Vec::new(),
@@ -92,7 +92,7 @@ impl ProtocolTag {
             Self::Other(checksum) => [b"OWNLOG".as_slice(), &checksum].concat(),
         };
         let mut id = random.0.to_be_bytes();
-        id.iter_mut().zip(mark).for_each(|(byte, mark)| *byte = mark);
+        id.iter_mut().zip(tag).for_each(|(byte, tag)| *byte = tag);
         ClusterId(u128::from_be_bytes(id))
     }
 

@@ -335,7 +335,7 @@ impl<'a> Search<'a> {
 
     fn initial_cluster(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
         let BoundNode { engine, environment, options, .. } = &*self.bound;
-        let cluster = engine.mark.new_cluster(environment)?.0.to_be_bytes();
+        let cluster = engine.tag.new_cluster(environment)?.0.to_be_bytes();
         Ok(Decision::Bootstrap(InitialCluster {
             cluster,
             founders,

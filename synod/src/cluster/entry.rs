@@ -183,7 +183,7 @@ async fn begin(
     progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let BoundNode { options, environment, address, .. } = bound;
-    let (mark, address, place) = (bound.engine.mark, *address, directory.record.place);
+    let (tag, address, place) = (bound.engine.tag, *address, directory.record.place);
     let may_vote = options.asks_for_vote();
     let has_data = stored.as_ref().map_or(place.is_some(), |joining| joining.has_data);
     let is_joining = stored.is_some() || (place.is_none() && matches!(start, Start::Join(_)));
@@ -212,7 +212,7 @@ async fn begin(
     } else if place.is_none() {
         bound.origin.as_ref().map_or(Ok(()), |origin| origin.require(None))?;
         directory =
-            environment.blocking(move || directory.bootstrap(mark, address).map(|_| directory)).await?;
+            environment.blocking(move || directory.bootstrap(tag, address).map(|_| directory)).await?;
     }
     if !former.is_empty() {
         // Load the former ids again, because they don't apply if the node has joined another cluster.

@@ -109,9 +109,9 @@ impl Repair {
         progress: &Progress,
     ) -> Result<Directory, StartError> {
         let cluster = ClusterId(self.peers.cluster);
-        bound.engine.mark.check(cluster)?;
+        bound.engine.tag.check(cluster)?;
         tracing::error!("{}; repairing this node from its peers", self.damage);
-        let _lobby = BootstrapResponder::open(bound.endpoint.ports(), self.peers.store);
+        let _responder = BootstrapResponder::open(bound.endpoint.ports(), self.peers.store);
         let network = Arc::clone(&bound.endpoint.ports().network);
         let router = Router::new(network, self.peers.others.clone(), Some(cluster));
         let mut warn_at = Instant::now() + WARNING_DELAY;

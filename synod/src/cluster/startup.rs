@@ -294,7 +294,7 @@ async fn settle(
 ) -> Result<(), StartError> {
     let StartedReplica { group, lifecycle, options, .. } = node;
     let (id, members) = (group.place.id, group.members());
-    let contact = |wants_vote, unfinished| JoinTask {
+    let join_task = |wants_vote, unfinished| JoinTask {
         group: Arc::clone(group),
         router: node.router(plan.seeds.clone()),
         wants_vote,
@@ -308,7 +308,7 @@ async fn settle(
         let caught_up = tokio::select! {
             biased;
             caught_up = until(node, is_current) => caught_up,
-            () = contact(false, None).keep() => Err(stop(node).await),
+            () = join_task(false, None).keep() => Err(stop(node).await),
             never = explain_catch_up(group, plan.is_founding, progress) => match never {},
         };
         caught_up.map_err(StartError::Refused)?;
@@ -329,7 +329,7 @@ async fn settle(
             .with(move |record| record.set_joining(Some(&Joining { has_data: true, ..joining })))
             .await?;
     }
-    lifecycle.spawn(contact(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
+    lifecycle.spawn(join_task(plan.wants_vote, plan.joining.as_ref().map(|_| node.record.clone())).keep());
     if is_new && plan.wants_vote {
         progress.report("waiting for its vote");
         let (mut is_joined, limit) = (group.is_joined.subscribe(), group.election_timeout * VOTE_TIMEOUTS);

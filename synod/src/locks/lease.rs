@@ -142,8 +142,8 @@ impl Lease {
     }
 
     async fn wait(&self, is_met: impl Fn(&Shared, Reading) -> bool) {
-        let place = Waiter::new(self);
-        poll_fn(|cx| place.poll(cx, &is_met)).await;
+        let waiter = Waiter::new(self);
+        poll_fn(|cx| waiter.poll(cx, &is_met)).await;
     }
 }
 

@@ -56,13 +56,13 @@ const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// A protocol, whatever its type.
 #[derive(Clone, Copy)]
 pub(crate) struct Engine {
-    pub(crate) mark: ProtocolTag,
+    pub(crate) tag: ProtocolTag,
     drive: fn(&BoundNode, Setup) -> Result<Assembled, RestoreError>,
 }
 
 impl Engine {
     pub(crate) fn new<L: ReplicatedLog<History> + Send + 'static>(name: &str) -> Self {
-        Self { mark: ProtocolTag::named(name), drive: BoundNode::drive::<L> }
+        Self { tag: ProtocolTag::named(name), drive: BoundNode::drive::<L> }
     }
 
     pub(crate) fn of(protocol: Protocol) -> Self {
@@ -113,7 +113,7 @@ impl BoundNode {
 
     /// Fails unless the node's protocol and database fit this cluster, in which it has no node identity yet.
     pub(crate) fn check_cluster(&self, cluster: ClusterId) -> Result<(), StartError> {
-        self.engine.mark.check(cluster)?;
+        self.engine.tag.check(cluster)?;
         self.origin.as_ref().map_or(Ok(()), |origin| origin.require(Some(cluster)))
     }
 
@@ -190,7 +190,7 @@ impl BoundNode {
 
     async fn assemble(&mut self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
         let place = directory.record.place.ok_or(StartError::New)?;
-        self.engine.mark.check(place.cluster)?;
+        self.engine.tag.check(place.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
         let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
         let open = move || -> Result<_, StartError> {

@@ -88,8 +88,8 @@ mod tests {
 
     #[test]
     fn a_trace_is_private_begins_with_the_incarnation_and_is_complete_when_the_recorder_is_dropped() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("node-1.ndjson");
+        let directory = tempfile::tempdir().expect("a folder");
+        let path = directory.path().join("node-1.ndjson");
         let mut recorder = create(&path, Incarnation::new(3)).expect("a file");
         let at = synod_transport::time::Instant::from_nanos(7);
         for event in ["InitState", "Wake", "Ready"] {

@@ -41,8 +41,8 @@ impl Locks {
     /// # Errors
     /// If the directory can't be used, for example because another process uses it, or a newer version wrote it. For several processes, use a
     /// cluster, or [`File::lock`](std::fs::File::lock) on a single host.
-    pub fn local(folder: impl AsRef<Path>) -> Result<Self, LocalError> {
-        Ok(Self::new(Arc::new(InProcess::open(folder.as_ref())?), Environment::default()))
+    pub fn local(directory: impl AsRef<Path>) -> Result<Self, LocalError> {
+        Ok(Self::new(Arc::new(InProcess::open(directory.as_ref())?), Environment::default()))
     }
 
     pub(crate) fn through(link: &Link) -> Self {

@@ -1,8 +1,8 @@
 //! Registers that every node can change, without a leader.
 
+mod directory;
 mod disk;
 mod error;
-mod folder;
 mod local;
 mod network;
 mod nodes;
@@ -37,9 +37,9 @@ use crate::net::rpc::{Server, serve};
 use crate::services::permissions::authorize;
 use crate::services::registers::{ChangeError, RegisterClient};
 use crate::storage::Threads;
+use directory::RegistersDirectory;
 use disk::OnDisk;
 pub use error::{NodesError, RegistersError};
-use folder::DataDirectory;
 use local::Local;
 use peers::member;
 
@@ -88,11 +88,11 @@ impl Registers {
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
     pub async fn open<A: ToString>(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         number: u64,
         nodes: impl IntoIterator<Item = A>,
     ) -> Result<Self, RegistersError> {
-        Self::open_with(folder, number, nodes, |_| ()).await
+        Self::open_with(directory, number, nodes, |_| ()).await
     }
 
     /// Like [`open`](Self::open), with other options for the network. `|tcp| tcp.tls = Some(tls)` (feature `tls`) requires mutual TLS
@@ -101,7 +101,7 @@ impl Registers {
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
     pub async fn open_with<A: ToString>(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         number: u64,
         nodes: impl IntoIterator<Item = A>,
         options: impl FnOnce(&mut TcpOptions),
@@ -110,7 +110,7 @@ impl Registers {
         let (_, own) =
             (1..).zip(&nodes).find(|(at, _)| *at == number).ok_or(RegistersError::Number(number))?;
         let (registers, lost) =
-            Self::start(folder.into(), true, number, resolve(own).await?, &nodes, options).await?;
+            Self::start(directory.into(), true, number, resolve(own).await?, &nodes, options).await?;
         if let Err(refused) = registers.wait_for_others().await {
             registers.stop().await;
             return Err(lost.await.ok().flatten().unwrap_or(refused));
@@ -130,12 +130,12 @@ impl Registers {
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
     pub async fn join<A: ToString>(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         number: u64,
         address: impl ToSocketAddrs,
         nodes: impl IntoIterator<Item = A>,
     ) -> Result<Self, RegistersError> {
-        Self::join_with(folder, number, address, nodes, |_| ()).await
+        Self::join_with(directory, number, address, nodes, |_| ()).await
     }
 
     /// Like [`join`](Self::join), with other options for the network: see [`open_with`](Self::open_with).
@@ -143,7 +143,7 @@ impl Registers {
     /// # Errors
     /// See [`RegistersError`]. After an error, nothing keeps running.
     pub async fn join_with<A: ToString>(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         number: u64,
         address: impl ToSocketAddrs,
         nodes: impl IntoIterator<Item = A>,
@@ -154,19 +154,21 @@ impl Registers {
         }
         let nodes = split_addresses(nodes.into_iter().map(|node| node.to_string()));
         let is_added = number > nodes.len() as u64;
-        Ok(Self::start(folder.into(), is_added, number, resolve_blocking(address)?, &nodes, options).await?.0)
+        Ok(Self::start(directory.into(), is_added, number, resolve_blocking(address)?, &nodes, options)
+            .await?
+            .0)
     }
 
     /// Also returns the node's task, which ends with an error if the node has lost its data.
     async fn start(
-        folder: PathBuf,
+        directory: PathBuf,
         may_create: bool,
         number: u64,
         own: SocketAddr,
         nodes: &[String],
         options: impl FnOnce(&mut TcpOptions),
     ) -> Result<Started, RegistersError> {
-        let mut opened = Opened::new(folder, may_create, NodeId::new(number), own, nodes).await?;
+        let mut opened = Opened::new(directory, may_create, NodeId::new(number), own, nodes).await?;
         options(&mut opened.tcp);
         Self::run_boxed(opened, nodes).await
     }
@@ -176,12 +178,12 @@ impl Registers {
     }
 
     async fn run(opened: Opened, nodes: &[String]) -> Result<Started, RegistersError> {
-        let Opened { id, own, founders, folder, store, syncing, tcp } = opened;
+        let Opened { id, own, founders, directory, store, syncing, tcp } = opened;
         let (cluster, max_frame_bytes) = (tcp.cluster, tcp.max_frame_bytes);
         // Allow half a frame, because a message that lists registers contains two keys.
         let largest = tcp.max_frame_bytes.saturating_sub(OVERHEAD) / 2;
         let listed = founders.get(id).map(|it| it.address);
-        let (network, endpoint, folder) = match network::connect(tcp, listed, nodes, folder).await {
+        let (network, endpoint, directory) = match network::connect(tcp, listed, nodes, directory).await {
             Ok(connected) => connected,
             Err(error) => {
                 drop(store);
@@ -196,9 +198,9 @@ impl Registers {
         let disk = store.disk_status();
         let host = Host::with_cells(OnDisk { protocol, disk: disk.clone() }, store, LogIndex::ZERO);
         let (node, driver) = synod_node::start(host, network, (), synod_node::Options::default());
-        let (own, news) = ((id, folder.store()), driver.control().news());
-        let warning = disk::warn(folder.database(), disk.clone());
-        let following = peers::follow(folder, peers.clone(), news, node.watch(), id, first_added);
+        let (own, news) = ((id, directory.store()), driver.control().news());
+        let warning = disk::warn(directory.database(), disk.clone());
+        let following = peers::follow(directory, peers.clone(), news, node.watch(), id, first_added);
         let local = Arc::new(Local::new(driver.control(), disk, largest));
         let server = server(&local, cluster, peers.clone(), address, max_frame_bytes);
         let shutdown = server.shutdown.clone();
@@ -335,7 +337,7 @@ struct Opened {
     id: NodeId,
     own: SocketAddr,
     founders: Configuration,
-    folder: DataDirectory,
+    directory: RegistersDirectory,
     store: RedbStore,
     syncing: JoinHandle<()>,
     tcp: TcpOptions,
@@ -343,7 +345,7 @@ struct Opened {
 
 impl Opened {
     fn new(
-        folder: PathBuf,
+        directory: PathBuf,
         may_create: bool,
         id: NodeId,
         own: SocketAddr,
@@ -352,15 +354,15 @@ impl Opened {
         Box::pin(async move {
             let (count, founders) = (nodes.len(), founders(nodes).await?);
             let opened = tokio::task::spawn_blocking(move || {
-                open_store(DataDirectory::open(&folder, id, count, may_create)?)
+                open_store(RegistersDirectory::open(&directory, id, count, may_create)?)
             });
-            let (folder, store, syncing) = opened.await.map_err(io::Error::other)??;
+            let (directory, store, syncing) = opened.await.map_err(io::Error::other)??;
 
-            let mut tcp = TcpOptions::new(cluster_id(nodes), id, folder.incarnation(), own);
-            tcp.store = folder.store();
+            let mut tcp = TcpOptions::new(cluster_id(nodes), id, directory.incarnation(), own);
+            tcp.store = directory.store();
             tcp.peers =
                 founders.iter().filter(|(other, _)| *other != id).map(|(id, it)| (id, it.address)).collect();
-            Ok(Self { id, own, founders, folder, store, syncing, tcp })
+            Ok(Self { id, own, founders, directory, store, syncing, tcp })
         })
     }
 }
@@ -428,13 +430,13 @@ fn cluster_id(nodes: &[String]) -> ClusterId {
 
 /// Also returns the store's thread, which ends when the store is dropped.
 fn open_store(
-    mut folder: DataDirectory,
-) -> Result<(DataDirectory, RedbStore, JoinHandle<()>), RegistersError> {
+    mut directory: RegistersDirectory,
+) -> Result<(RegistersDirectory, RedbStore, JoinHandle<()>), RegistersError> {
     let mut thread = None;
     let spawn = |work| thread = Some(std::thread::spawn(work));
-    let store = RedbStore::open(folder.database(), &synod_redb::Options::default(), spawn)?;
-    folder.save()?;
-    Ok((folder, store, thread.ok_or(StoreError::Misuse("the store started no thread"))?))
+    let store = RedbStore::open(directory.database(), &synod_redb::Options::default(), spawn)?;
+    directory.save()?;
+    Ok((directory, store, thread.ok_or(StoreError::Misuse("the store started no thread"))?))
 }
 
 /// Waits for the thread of a dropped store, which may still be writing the last changes.

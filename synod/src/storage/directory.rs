@@ -128,10 +128,10 @@ impl Directory {
     /// Makes this the only member of a new cluster.
     pub(crate) fn bootstrap(
         &mut self,
-        mark: ProtocolTag,
+        tag: ProtocolTag,
         address: SocketAddr,
     ) -> Result<NodeIdentity, StartError> {
-        let place = NodeIdentity { cluster: mark.new_cluster(&self.environment)?, id: FIRST };
+        let place = NodeIdentity { cluster: tag.new_cluster(&self.environment)?, id: FIRST };
         // A snapshot left by an interrupted attempt names the same store, so it is as good as a new one.
         self.prepare()?;
         let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);

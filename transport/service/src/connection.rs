@@ -215,7 +215,7 @@ impl Turn<'_> {
 impl fmt::Debug for ClientSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let in_flight = MAX_IN_FLIGHT - self.in_flight.available_permits();
-        f.debug_struct("Connection").field("in_flight", &in_flight).finish_non_exhaustive()
+        f.debug_struct("ClientSession").field("in_flight", &in_flight).finish_non_exhaustive()
     }
 }
 

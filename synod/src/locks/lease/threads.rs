@@ -99,9 +99,9 @@ mod naive {
                 if !lease.left().is_zero() {
                     // Waits for the next change without looking again.
                     // loom can't run destructors that lock something once it has found the deadlock.
-                    let (place, mut is_first) = (mem::ManuallyDrop::new(NodeIdentity::new(lease)), true);
+                    let (waiter, mut is_first) = (mem::ManuallyDrop::new(Waiter::new(lease)), true);
                     block_on(poll_fn(|cx| {
-                        if mem::take(&mut is_first) { place.poll(cx, |_, _| false) } else { Poll::Ready(()) }
+                        if mem::take(&mut is_first) { waiter.poll(cx, |_, _| false) } else { Poll::Ready(()) }
                     }));
                 }
             });

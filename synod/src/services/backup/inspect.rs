@@ -127,13 +127,15 @@ fn directory(path: &Path) -> Result<DirectoryInfo, BackupError> {
 }
 
 fn check_groups(directory: &Path, info: &mut DirectoryInfo) -> Result<(), BackupError> {
-    let (log, folder) = (directory.join(groups::LOG), directory.join(groups::SNAPSHOTS));
+    let (log, snapshot_directory) = (directory.join(groups::LOG), directory.join(groups::SNAPSHOTS));
     let key = |name: &str| name.strip_suffix(".snapshot").filter(|it| it.len() == 20)?.parse().ok().map(Key);
-    let snapshots: BTreeMap<_, _> =
-        names(&folder)?.into_iter().filter_map(|name| Some((key(name.to_str()?)?, name))).collect();
+    let snapshots: BTreeMap<_, _> = names(&snapshot_directory)?
+        .into_iter()
+        .filter_map(|name| Some((key(name.to_str()?)?, name)))
+        .collect();
     info.group_snapshots = Some(snapshots.len() as u64);
     let mut damaged = snapshots.iter().filter_map(|(key, name)| {
-        let (file, group) = (folder.join(name), key.group());
+        let (file, group) = (snapshot_directory.join(name), key.group());
         FileSnapshotStore::inspect_file(file).err().map(|error| format!("group {group}: {error}"))
     });
     info.problems.extend(damaged.by_ref().take(MAX_LISTED));

@@ -43,17 +43,17 @@ const SAVED: &str = "saved";
 const SAVED_VERSION: u32 = 2;
 
 impl InProcess {
-    pub(super) fn open(folder: &Path) -> Result<Self, LocalError> {
+    pub(super) fn open(directory: &Path) -> Result<Self, LocalError> {
         let fatal = |error: &dyn fmt::Display| StoreError::Fatal(error.to_string());
-        let store = FileStateStore::open(folder).map_err(|error| match error {
-            WalError::Locked(_) => fatal(&format_args!("another process uses {}", folder.display())),
+        let store = FileStateStore::open(directory).map_err(|error| match error {
+            WalError::Locked(_) => fatal(&format_args!("another process uses {}", directory.display())),
             error => fatal(&error),
         })?;
         let local = Local::open(store, Time::ZERO)?;
-        let mut store = FileStateStore::open(folder.join(SAVED)).map_err(|error| fatal(&error))?;
+        let mut store = FileStateStore::open(directory.join(SAVED)).map_err(|error| fatal(&error))?;
         store.check_version(SAVED_VERSION).map_err(|error| fatal(&error))?;
         let unreadable =
-            |why| fatal(&format_args!("the saved values in {} can't be read: {why}", folder.display()));
+            |why| fatal(&format_args!("the saved values in {} can't be read: {why}", directory.display()));
         let values = match store.get(SAVED)?.as_deref().map(postcard::take_from_bytes) {
             None => SavedValues::default(),
             Some(Ok((values, []))) => values,

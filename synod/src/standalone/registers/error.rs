@@ -46,8 +46,11 @@ pub enum RegistersError {
     Length(usize),
     /// This node has lost its data, and with it what it has promised to the others. They refuse it, so
     /// [replace](crate::Registers::replace_node) it. Once a peer has said so, the directory remembers it, and every later start fails too.
+    ///
+    /// An intact node gets this error if a peer that knew it runs on the wrong data directory. The node then logs that peer's number, and
+    /// starts again once the peer has stopped.
     #[error(
-        "this node has lost its data (`registers.redb` or `identity`), and with it what it has promised to the others; replace it with a new node"
+        "this node has lost its data (`registers.redb` or `identity`), and with it what it has promised to the others; replace it with a new node, unless it has logged that a peer runs on the wrong data directory"
     )]
     Lost,
     /// The directory can't be used. Another process may be using it.

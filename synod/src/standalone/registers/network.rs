@@ -8,8 +8,8 @@ use synod_tcp::{TcpError, TcpOptions, TcpTransport};
 use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 
+use super::directory::RegistersDirectory;
 use super::error::RegistersError;
-use super::folder::DataDirectory;
 use super::peers::Refused;
 use crate::address::canonical;
 use crate::base::limits::Limits;
@@ -22,13 +22,13 @@ pub(super) async fn connect(
     mut options: TcpOptions,
     listed: Option<SocketAddr>,
     names: &[String],
-    folder: DataDirectory,
-) -> Result<(TcpTransport, Option<Endpoint>, DataDirectory), RegistersError> {
+    directory: RegistersDirectory,
+) -> Result<(TcpTransport, Option<Endpoint>, RegistersDirectory), RegistersError> {
     let founders: Vec<_> = options.peers.keys().copied().collect();
     let advertised = options.advertise;
-    options.progress = Some(folder.lineage.progress());
+    options.progress = Some(directory.lineage.progress());
     let (mut network, endpoint) = bind(options).await?;
-    folder.check(&network.peers());
+    directory.check(&network.peers());
     network.peers().pin_stores();
     for (id, name) in (1..).map(NodeId::new).zip(names) {
         if founders.contains(&id) && canonical(name)?.parse::<SocketAddr>().is_err() {
@@ -36,8 +36,8 @@ pub(super) async fn connect(
         }
     }
     let address = advertised.unwrap_or(network.local_addr());
-    match greet(&network, &founders, folder, address, listed).await {
-        Ok(folder) => Ok((network, endpoint, folder)),
+    match greet(&network, &founders, directory, address, listed).await {
+        Ok(directory) => Ok((network, endpoint, directory)),
         Err(error) => {
             network.shutdown().await;
             if let Some(endpoint) = endpoint {
@@ -51,12 +51,12 @@ pub(super) async fn connect(
 async fn greet(
     network: &TcpTransport,
     founders: &[NodeId],
-    mut folder: DataDirectory,
+    mut directory: RegistersDirectory,
     address: SocketAddr,
     listed: Option<SocketAddr>,
-) -> Result<DataDirectory, RegistersError> {
-    if let Err(verdict) = folder.lineage.introduce(&network.peers(), address, listed).await {
-        return Err(Refused::from(verdict).record(folder).await);
+) -> Result<RegistersDirectory, RegistersError> {
+    if let Err(verdict) = directory.lineage.introduce(&network.peers(), address, listed).await {
+        return Err(Refused::from(verdict).record(directory).await);
     }
     let greeted = network.wait_for(|it| {
         founders.iter().all(|id| it.is_connected(*id, Class::Data) || it.last_error(*id).is_some())
@@ -64,16 +64,16 @@ async fn greet(
     if tokio::time::timeout(Duration::from_secs(2), greeted).await.is_err() {
         tracing::info!("starting without the nodes that don't answer");
     }
-    if let Some(refused) = Refused::by(&network.peers(), &folder) {
-        return Err(refused.record(folder).await);
+    if let Some(refused) = Refused::by(&network.peers(), &directory) {
+        return Err(refused.record(directory).await);
     }
-    if folder.lineage.address == Some(address) {
-        return Ok(folder);
+    if directory.lineage.address == Some(address) {
+        return Ok(directory);
     }
-    folder.lineage = folder.lineage.running_at(address);
-    let lineage = folder.lineage.clone();
-    let (folder, saved) = folder.save_lineage(lineage).await;
-    Ok(saved.map(|()| folder)?)
+    directory.lineage = directory.lineage.running_at(address);
+    let lineage = directory.lineage.clone();
+    let (directory, saved) = directory.save_lineage(lineage).await;
+    Ok(saved.map(|()| directory)?)
 }
 
 /// Binds the transport. A program that sets `guests` handles other connections itself, so it gets no endpoint and serves no remote clients.

@@ -12,8 +12,8 @@ use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::directory::RegistersDirectory;
 use super::error::RegistersError;
-use super::folder::DataDirectory;
 use crate::storage::copies::Tracker;
 
 /// How often a node looks for peers that it has never seen.
@@ -50,14 +50,14 @@ impl From<Superseded> for Refused {
 }
 
 impl Refused {
-    pub(super) fn by(peers: &Peers, folder: &DataDirectory) -> Option<Self> {
+    pub(super) fn by(peers: &Peers, directory: &RegistersDirectory) -> Option<Self> {
         if let Some(verdict) = peers.superseded() {
             return Some(verdict.into());
         }
         let mut refused = None;
         for peer in peers.list().into_keys() {
             match peers.last_error(peer) {
-                Some(ConnectionError::RefusedByPeer(Refusal::Store)) if folder.has_met_before(peer) => {
+                Some(ConnectionError::RefusedByPeer(Refusal::Store)) if directory.has_met_before(peer) => {
                     refused = Some(Self::ByImpostor(peer));
                 }
                 Some(ConnectionError::RefusedByPeer(Refusal::Store | Refusal::Incarnation)) => {
@@ -70,10 +70,10 @@ impl Refused {
     }
 
     /// Records the verdict, if there is one, and returns the error to report.
-    pub(super) async fn record(self, folder: DataDirectory) -> RegistersError {
+    pub(super) async fn record(self, directory: RegistersDirectory) -> RegistersError {
         let peer = match self {
-            Self::AsLost => return folder.mark_lost().await,
-            Self::AsCopy(original) => return folder.mark_copy(original).await,
+            Self::AsLost => return directory.mark_lost().await,
+            Self::AsCopy(original) => return directory.mark_copy(original).await,
             Self::ByImpostor(peer) => peer,
         };
         tracing::error!(
@@ -86,7 +86,7 @@ impl Refused {
 /// Connects to new members and disconnects from removed ones. Also remembers the data directory of every peer, so that this node notices if a peer
 /// has lost it. Ends when the driver has stopped, or with an error if this node has lost its own data.
 pub(super) async fn follow(
-    mut folder: DataDirectory,
+    mut directory: RegistersDirectory,
     peers: Peers,
     mut news: Receiver<News<Configuration>>,
     status: watch::Receiver<Status>,
@@ -94,17 +94,17 @@ pub(super) async fn follow(
     first_added: NodeId,
 ) -> Option<RegistersError> {
     let (mut removed, mut changed_at) = (Vec::new(), Instant::now());
-    let mut tracker = Tracker::new(folder.lineage.clone());
+    let mut tracker = Tracker::new(directory.lineage.clone());
     loop {
         let next = timeout(LOOK_EVERY, news.recv()).await;
-        if let Some(refused @ (Refused::AsLost | Refused::AsCopy(_))) = Refused::by(&peers, &folder) {
-            return Some(refused.record(folder).await);
+        if let Some(refused @ (Refused::AsLost | Refused::AsCopy(_))) = Refused::by(&peers, &directory) {
+            return Some(refused.record(directory).await);
         }
         let has_stopped = matches!(next, Ok(Err(RecvError::Closed)));
         let update = tracker.begin(&peers, &status.borrow(), has_stopped);
         if let Some(update) = update {
             let saved;
-            (folder, saved) = folder.save_lineage(update.lineage.clone()).await;
+            (directory, saved) = directory.save_lineage(update.lineage.clone()).await;
             tracker.finish(&peers, update, saved).await;
         }
         match next {
@@ -114,8 +114,9 @@ pub(super) async fn follow(
                     None => tracing::info!(members = %current, "the members are settled"),
                 }
                 let members = || current.iter().chain(target.iter().flat_map(Configuration::iter));
-                if members().any(|(id, it)| id == own && ![id.get(), folder.store()].contains(&it.store.0)) {
-                    return Some(folder.mark_lost().await);
+                if members().any(|(id, it)| id == own && ![id.get(), directory.store()].contains(&it.store.0))
+                {
+                    return Some(directory.mark_lost().await);
                 }
                 for (id, member) in members().filter(|(id, _)| *id != own) {
                     // Initial members keep their addresses from the list, so that an operator can change them there.
@@ -126,7 +127,7 @@ pub(super) async fn follow(
                         peers.expect_store(id, member.store.0);
                     }
                 }
-                folder.check(&peers);
+                directory.check(&peers);
                 let is_removed = |id: &NodeId| *id <= highest && members().all(|(member, _)| member != *id);
                 (removed, changed_at) =
                     (peers.list().into_keys().filter(is_removed).collect(), Instant::now());
@@ -135,9 +136,9 @@ pub(super) async fn follow(
             _ => {}
         }
         let seen = peers.stores();
-        if folder.is_new(&seen) {
+        if directory.is_new(&seen) {
             let learned;
-            (folder, learned) = folder.write(move |it| it.learn(&seen)).await;
+            (directory, learned) = directory.write(move |it| it.learn(&seen)).await;
             if let Err(error) = learned {
                 tracing::warn!(%error, "cannot remember a peer");
             }

@@ -20,7 +20,7 @@ const LOST: &str = "lost";
 const DATABASE: &str = "registers.redb";
 
 /// The directory of a node. While it is open, no other process can use it.
-pub(super) struct DataDirectory {
+pub(super) struct RegistersDirectory {
     path: PathBuf,
     /// Declared before `identity`, so that ownership is restored while the directory is still locked.
     _chown: Chown,
@@ -40,7 +40,7 @@ struct Known {
     peers: BTreeMap<NodeId, u64>,
 }
 
-impl DataDirectory {
+impl RegistersDirectory {
     /// Opens and locks the directory. Call [`save`](Self::save) once the database exists, and before the node connects to others.
     pub(super) fn open(
         path: &Path,
@@ -135,8 +135,8 @@ impl DataDirectory {
         mut self,
         change: impl FnOnce(&mut Self) -> T + Send + 'static,
     ) -> (Self, T) {
-        let (outcome, folder) = Environment::default().blocking(move || (change(&mut self), self)).await;
-        (folder, outcome)
+        let (outcome, directory) = Environment::default().blocking(move || (change(&mut self), self)).await;
+        (directory, outcome)
     }
 
     pub(super) fn save(&mut self) -> Result<(), StoreError> {
