@@ -9,6 +9,7 @@ pub mod explore;
 pub mod explore_log;
 mod fault;
 pub mod log_cluster;
+pub mod refine;
 #[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
 pub mod register_states;
 pub mod script;

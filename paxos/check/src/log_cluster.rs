@@ -1,6 +1,7 @@
 //! Clusters that replicate a log: simulated ones whose members change, and small ones with all their executions.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 
 use synod_check::coverage::Coverage;
@@ -10,14 +11,17 @@ use synod_raft_check::unreliable::{self, Scenario, Times};
 use synod_raft_check::{LogState, View, churn, managed};
 use synod_sim::explorer::Explorer;
 use synod_sim::explorer::cluster::{Bounds, Cluster};
+use synod_sim::history::Request;
 use synod_sim::invariant::{Broken, Invariant};
+use synod_sim::load::{Load, LogLoad};
 use synod_sim::options::Options;
 use synod_sim::simulation::{Factory, Simulation};
 use synod_sim::{Outcome, run, run_seed};
 use synod_transport::ids::{NodeId, Position};
 use synod_transport::machine::{Fatal, Machine, Role};
 use synod_transport::quorum::{ConfigurationHistory, Members, NodeSet, Static};
-use synod_transport::replication::{Config, ReplicatedLog};
+use synod_transport::replication::{Command, Config, ReplicatedLog};
+use synod_transport::rng::Rng;
 use synod_transport::store::LogSummary;
 
 use crate::Fault;
@@ -74,14 +78,10 @@ fn invariants<M: Machine + LogState>(coverage: &Coverage) -> Vec<Box<dyn Invaria
 /// Simulates a cluster. Every third one has fixed members, and four of five have to promise, but two are enough for a decision.
 fn simulate(seed: u64, coverage: &Coverage) -> Outcome {
     if seed % 3 == 0 {
-        let start: Factory<MultiPaxos<_>> = Box::new(move |id, _, own_seed, stored| {
-            let members = Members::new((1..=5).map(NodeId::new)).map_err(|error| error.to_string())?;
-            let quorums = Flexible::threshold(0..5, 4, 2).map_err(|error| error.to_string())?;
-            let fixed = Static::with_quorums(members, quorums).map_err(|error| error.to_string())?;
+        let start = fixed_members(5, (4, 2), move |id, own_seed| {
             let config = synod_raft_check::config(seed, id, own_seed);
             let lease_drift_ppm = config.check_quorum.then_some(100_000).filter(|_| seed % 2 == 0);
-            let config = Config { lease_drift_ppm, ..config };
-            MultiPaxos::new(config, fixed, stored).map_err(|error| error.to_string())
+            Config { lease_drift_ppm, ..config }
         });
         return run_seed(seed, &Options::new(5), start, &mut invariants(coverage));
     }
@@ -101,21 +101,84 @@ fn simulate_churn(seed: u64, coverage: &Coverage) -> Outcome {
     churn::run(&mut churn::simulation_of(seed, start, None, coverage), invariants(coverage), coverage)
 }
 
+/// Simulates a cluster like those of `Log.tla`, with three or five fixed members and majorities, and writes its trace. Most of these clusters take
+/// snapshots and change their leader often. No invariant of the log is checked, so that a fault has to be found in the trace.
+///
+/// # Errors
+/// When the trace cannot be written.
+pub fn simulate_traced(seed: u64, out: Box<dyn io::Write + Send>) -> io::Result<Outcome> {
+    let nodes = if seed % 11 < 6 { 3 } else { 5 };
+    let options = Options { snapshot_every: (seed % 4 != 3).then_some(5 + seed % 40), ..Options::new(nodes) };
+    let start = majorities(nodes, move |id, own_seed| managed::config(seed, id, own_seed));
+    let load = Elections { clients: LogLoad::default(), commands_ppm: seed % 13 * 20_000 };
+    let mut simulation = Simulation::with_load(seed, &options, start, Box::new(load));
+    simulation.trace_to(out);
+    let outcome = run(&mut simulation, &mut []);
+    simulation.finish_trace().map(|()| outcome)
+}
+
+/// Clients that write and read, and operators that start elections and transfer the leadership.
+struct Elections {
+    clients: LogLoad,
+    /// The share of requests that come from operators, in parts per million.
+    commands_ppm: u64,
+}
+
+impl Load<Fixed> for Elections {
+    fn start(&mut self, rng: &mut Rng) {
+        Load::<Fixed>::start(&mut self.clients, rng);
+    }
+
+    fn request(&mut self, rng: &mut Rng) -> Request {
+        if rng.chance_ppm(self.commands_ppm) {
+            Request::Command
+        } else {
+            Load::<Fixed>::request(&mut self.clients, rng)
+        }
+    }
+
+    fn command(&mut self, _node: NodeId, operation: u64) -> Option<<Fixed as Machine>::Command> {
+        Some(if operation % 2 == 0 { Command::Campaign } else { Command::Transfer(None) })
+    }
+
+    fn recovered(
+        &mut self,
+        simulation: &Simulation<Fixed>,
+        ask: &mut Vec<(NodeId, Request)>,
+    ) -> Result<(), String> {
+        self.clients.recovered(simulation, ask)
+    }
+}
+
+/// Nodes with majorities, in the type for which the simulator is already compiled.
+fn majorities(nodes: u64, config: impl Fn(NodeId, u64) -> Config + 'static) -> Factory<Fixed> {
+    let majority = (0..=nodes / 2).count();
+    fixed_members(nodes, (majority, majority), config)
+}
+
+/// Nodes of which so many have to promise and to accept. `config` gets the id and the seed of a node.
+fn fixed_members(
+    nodes: u64,
+    (promise, accept): (usize, usize),
+    config: impl Fn(NodeId, u64) -> Config + 'static,
+) -> Factory<Fixed> {
+    Box::new(move |id, _, own_seed, stored| {
+        let members = Members::new((1..=nodes).map(NodeId::new)).map_err(|error| error.to_string())?;
+        let quorums =
+            Flexible::threshold(0..members.len(), promise, accept).map_err(|error| error.to_string())?;
+        let fixed = Static::with_quorums(members, quorums).map_err(|error| error.to_string())?;
+        MultiPaxos::new(config(id, own_seed), fixed, stored).map_err(|error| error.to_string())
+    })
+}
+
+type Fixed = MultiPaxos<Static<Flexible>>;
+
 /// Measures a cluster on an [`unreliable`] network.
 ///
 /// # Errors
 /// The first violation of an invariant. Use [`Times::check`] for the bounds.
 pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, String> {
-    let start: Factory<MultiPaxos<_>> = Box::new(move |id, _, own_seed, stored| {
-        let members =
-            Members::new((1..=scenario.nodes()).map(NodeId::new)).map_err(|error| error.to_string())?;
-        // These are majorities, in the type for which the simulator is already compiled.
-        let majority = members.len() / 2 + 1;
-        let quorums =
-            Flexible::threshold(0..members.len(), majority, majority).map_err(|error| error.to_string())?;
-        let fixed = Static::with_quorums(members, quorums).map_err(|error| error.to_string())?;
-        MultiPaxos::new(unreliable::config(id, own_seed), fixed, stored).map_err(|error| error.to_string())
-    });
+    let start = majorities(scenario.nodes(), unreliable::config);
     let is_answer = |message: &Message| {
         matches!(
             message.kind,
@@ -144,7 +207,7 @@ pub fn simulate_all_with_churn(seeds: Range<u64>, fault: Option<&Fault>) -> Resu
 }
 
 /// How often each event happened.
-type Counts = BTreeMap<&'static str, u64>;
+pub type Counts = BTreeMap<&'static str, u64>;
 
 fn count_events(
     simulate: fn(u64, &Coverage) -> Outcome,

@@ -10,6 +10,7 @@ mod explore_log;
 mod log_alone;
 #[path = "../../tests/paper.rs"]
 mod paper;
+mod refine;
 #[path = "../../tests/registers.rs"]
 mod registers_alone;
 

@@ -12,6 +12,7 @@ mod sim;
 mod sim_seeds;
 mod sim_unreliable;
 mod validate;
+mod validate_paxos;
 
 use std::process::ExitCode;
 

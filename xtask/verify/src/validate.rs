@@ -1,4 +1,5 @@
-//! `cargo xtask validate`: checks every step of simulated and real runs against the specification, `raft/spec/Raft.tla`.
+//! `cargo xtask validate`: checks every step of simulated and real runs against the specification, `raft/spec/Raft.tla` or
+//! `paxos/spec/Log.tla`.
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -6,21 +7,28 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use synod_paxos_check::refine as paxos;
 use synod_raft_check::Fault;
 use synod_raft_check::MANAGED;
 use synod_raft_check::refine::{
     Module, TraceError, simulated as check_simulation, validate_processes, validate_simulation,
 };
 use synod_raft_check::registry::{Plant, rejected};
+use synod_transport::trace::read;
 
 use xtask::Verdict;
+
+use crate::validate_paxos;
 
 /// Checks traces against the specification. Without traces, it runs simulations and checks those.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Files from `cargo xtask sim raft --trace`, or folders from `cargo xtask demo --trace`.
+    /// Files from `cargo xtask sim --trace`, or folders of Raft nodes from `cargo xtask demo --trace`.
     traces: Vec<PathBuf>,
-    /// Number of simulations, alternately with three and five nodes.
+    /// The protocol to simulate. The protocol of a trace is detected.
+    #[arg(long, default_value = "raft", value_parser = ["raft", "paxos"])]
+    protocol: String,
+    /// Number of simulations, with clusters of several sizes.
     #[arg(long, default_value_t = 20, conflicts_with = "traces")]
     seeds: u64,
     /// The first seed.
@@ -32,6 +40,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
+    if args.protocol == "paxos" && args.traces.is_empty() {
+        return validate_paxos::run(args.from..args.from.saturating_add(args.seeds), args.plant.as_deref());
+    }
     let module = Module::read()?;
     match (&args.plant, args.traces.as_slice()) {
         (Some(name), _) => planted(&module, args, name),
@@ -71,7 +82,19 @@ fn recorded(module: &Module, traces: &[PathBuf]) -> Result<Verdict> {
 type Checked = Result<(u64, String), TraceError>;
 
 fn file(module: &Module, path: &Path) -> Result<Checked> {
-    Ok(validate_simulation(module, open(path)?).map(|steps| (steps, String::new())))
+    let steps = if is_multi_paxos(path)? {
+        let counts = paxos::validate_simulation(&paxos::Module::read()?, open(path)?);
+        counts.map(|counts| counts.get(paxos::STEPS).copied().unwrap_or(0))
+    } else {
+        validate_simulation(module, open(path)?)
+    };
+    Ok(steps.map(|steps| (steps, String::new())))
+}
+
+/// Whether the first state in a trace is one of Multi-Paxos. If a line before it is invalid, Raft's check reports that.
+fn is_multi_paxos(path: &Path) -> Result<bool> {
+    let first = read(open(path)?).map_while(Result::ok).find(|line| line.state.is_some());
+    Ok(first.is_some_and(|line| paxos::is_multi_paxos(&line)))
 }
 
 /// Checks the traces of all nodes of a demo.
@@ -79,6 +102,9 @@ fn folder(module: &Module, path: &Path) -> Result<Checked> {
     let processes = traces_in(path)?;
     ensure!(!processes.is_empty(), "{} contains no file like node-1.life-1.ndjson", path.display());
     let files = processes.iter().flat_map(|(_, files)| files);
+    for (_, file) in files.clone() {
+        ensure!(!is_multi_paxos(file)?, "{}: {}", file.display(), paxos::REAL_PROCESS);
+    }
     let readers = files.map(|(_, file)| open(file)).collect::<Result<Vec<_>>>()?;
     Ok(validate_processes(module, readers).map(|(steps, cut)| {
         (steps, format!(" from {} nodes, {cut} traces cut off when a node was killed", processes.len()))
@@ -169,6 +195,17 @@ mod tests {
             .map(|(node, files)| (*node, files.iter().map(|(start, _)| *start).collect()))
             .collect();
         assert_eq!(shown, [(1, vec![1]), (2, vec![9, 10])]);
+    }
+
+    #[test]
+    fn multi_paxos_is_detected_and_only_its_simulations_are_checked() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("node-1.life-1.ndjson");
+        assert_eq!(validate_paxos::record(1, &path).expect("a trace"), Verdict::Holds);
+        let module = Module::read().expect("the module");
+        assert_eq!(recorded(&module, &[path]).expect("it can be read"), Verdict::Holds);
+        let refused = recorded(&module, &[folder.path().to_owned()]).expect_err("a folder of processes");
+        assert!(refused.to_string().contains("real process"), "{refused}");
     }
 
     #[test]
