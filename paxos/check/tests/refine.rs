@@ -58,6 +58,15 @@ fn accepting_without_raising_the_promise_is_rejected() {
 }
 
 #[test]
+fn lowering_the_stored_ballot_is_rejected() {
+    let trace = trace(1);
+    let line = trace.lines().rfind(|line| line.contains("\"hard_state\"")).unwrap();
+    let lowered = line.replace("\"hard_state\"", "\"hard_state\":0,\"unknown\"");
+    let error = validate(&trace.replacen(line, &lowered, 1)).unwrap_err().to_string();
+    assert!(error.contains("a lower ballot"), "{error}");
+}
+
+#[test]
 fn a_trace_that_cannot_be_checked_is_refused_with_the_reason() {
     let trace = trace(1);
     let replaced = |old, new| trace.replacen(old, new, 1);

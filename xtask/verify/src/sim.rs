@@ -17,7 +17,7 @@ use synod_raft_check::{CHURN, churn, managed};
 use xtask::Verdict;
 
 use crate::pages::nodes_option;
-use crate::{cores, pages, sim_seeds, sim_unreliable, validate_paxos};
+use crate::{cores, pages, sim_seeds, sim_unreliable};
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
@@ -40,7 +40,7 @@ pub(crate) struct Args {
     /// Only run this seed.
     #[arg(long, conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
-    /// Save a trace of everything that happens, as JSON lines. For Paxos, this is the run that `validate --protocol paxos` checks.
+    /// Save a trace of everything that happens, as JSON lines. For Multi-Paxos, use `validate --protocol paxos --record`.
     #[arg(long, value_name = "FILE", requires = "seed")]
     trace: Option<PathBuf>,
     /// Save an interactive page of the run with --seed, or of the first run that finds the planted fault.
@@ -183,10 +183,10 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return sim_seeds::run(synod_lease_check::simulate, args.range(), args.plant.as_deref());
     }
     if args.protocol == "paxos" {
-        if let (Some(seed), Some(path)) = (args.seed, &args.trace) {
-            ensure!(args.plant.is_none(), "for Paxos, --trace can't be combined with --plant");
-            return validate_paxos::record(seed, path);
-        }
+        ensure!(
+            args.trace.is_none(),
+            "these simulations record no trace; use `validate --protocol paxos --record FILE`"
+        );
         return sim_seeds::run(synod_paxos_check::simulate_all, args.range(), args.plant.as_deref());
     }
     ensure!(!args.range().is_empty(), "--seeds must not be zero");

@@ -23,7 +23,7 @@ use crate::validate_paxos;
 /// Checks traces against the specification. Without traces, it runs simulations and checks those.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Files from `cargo xtask sim --trace`, or folders of Raft nodes from `cargo xtask demo --trace`.
+    /// Files from `cargo xtask sim raft --trace` or `--record`, or directories of Raft nodes from `cargo xtask demo --trace`.
     traces: Vec<PathBuf>,
     /// The protocol to simulate. The protocol of a trace is detected.
     #[arg(long, default_value = "raft", value_parser = ["raft", "paxos"])]
@@ -37,9 +37,19 @@ pub(crate) struct Args {
     /// Plant this fault. The specification must reject a run.
     #[arg(long, value_name = "NAME", conflicts_with = "traces")]
     plant: Option<String>,
+    /// Only save the trace of the first simulation of Multi-Paxos in this file. For Raft, use `sim raft --trace`.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["traces", "plant"])]
+    record: Option<PathBuf>,
 }
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
+    if let Some(path) = &args.record {
+        ensure!(
+            args.protocol == "paxos",
+            "--record needs `--protocol paxos`; for Raft, use `sim raft --trace`"
+        );
+        return validate_paxos::record(args.from, path);
+    }
     if args.protocol == "paxos" && args.traces.is_empty() {
         return validate_paxos::run(args.from..args.from.saturating_add(args.seeds), args.plant.as_deref());
     }

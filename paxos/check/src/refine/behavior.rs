@@ -51,6 +51,11 @@ impl<'m> Behavior<'m> {
         *self.counts.entry(event).or_default() += 1;
     }
 
+    /// An error for what the code does in its current step, if no action of the module corresponds to it.
+    pub(super) fn unfit(&self, node: u64, text: &str) -> RunError {
+        RunError::Unfit { at: self.now.0, node, text: text.to_owned() }
+    }
+
     /// The whole log that ends with this entry, if a leader has sent it.
     pub(super) fn log_through(&self, last: Position) -> Option<TermLog> {
         let sent = self.ballots.get(&last.term.get())?.sent.as_ref()?;

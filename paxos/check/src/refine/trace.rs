@@ -248,6 +248,11 @@ impl Node {
         while self.writes.front().is_some_and(|write| write.id <= through) {
             let Some(write) = self.writes.pop_front() else { break };
             if let Some(ballot) = write.promises {
+                if ballot < self.promised {
+                    return Err(
+                        behavior.unfit(self.id, "the node stores a lower ballot than it has promised")
+                    );
+                }
                 self.promised = ballot;
                 behavior.promise(self.id, ballot)?;
             }
@@ -267,6 +272,9 @@ impl Node {
     /// Checks what a message says about the node's disk.
     fn send(&self, message: &Message, behavior: &mut Behavior<'_>) -> Result<(), RunError> {
         match message.kind.as_str() {
+            "Promise" if message.ballot > self.promised => {
+                Err(behavior.unfit(self.id, "the node sends a promise that it hasn't stored"))
+            }
             // A candidate repeats its own promise with the adopted log. `Lead` checks that log.
             "Promise" if message.peer != self.id => {
                 behavior.send_promise(self.id, message.ballot, message.at)
