@@ -29,7 +29,7 @@ impl SharedLog {
         Self { group, app, is_migrated: AtomicBool::new(false) }
     }
 
-    /// In a cluster from [`Locks::open`](crate::Locks::open), the table of locks is the application itself.
+    /// In a cluster that serves only locks, the table of locks is the application itself.
     pub(crate) fn is_lock_service(&self) -> bool {
         self.app.is::<LockTable>()
     }

@@ -13,7 +13,16 @@ use crate::locks::saved::SavedValues;
 /// How many changed claims are remembered until the leader looks at them.
 const MAX_CHANGED: usize = 1 << 16;
 
-/// Who has which lock: the application that the nodes of a lock service run. See [`Locks::open`](crate::Locks::open).
+/// The application for a cluster that serves only locks. A node with any other application has locks too: see [`Node::locks`](crate::Node::locks).
+///
+/// ```no_run
+/// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
+/// use synod::{LockTable, Node, Start};
+///
+/// let node = Node::builder("data/1", LockTable::default()).listen("127.0.0.1:7001").start(Start::Bootstrap).await?;
+/// let lock = node.locks().lock("jobs/7").await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct LockTable {
     pub(super) table: Table,
