@@ -204,7 +204,8 @@ impl<A: App> NodeBuilder<A> {
     /// [`DataDirectory::recover`](crate::DataDirectory::recover) first: writes may be lost.
     ///
     /// # Errors
-    /// [`StartError::Missing`], [`StartError::Clock`], and errors of the stores and the application.
+    /// [`StartError::Missing`] if the directory has no node, [`StartError::Files`] if its node is running, [`StartError::Clock`], and errors of the
+    /// stores and the application.
     pub async fn recover(self) -> Result<Recovered, StartError> {
         self.spec.recover(AnyApp::new(self.app)).await
     }

@@ -1,11 +1,14 @@
 //! What a [`NodeBuilder`](crate::NodeBuilder) has collected. This checks it, opens the data directory, and binds the port.
 
+use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synod_tcp::{Network, Tcp, parse_address, split_addresses};
+use synod_wal::WalError;
 
 use super::app::AnyApp;
 use super::entry::{Entry, Start};
@@ -88,7 +91,9 @@ impl NodeSpec {
             let Self { storage, options, environment, skipped, recovery, .. } = self;
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
-                let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
+                let path = storage.directory().map(Path::to_owned);
+                let opened = open(storage, true, |storage| Directory::open(storage, inner));
+                let mut directory = opened.map_err(|error| explain_lock(error, path.as_deref()))?;
                 let replica = app.open(&directory, Builtins::empty(None), skipped)?;
                 let (replica, _) = replica.claim_for(&mut directory, true)?;
                 directory.recover(replica, address, &recovery)
@@ -198,6 +203,7 @@ fn find(
     }
 }
 
+/// With `must_exist`, a directory without a node is an error, and no file is created in it.
 fn open(
     storage: Storage,
     must_exist: bool,
@@ -205,7 +211,7 @@ fn open(
 ) -> Result<Directory, StartError> {
     let path = storage.directory().map(Path::to_owned);
     let missing = || StartError::Missing(path.clone().unwrap_or_else(|| "the `MemoryStorage`".into()));
-    if must_exist && path.as_ref().is_some_and(|path| !path.exists()) {
+    if must_exist && path.as_ref().is_some_and(|path| has_no_node(path, &storage)) {
         return Err(missing());
     }
     let directory = open(storage)?;
@@ -213,4 +219,29 @@ fn open(
         return Err(missing());
     }
     Ok(directory)
+}
+
+/// Whether the directory is missing, or has no file that can belong to a node. If it can't be listed, opening it reports why.
+fn has_no_node(directory: &Path, storage: &Storage) -> bool {
+    // A replaced store may give its files any name.
+    let has_replaced_store = storage.log.is_some() || storage.snapshots.is_some();
+    let is_foreign = |name: OsString| {
+        name == "lost+found"
+            || !(has_replaced_store || ["identity", "log", "snapshot"].iter().any(|it| name == *it))
+    };
+    !directory.exists()
+        || directory
+            .read_dir()
+            .is_ok_and(|mut all| all.all(|it| it.is_ok_and(|it| is_foreign(it.file_name()))))
+}
+
+/// Tells the operator of a recovery what a locked data directory means.
+fn explain_lock(error: StartError, directory: Option<&Path>) -> StartError {
+    let (StartError::Files(WalError::Locked(_)), Some(directory)) = (&error, directory) else { return error };
+    StartError::Files(WalError::Io {
+        what: format!("cannot recover {}", directory.display()),
+        message: "a node is running on this data directory, or another command uses it; stop it first"
+            .to_owned(),
+        kind: ErrorKind::WouldBlock,
+    })
 }
