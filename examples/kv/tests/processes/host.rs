@@ -113,3 +113,41 @@ fn inspect_changes_nothing() {
     assert!(output.status.success() && output.stdout == intact, "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("data is not intact"), "{output:?}");
 }
+
+#[test]
+fn a_port_that_is_taken_is_reported_once() {
+    let (site, taken) = (Site::new(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let taken = taken.local_addr().unwrap();
+    for ports in
+        [format!("--address {taken} --http 127.0.0.1:0"), format!("--address 127.0.0.1:0 --http {taken}")]
+    {
+        let output = site.server(&format!("bootstrap --data data {ports}")).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && error.contains(&taken.to_string()), "{error}");
+        assert_eq!(error.matches("in use").count(), 1, "{error}");
+    }
+}
+
+/// The tests of `synodctl` run the page's other commands.
+#[test]
+fn the_commands_in_the_page_on_backups_recover_a_stopped_node() {
+    let mut site = Site::new();
+    let (_, http, _log) = start(&mut site, "", "error");
+    site.wait_for(200, &format!("-X PUT -d v http://localhost:{http}/kv/k"));
+    let running = site.server("recover --data data").output().unwrap();
+    assert!(String::from_utf8_lossy(&running.stderr).contains("stop it first"), "{running:?}");
+    stop(&mut site);
+
+    let page = include_str!("../../../../docs/backups.md");
+    let commands = Vec::from_iter(page.split('`').filter_map(|code| code.strip_prefix("synod-kv ")));
+    assert!(commands.contains(&"recover --data /var/lib/synod"), "{commands:?}");
+    for command in commands {
+        // The page also names commands without their directory.
+        let arguments = format!("{} --data data", command.trim_end_matches(" --data /var/lib/synod"));
+        let output = site.server(&arguments).output().unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+    }
+    let (_, http, _log) = start(&mut site, "", "error");
+    site.wait_for(200, &format!("http://localhost:{http}/readyz"));
+    assert_eq!(site.curl(&format!("http://localhost:{http}/kv/k")), (200, "v".to_owned()));
+}
