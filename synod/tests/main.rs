@@ -7,6 +7,7 @@ mod compose;
 mod data;
 mod data_directory;
 mod databases;
+mod defaults;
 mod deploy;
 mod lock_example;
 mod locks;
