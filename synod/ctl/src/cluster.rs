@@ -1,9 +1,11 @@
 //! The members, the leader, the locks, snapshots and the format version.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use indicatif::HumanBytes;
 use serde_json::json;
 use synod::lease::table::Mode;
+use synod::membership::configuration::ChangeError;
+use synod::transport::ids::NodeId;
 use synod::{Admin, LockInfo, SnapshotReport};
 
 use crate::connect::Options;
@@ -19,8 +21,8 @@ pub(crate) enum Members {
     List(Format),
     /// Make a learner a voter.
     Promote {
-        /// The learner's id.
-        id: u64,
+        /// The learner's id or its `host:port`.
+        node: String,
     },
     /// Remove a member. It can return only with an empty data directory.
     ///
@@ -62,24 +64,26 @@ pub(crate) async fn members(options: &Options, command: Option<Members>) -> Resu
     let members = Member::all(&Progress::during("asking the leader", admin.overview()).await?);
     // The cluster would wait for such a node to join, or find that nothing is left to do.
     let require = |id| require_member(&members, id);
+    let advise = |error| with_own_advice(error, &members);
     match command.unwrap_or(Members::List(Format::default())) {
         Members::List(Format { json: true }) => output::json(&members),
         Members::List(_) => output::table(
             [Member::HEADER.map(String::from)].into_iter().chain(members.iter().map(Member::row)),
         ),
-        Members::Promote { id } => {
+        Members::Promote { node } => {
+            let id = options.id_of(&node).await?;
             require(id)?;
             Progress::during("promoting", admin.promote(id)).await?;
             output::line(&format!("node {id} is a voter"))
         }
         Members::Remove { id, force } => {
             require(id)?;
-            Progress::during("removing", force.apply(admin).remove(id)).await?;
+            Progress::during("removing", force.apply(admin).remove(id)).await.map_err(advise)?;
             output::line(&format!("node {id} is removed"))
         }
         Members::Replace { old, new, force } => {
             require(new)?;
-            Progress::during("replacing", force.apply(admin).replace(old, new)).await?;
+            Progress::during("replacing", force.apply(admin).replace(old, new)).await.map_err(advise)?;
             output::line(&format!("node {new} has replaced node {old}"))
         }
     }
@@ -119,7 +123,11 @@ pub(crate) async fn snapshot(options: &Options, nodes: &[String]) -> Result<()> 
     Ok(())
 }
 
-pub(crate) async fn transfer(options: &Options, to: Option<u64>) -> Result<()> {
+pub(crate) async fn transfer(options: &Options, to: Option<&str>) -> Result<()> {
+    let to = match to {
+        Some(node) => Some(options.id_of(node).await?),
+        None => None,
+    };
     let transfer = async |admin: Admin| {
         if let Some(id) = to {
             require_member(&Member::all(&admin.overview().await?), id)?;
@@ -176,6 +184,21 @@ pub(crate) async fn locks(options: &Options, format: Format) -> Result<()> {
     output::table(
         [["NAME", "OWNER", "TOKEN", "MODE"].map(String::from)].into_iter().chain(held.into_iter().map(row)),
     )
+}
+
+/// The leader advises to demote a silent voter, which no command does. Its refusal arrives as text.
+fn with_own_advice(error: anyhow::Error, members: &[Member]) -> anyhow::Error {
+    let text = error.to_string();
+    let is_silent =
+        |it: &&Member| text.contains(&ChangeError::DeadVoterStays(NodeId::new(it.id)).to_string());
+    match members.iter().find(is_silent) {
+        Some(Member { id, .. }) => {
+            anyhow!(
+                "node {id} does not answer; start that voter, or remove it first with `members remove {id}`"
+            )
+        }
+        None => error,
+    }
 }
 
 fn ids_of(members: &[Member], nodes: &[String]) -> Result<Vec<u64>> {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use synod::groups::Groups;
-use synod::{Admin, PemFiles, Remote, Role, Tls};
+use synod::{Admin, MemberStatus, PemFiles, Remote, Role, Tls};
+
+use crate::output::Progress;
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Connection")]
@@ -61,6 +63,23 @@ impl Options {
 
     pub(crate) fn groups(&self) -> Result<Groups> {
         Ok(self.cluster()?.connect().groups().with_timeout(self.timeout))
+    }
+
+    /// `node` is an id, or a `host:port` as `members list` shows it. Only the latter is looked up.
+    pub(crate) async fn id_of(&self, node: &str) -> Result<u64> {
+        if let Ok(id) = node.parse() {
+            return Ok(id);
+        }
+        let members = Progress::during("asking the leader", self.admin()?.overview()).await?.members;
+        let is_meant = |it: &&MemberStatus| {
+            it.name().map_or_else(|| it.address.to_string() == node, |name| name == node)
+        };
+        match Vec::from_iter(members.iter().filter(is_meant).map(|it| it.id)).as_slice() {
+            [] => bail!("{node} is not a member; see `members list`"),
+            [id] => Ok(*id),
+            // A replaced node stays a member while a group needs it.
+            ids => bail!("the members {ids:?} all advertise {node}; give the id of one"),
+        }
     }
 
     pub(crate) fn secret_file(&self) -> Option<PathBuf> {

@@ -116,7 +116,8 @@ pub(crate) async fn run(options: &Options, command: Option<Command>) -> Result<(
     }
 }
 
-pub(crate) async fn drain(options: &Options, node: u64) -> Result<()> {
+pub(crate) async fn drain(options: &Options, node: &str) -> Result<()> {
+    let node = options.id_of(node).await?;
     let drained = Progress::during("draining", options.groups()?.drain(node)).await;
     match drained {
         Err(error) if matches!(error.downcast_ref(), Some(GroupError::Unavailable(_))) => Err(error.context(
@@ -128,7 +129,8 @@ pub(crate) async fn drain(options: &Options, node: u64) -> Result<()> {
     }
 }
 
-pub(crate) async fn undrain(options: &Options, node: u64) -> Result<()> {
+pub(crate) async fn undrain(options: &Options, node: &str) -> Result<()> {
+    let node = options.id_of(node).await?;
     Progress::during("undraining", options.groups()?.undrain(node)).await?;
     output::line(&format!("node {node} takes replicas"))
 }

@@ -50,8 +50,9 @@ enum Command {
     },
     /// Transfer the leadership.
     Transfer {
-        /// The id of the next leader [default: the voter with the longest log].
-        to: Option<u64>,
+        /// The id or the `host:port` of the next leader [default: the voter with the longest log].
+        #[arg(value_name = "NODE")]
+        to: Option<String>,
     },
     /// List, show, create, recover, restore or delete groups.
     #[command(alias = "groups")]
@@ -61,13 +62,13 @@ enum Command {
     },
     /// Move all replicas of groups off a node, and wait for that. It takes no new ones.
     Drain {
-        /// Its id.
-        node: u64,
+        /// Its id or its `host:port`.
+        node: String,
     },
     /// Let a drained node take replicas again.
     Undrain {
-        /// Its id.
-        node: u64,
+        /// Its id or its `host:port`.
+        node: String,
     },
     /// Make members take a snapshot of each of their groups now, and purge their logs. That frees disk space.
     ///
@@ -139,10 +140,10 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Status(format) => online(status::show(&options, format)),
         Command::Members { command } => online(cluster::members(&options, command)),
         Command::CanStop { members } => online(cluster::can_stop(&options, &members)),
-        Command::Transfer { to } => online(cluster::transfer(&options, to)),
+        Command::Transfer { to } => online(cluster::transfer(&options, to.as_deref())),
         Command::Group { command } => online(groups::run(&options, command)),
-        Command::Drain { node } => online(groups::drain(&options, node)),
-        Command::Undrain { node } => online(groups::undrain(&options, node)),
+        Command::Drain { node } => online(groups::drain(&options, &node)),
+        Command::Undrain { node } => online(groups::undrain(&options, &node)),
         Command::Snapshot { members } => online(cluster::snapshot(&options, &members)),
         Command::Locks(format) => online(cluster::locks(&options, format)),
         Command::Migrate => online(cluster::migrate(&options)),

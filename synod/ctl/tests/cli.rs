@@ -5,6 +5,8 @@
 mod backups;
 #[path = "cli/groups.rs"]
 mod groups;
+#[path = "cli/manual/mod.rs"]
+mod manual;
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -16,7 +18,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::service::Format;
-use synod::{App, Authority, Node, NodeBuilder, PemFiles, Replica, Role, Start, Tls};
+use synod::{App, Authority, Node, NodeBuilder, PemFiles, Replica, Role, Start, StartError, Tls};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -177,7 +179,7 @@ async fn a_transfer_says_that_a_preferred_leader_will_return() {
 async fn status_shows_the_members_and_without_a_leader_each_seed() {
     let mut shell = Shell::new();
     let nodes = shell.cluster(3).await;
-    assert_eq!(shell.ok("transfer 2").await, "node 2 is the leader\n");
+    assert_eq!(shell.ok(&format!("transfer {}", nodes[1].address())).await, "node 2 is the leader\n");
     let status = shell.json("status").await;
     assert_eq!((&status["leader"], &status["members"][1]["leader"]), (&json!(2), &json!(true)));
     assert_eq!(status["nodes"][2]["status"]["id"], 3);
@@ -228,7 +230,7 @@ async fn members_are_promoted_replaced_and_removed() {
                 .map(|row| format!("{} {}", cells(row, 0)[0], cells(row, 0)[2])),
         )
     };
-    shell.ok("members promote 2").await;
+    assert_eq!(shell.ok(&format!("members promote {}", nodes[1].address())).await, "node 2 is a voter\n");
     assert_eq!(roles().await, ["1 voter", "2 voter", "3 learner"]);
     shell.ok("members replace 2 3").await;
     assert_eq!(roles().await, ["1 voter", "3 voter"]);
@@ -236,6 +238,11 @@ async fn members_are_promoted_replaced_and_removed() {
     assert_eq!(shell.json("members list").await.as_array().unwrap().len(), 1);
     for line in ["members promote 9", "members remove 9", "members replace 1 9", "transfer 9"] {
         shell.fails(line, "node 9 is not a member").await;
+    }
+    for command in ["members promote", "transfer", "drain", "undrain"] {
+        shell
+            .fails(&format!("{command} {}", nodes[2].address()), "is not a member; see `members list`")
+            .await;
     }
     shell.run("members remove 1 --timeout 1s", 1).await;
 }
@@ -308,6 +315,31 @@ async fn a_backup_is_verified_restored_and_joined() {
     assert_eq!(nodes.2.call(&2).await.unwrap(), 42);
     let members = shell.json(&format!("members list --nodes {}", peers[1])).await;
     assert_eq!((members.as_array().unwrap().len(), &members[0]["name"]), (3, &json!(peers[1])));
+}
+
+#[tokio::test]
+async fn a_failed_recovery_says_why_and_leaves_the_directory_fit_for_a_restore() {
+    let mut shell = Shell::new();
+    let _nodes = shell.cluster(1).await;
+    shell.ok("backup monday").await;
+    let error = shell.node("1").recover().await.unwrap_err().to_string();
+    assert!(
+        error.contains("a node is running on this data directory") && error.ends_with("stop it first"),
+        "{error}"
+    );
+
+    for directory in ["empty", "volume/lost+found", "parent/synod"] {
+        fs::create_dir_all(shell.path(directory)).unwrap();
+    }
+    for (name, entries) in [("missing", None), ("empty", Some(0)), ("volume", Some(1)), ("parent", Some(1))] {
+        assert!(matches!(shell.node(name).recover().await, Err(StartError::Missing(_))), "{name}");
+        assert!(
+            matches!(shell.node(name).start(Start::Existing).await, Err(StartError::Missing(_))),
+            "{name}"
+        );
+        assert_eq!(shell.path(name).read_dir().ok().map(Iterator::count), entries, "{name}");
+    }
+    shell.ok("restore monday volume").await;
 }
 
 #[tokio::test]

@@ -125,7 +125,8 @@ async fn groups_are_created_shown_drained_and_deleted() {
     assert_eq!(shell.json("group list").await[0]["name"], name);
 
     shell.fails("drain 9", "no node 9").await;
-    shell.ok(&format!("drain {old} --timeout 1min")).await;
+    let address = nodes[usize::try_from(old).unwrap() - 1].address();
+    shell.ok(&format!("drain {address} --timeout 1min")).await;
     let (new, row) = ((3 - old).to_string(), usize::try_from(old).unwrap());
     assert_eq!(cells(&shell.ok("group").await, 1), [r"a\u{202e}b", "1", "text", "paxos", "1/1", &new]);
     assert_eq!(cells(&shell.ok(&format!("group show {name}")).await, 2), [&new, "active", "yes", "yes"]);
