@@ -59,6 +59,8 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
             Ok(if run.await?? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         ["guard"] => Ok(supervisor::guard().map(|()| ExitCode::FAILURE)?),
-        _ => Err("usage: lock serve FOLDER ADDRESS [NODE..], or lock run NODE,.. NAME -- COMMAND..".into()),
+        _ => {
+            Err("usage: lock serve DIRECTORY ADDRESS [NODE..], or lock run NODE,.. NAME -- COMMAND..".into())
+        }
     }
 }

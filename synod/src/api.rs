@@ -11,6 +11,8 @@ pub mod fuzzing;
 pub mod groups;
 #[cfg(feature = "http")]
 pub mod http;
+#[doc(hidden)]
+pub mod internal;
 pub(crate) mod node;
 #[cfg(feature = "process")]
 pub mod process;

@@ -80,7 +80,7 @@ pub use {
     api::data_directory::DataDirectory,
     api::node::Node,
     api::remote::{Remote, connect},
-    api::{backup, groups},
+    api::{backup, groups, internal},
     base::error::{OperationError, StartError},
     base::limits::Limits,
     base::message::program::{MemberVersion, NodeDetails},

@@ -64,7 +64,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(match flags::explain_unsupported().and_then(|()| run(parse())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            logging.print(&format!("synod-etcd: {error:#}"));
+            logging.print(&format!("synod-etcd: {}", synod::internal::describe(&*error)));
             ExitCode::FAILURE
         }
     })

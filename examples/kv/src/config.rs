@@ -47,7 +47,7 @@ pub enum Task {
 #[derive(Clone, Debug, Args)]
 pub struct Config {
     /// The directory for the data of this node.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIRECTORY")]
     pub data: PathBuf,
     /// The address for other nodes and for `synod-kv-client`.
     #[arg(long, default_value = "127.0.0.1:7001")]

@@ -129,7 +129,7 @@ fn main() -> ExitCode {
         Err(error) if error.is::<PipeClosed>() => ExitCode::from(PIPE_CLOSED),
         Err(error) => {
             // If this fails too, only the exit status is left to say it.
-            drop(writeln!(io::stderr(), "error: {}", printable(&describe(&error))));
+            drop(writeln!(io::stderr(), "error: {}", printable(&synod::internal::describe(&*error))));
             ExitCode::FAILURE
         }
     }
@@ -163,13 +163,4 @@ fn online(work: impl Future<Output = Result<()>>) -> Result<()> {
     // Neither the lookup of a host name nor a copy through a pipe can be cancelled.
     runtime.shutdown_timeout(Duration::from_secs(1));
     done
-}
-
-/// The chain of causes. Some errors already quote theirs.
-fn describe(error: &anyhow::Error) -> String {
-    let causes = error.chain().skip(1).map(ToString::to_string);
-    causes.fold(
-        error.to_string(),
-        |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") },
-    )
 }

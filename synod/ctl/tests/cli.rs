@@ -323,10 +323,7 @@ async fn a_failed_recovery_says_why_and_leaves_the_directory_fit_for_a_restore()
     let _nodes = shell.cluster(1).await;
     shell.ok("backup monday").await;
     let error = shell.node("1").recover().await.unwrap_err().to_string();
-    assert!(
-        error.contains("a node is running on this data directory") && error.ends_with("stop it first"),
-        "{error}"
-    );
+    assert!(error.contains("is in use by another log") && error.contains("stop the node"), "{error}");
 
     for directory in ["empty", "volume/lost+found", "parent/synod"] {
         fs::create_dir_all(shell.path(directory)).unwrap();

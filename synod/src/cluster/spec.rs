@@ -1,14 +1,12 @@
 //! What a [`NodeBuilder`](crate::NodeBuilder) has collected. This checks it, opens the data directory, and binds the port.
 
 use std::ffi::OsString;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synod_tcp::{Network, Tcp, parse_address, split_addresses};
-use synod_wal::WalError;
 
 use super::app::AnyApp;
 use super::entry::{Entry, Start};
@@ -91,9 +89,7 @@ impl NodeSpec {
             let Self { storage, options, environment, skipped, recovery, .. } = self;
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
-                let path = storage.directory().map(Path::to_owned);
-                let opened = open(storage, true, |storage| Directory::open(storage, inner));
-                let mut directory = opened.map_err(|error| explain_lock(error, path.as_deref()))?;
+                let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
                 let replica = app.open(&directory, Builtins::empty(None), skipped)?;
                 let (replica, _) = replica.claim_for(&mut directory, true)?;
                 directory.recover(replica, address, &recovery)
@@ -233,15 +229,4 @@ fn has_no_node(directory: &Path, storage: &Storage) -> bool {
         || directory
             .read_dir()
             .is_ok_and(|mut all| all.all(|it| it.is_ok_and(|it| is_foreign(it.file_name()))))
-}
-
-/// Tells the operator of a recovery what a locked data directory means.
-fn explain_lock(error: StartError, directory: Option<&Path>) -> StartError {
-    let (StartError::Files(WalError::Locked(_)), Some(directory)) = (&error, directory) else { return error };
-    StartError::Files(WalError::Io {
-        what: format!("cannot recover {}", directory.display()),
-        message: "a node is running on this data directory, or another command uses it; stop it first"
-            .to_owned(),
-        kind: ErrorKind::WouldBlock,
-    })
 }

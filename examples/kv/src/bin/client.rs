@@ -170,7 +170,7 @@ async fn main() -> ExitCode {
     match run(Flags::parse()).await {
         Ok(status) => ExitCode::from(status),
         Err(error) => {
-            eprintln!("synod-kv-client: {}", synod_kv::describe(&error));
+            eprintln!("synod-kv-client: {}", synod::internal::describe(&*error));
             ExitCode::from(match error.downcast_ref() {
                 Some(ClientError::Mismatch(_)) => 1,
                 Some(ClientError::Call(error)) if error.may_have_happened() => 3,

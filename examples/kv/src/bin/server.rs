@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
+use synod::internal::describe;
 use synod::process::{Signals, init_logging};
 use synod_kv::compat;
 use synod_kv::config::Task;
-use synod_kv::describe;
 use synod_kv::server::Server;
 
 /// A batch allocates and frees more blocks of one size than glibc caches per thread.
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     match if is_old { run_with_old_flags() } else { run(Flags::parse()) } {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            logging.print(&format!("synod-kv: {}", describe(&error)));
+            logging.print(&format!("synod-kv: {}", describe(&*error)));
             ExitCode::FAILURE
         }
     }

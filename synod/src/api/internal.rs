@@ -1,0 +1,15 @@
+//! What Synod's own programs share. This module is not part of the stable API, and may change in any release.
+
+use std::error::Error;
+use std::iter::successors;
+
+/// The message of an error, followed by those of its causes.
+///
+/// Many errors quote their cause, so that their message is complete when it is printed alone. Such a cause isn't repeated.
+pub fn describe(error: &dyn Error) -> String {
+    let causes = successors(error.source(), |&cause| cause.source()).map(ToString::to_string);
+    causes.fold(
+        error.to_string(),
+        |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") },
+    )
+}
