@@ -1,9 +1,10 @@
 //! The tasks and the open requests of a node, and the order in which they end:
 //!
 //! 1. [`Lifecycle::drain`] refuses new requests, and waits for the open ones.
-//! 2. The protocol stops. A node that fails begins here.
-//! 3. [`Supervisor::shut_down`] lets the last responses leave.
-//! 4. The port and the data directory are released, and [`Lifecycle::stopped`] returns.
+//! 2. The leaderships are transferred; [`Lifecycle::hand_over`] does that for the groups other than the default one.
+//! 3. The protocol stops. A node that fails begins here.
+//! 4. [`Supervisor::shut_down`] lets the last responses leave.
+//! 5. The port and the data directory are released, and [`Lifecycle::stopped`] returns.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -25,6 +26,10 @@ pub(crate) struct Lifecycle {
     pub(crate) shutdown: CancellationToken,
     tasks: Mutex<JoinSet<()>>,
     graceful: TaskTracker,
+    /// The tasks that run before a clean stop.
+    handovers: TaskTracker,
+    /// Cancelled to start the `handovers`.
+    stopping: CancellationToken,
     stopped: CancellationToken,
 }
 
@@ -45,7 +50,7 @@ pub(crate) struct Gate {
 
 impl Lifecycle {
     pub(super) fn new() -> (Arc<Self>, Supervisor) {
-        let [drained, shutdown, stopped] = [(); 3].map(|()| CancellationToken::new());
+        let [drained, shutdown, stopping, stopped] = [(); 4].map(|()| CancellationToken::new());
         let gate = Arc::new(Gate { pass: Mutex::new(Some(Arc::new(drained.clone().drop_guard()))), drained });
         let graceful = TaskTracker::new();
         let supervisor = Supervisor {
@@ -54,7 +59,8 @@ impl Lifecycle {
             graceful: graceful.clone(),
             _stopped: stopped.clone().drop_guard(),
         };
-        (Arc::new(Self { gate, shutdown, tasks: Mutex::default(), graceful, stopped }), supervisor)
+        let (tasks, handovers) = (Mutex::default(), TaskTracker::new());
+        (Arc::new(Self { gate, shutdown, tasks, graceful, handovers, stopping, stopped }), supervisor)
     }
 
     /// Runs a task until the shutdown.
@@ -65,6 +71,15 @@ impl Lifecycle {
     /// Runs a task that ends by itself soon after the shutdown.
     pub(crate) fn spawn_graceful(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(Box::pin(task), false);
+    }
+
+    /// Runs a task once [`hand_over`](Self::hand_over) is called, unless the node has shut down by then.
+    pub(crate) fn spawn_handover(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let stopping = self.stopping.clone();
+        self.spawn(self.handovers.track_future(async move {
+            stopping.cancelled().await;
+            task.await;
+        }));
     }
 
     /// Without the box, tokio's code would be compiled again for each task.
@@ -85,6 +100,13 @@ impl Lifecycle {
         if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
             tracing::warn!("stopping although some requests have had no response for {DRAIN_TIMEOUT:?}");
         }
+    }
+
+    /// Starts the tasks from [`spawn_handover`](Self::spawn_handover), and waits for them.
+    pub(crate) async fn hand_over(&self) {
+        self.stopping.cancel();
+        self.handovers.close();
+        self.handovers.wait().await;
     }
 
     pub(crate) async fn stopped(&self) {

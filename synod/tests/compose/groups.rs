@@ -3,6 +3,7 @@
 mod disks;
 mod faults;
 mod fences;
+mod handover;
 mod life;
 mod moves;
 mod restore;

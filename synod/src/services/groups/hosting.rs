@@ -1,8 +1,8 @@
 //! Hosts the groups other than the default one.
 //!
 //! ```text
-//!  requests ─▶ controller ─▶ catalog, in the default group ─▶ keeper: starts and erases this node's replicas
-//!                                 ▲                        └▶ steering: a group's leader changes its members
+//!  requests ─▶ controller ─▶ catalog, in the default group ─▶ manager: starts and erases this node's replicas
+//!                                 ▲                        └▶ reconfiguration: a group's leader changes its members
 //!                                 └────────────── what is done ──────────────┘
 //! ```
 //!
@@ -12,6 +12,7 @@ mod backup;
 mod controller;
 mod default;
 mod disk;
+mod handover;
 mod host;
 pub(crate) mod kind;
 mod label;
@@ -131,6 +132,7 @@ impl Hosting {
         tasks.spawn(Arc::clone(&host).compare_states(options.compare_every));
         let (restores, steps) = mpsc::channel(1);
         tasks.spawn(restoring::run(Arc::clone(&host), Arc::clone(&factory), steps));
+        lifecycle.spawn_handover(handover::hand_over_all(Arc::clone(&host)));
         node.upkeep.protect(lifecycle, upkeep::replica_set(&host, &factory));
         let (manager, kept) = (ReplicaManager::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());

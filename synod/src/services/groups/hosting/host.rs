@@ -39,7 +39,7 @@ pub(super) struct Host {
     pub(super) environment: Environment,
     pub(super) kinds: Vec<String>,
     pub(super) replicas: RwLock<Replicas>,
-    /// Those that lead although another replica should, as of the last look at all of them.
+    /// The replicas that lead although the catalog prefers another one, as of the last look at all replicas.
     pub(super) misplaced: Mutex<Vec<Key>>,
     /// What the requests in progress cost.
     pub(super) bytes_in_flight: AtomicUsize,
@@ -75,6 +75,11 @@ impl Host {
 
     pub(super) fn is_up(&self, node: u64) -> bool {
         self.silence(node).is_some_and(|silence| silence < self.election_timeout)
+    }
+
+    /// Whether another node is up and has a connection. A node that has just stopped still counts as up for an election timeout.
+    pub(super) fn is_connected(&self, node: u64) -> bool {
+        self.is_up(node) && self.default.changes.peers.reached(NodeId::new(node)).is_some()
     }
 
     /// Whether no group may depend on this node. The default group doesn't depend on its learners, but an autopilot's spares are as good as its voters.

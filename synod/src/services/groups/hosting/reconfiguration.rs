@@ -15,7 +15,7 @@ use crate::services::groups::catalog::{Assignment, Change, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::groups::steps::{Goal, id};
 
-/// How many groups a node steers at a time.
+/// How many groups a node reconfigures at a time.
 const MAX_RUNNING: usize = 64;
 /// How many ticks an election timeout has. Moving groups are tried at each, and all others at the last.
 const TICKS: u32 = 8;
@@ -28,7 +28,7 @@ pub(super) type Moving = Arc<Mutex<BTreeSet<Key>>>;
 pub(super) async fn run(host: Arc<Host>, moving: Moving) {
     let mut ticks = interval(host.election_timeout / TICKS);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let stalls = Stalls::default();
+    let fitness = Fitness::default();
     // When each replica that is running or has failed may be tried again.
     let (mut running, mut waiting) = (FuturesUnordered::new(), BTreeMap::<Key, Instant>::new());
     let (mut due, mut tick, limit) = (BTreeSet::new(), 0, host.election_timeout * RETRY_TIMEOUTS);
@@ -54,18 +54,18 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
                 host.replicas().get(&key).filter(|it| it.leads() && !waiting.contains_key(&key)).cloned();
             let Some(replica) = replica else { continue };
             waiting.insert(key, Instant::now() + limit);
-            let (host, stalls) = (&host, &stalls);
+            let (host, fitness) = (&host, &fitness);
             running.push(async move {
-                (key, timeout(limit, reconfigure(host, stalls, &replica)).await.unwrap_or(true))
+                (key, timeout(limit, reconfigure(host, fitness, &replica)).await.unwrap_or(true))
             });
         }
     }
 }
 
 /// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
-async fn reconfigure(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
+async fn reconfigure(host: &Host, fitness: &Fitness, replica: &Replica) -> bool {
     let group = replica.key.group();
-    // It leads only for a moment, and might remove the last replica that applies commands.
+    // A stalled replica leads only for a moment, and might remove the last replica that applies commands.
     while replica.handle.status().stalled.is_none() {
         let preferred = host.catalog.read(|catalog| {
             let record = catalog.groups.get(&group)?;
@@ -74,7 +74,7 @@ async fn reconfigure(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
         // The catalog may be out of date, or come from a release that knows no priorities.
         let is_permitted = |node: &u64| host.default.changes.priorities.policy().permits(NodeId::new(*node));
         let can_lead = match preferred.filter(is_permitted) {
-            Some(node) => !stalls.has_one(host, node).await,
+            Some(node) => fitness.can_lead(host, node).await,
             None => false,
         };
         let goal = host.catalog.read(|catalog| {
@@ -106,24 +106,32 @@ async fn reconfigure(host: &Host, stalls: &Stalls, replica: &Replica) -> bool {
     true
 }
 
-/// Which nodes have a stalled replica, and when they said so. Such a replica would hand its leadership back at once.
+/// Which nodes can take a leadership, and when they were asked.
 #[derive(Default)]
-struct Stalls(tokio::sync::Mutex<BTreeMap<u64, (bool, Instant)>>);
+struct Fitness(tokio::sync::Mutex<BTreeMap<u64, (bool, Instant)>>);
 
-impl Stalls {
-    /// Asks a node at most once per election timeout. One that doesn't answer counts as healthy, as those of earlier releases do.
-    async fn has_one(&self, host: &Host, node: u64) -> bool {
+impl Fitness {
+    /// A node with a stalled replica or a full disk would hand the leadership back at once, and so would one that is stopping.
+    ///
+    /// Asks a node at most once per election timeout. A node that answers too slowly counts as fit.
+    async fn can_lead(&self, host: &Host, node: u64) -> bool {
         let target = host.default.changes.target(NodeId::new(node)).filter(|_| node != host.place.id.get());
-        let Some(target) = target else { return false };
+        let Some(target) = target else { return true };
+        if !host.is_connected(node) {
+            return false;
+        }
         let mut known = self.0.lock().await;
         known.retain(|_, (_, at)| at.elapsed() < host.election_timeout);
-        if let Some((is_stalled, _)) = known.get(&node) {
-            return *is_stalled;
+        if let Some((is_fit, _)) = known.get(&node) {
+            return *is_fit;
         }
-        let asked =
-            timeout(host.election_timeout / 4, host.router.request_to(&target, Request::DESCRIBE)).await;
-        let is_stalled = matches!(asked, Ok(Response::Description(peer)) if peer.is_stalled);
-        known.insert(node, (is_stalled, Instant::now()));
-        is_stalled
+        let asked = timeout(host.election_timeout / 4, host.router.request_to(&target, Request::DESCRIBE));
+        let is_fit = match asked.await {
+            Ok(Response::Description(peer)) => !peer.is_stalled && !peer.is_full,
+            Ok(Response::NotDone(_)) => false,
+            _ => true,
+        };
+        known.insert(node, (is_fit, Instant::now()));
+        is_fit
     }
 }

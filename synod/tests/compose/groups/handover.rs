@@ -1,0 +1,54 @@
+//! A node hands over its groups before it stops, and while its disk is full. Time is virtual.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod::testing::Cluster;
+use synod::{CallError, Client};
+use tokio::time::timeout;
+
+use super::{builder, cluster, create, name};
+use crate::compose::List;
+use crate::support::pass;
+
+/// Half of the default election timeout.
+const NO_ELECTION: Duration = Duration::from_millis(500);
+
+/// Each group takes a command without waiting for a timeout.
+async fn all_grow_at_once(clients: &[Client<List>], length: usize) {
+    let calls = join_all(clients.iter().map(|it| it.call(&0)));
+    assert_eq!(timeout(NO_ELECTION, calls).await.unwrap(), vec![Ok(length); clients.len()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_stops_hands_over_its_groups_whether_they_sleep_or_not() {
+    for (at, is_idle) in [(0, true), (1, true), (2, false)] {
+        // With this delay, a closed connection starts no election.
+        let build = |it| builder(it).options(|it| it.consensus.election_delay = Duration::from_secs(5));
+        let cluster = Cluster::start_with(3, build).await.unwrap();
+        let groups = cluster.remote().groups();
+        let clients = create(&groups, 12).await;
+        pass(Duration::from_secs(5)).await;
+        let leaders = join_all((0..12).map(async |at| groups.leader(&name(at)).await.unwrap())).await;
+        assert_eq!(leaders.iter().filter(|node| **node == at as u64 + 1).count(), 4);
+        if is_idle {
+            pass(Duration::from_secs(5)).await;
+        }
+        timeout(NO_ELECTION, cluster.node(at).stop()).await.unwrap();
+        // The catalog still prefers the stopped node, but no group may try to return there.
+        for length in 2..12 {
+            all_grow_at_once(&clients, length).await;
+            pass(Duration::from_millis(300)).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_a_successor_stops_at_once() {
+    let mut cluster = cluster(3).await;
+    create(&cluster.remote().groups(), 6).await;
+    let leader = cluster.leader().await;
+    (0..3).filter(|at| *at != leader).for_each(|at| cluster.crash(at));
+    pass(Duration::from_millis(100)).await;
+    timeout(Duration::from_millis(100), cluster.node(leader).stop()).await.unwrap();
+}
