@@ -75,9 +75,9 @@ pub struct NodeOptions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiskOptions {
-    /// The disk counts as full once the available space is less than this reserve plus room for one more snapshot. The reserve is for elections,
-    /// locks, deletions and administration. Default `None`, which means 128 MiB. On a file system below 576 MiB, it means less, down to an eighth of
-    /// the file system.
+    /// The disk counts as full once the available space is less than this reserve, plus room for one more snapshot of the default group and one
+    /// of the largest other group. The reserve is for elections, locks, deletions and administration. Default `None`, which means 128 MiB. On a
+    /// file system below 576 MiB, it means less, down to an eighth of the file system.
     pub reserve_bytes: Option<u64>,
     /// How fast the scrub verifies the log and the snapshot. Zero turns it off. Default 4 MiB, which takes 68 minutes for 16 GiB.
     pub scrub_bytes_per_second: u64,

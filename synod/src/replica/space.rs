@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use synod_service::internal::DISK_FULL;
@@ -30,6 +30,8 @@ struct State {
     /// The data directories whose disks are full, including this node's.
     full: BTreeSet<u64>,
     limit: Option<Limit>,
+    /// See [`Space::group_snapshot_room`]. The replica's snapshot store updates it.
+    group_snapshot_room: Option<Arc<AtomicU64>>,
 }
 
 /// Why this node takes no writes if it leads.
@@ -58,6 +60,15 @@ impl Space {
         let mut state = self.lock();
         state.full.retain(|store| is_member(*store));
         !state.full.is_empty()
+    }
+
+    /// How many more bytes it takes to replace the largest snapshot of the other groups on this node.
+    pub(super) fn group_snapshot_room(&self) -> u64 {
+        self.lock().group_snapshot_room.as_ref().map_or(0, |room| room.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_group_snapshot_room(&self, room: Option<Arc<AtomicU64>>) {
+        self.lock().group_snapshot_room = room;
     }
 
     pub(super) fn limit(&self) -> Option<Limit> {

@@ -87,7 +87,7 @@ impl Snapshots {
     }
 
     /// See [`Monitor::snapshot_room`](super::Monitor::snapshot_room).
-    pub(super) fn room(&mut self) -> Result<Arc<AtomicU64>, StoreError> {
+    pub(crate) fn room(&mut self) -> Result<Arc<AtomicU64>, StoreError> {
         self.len = self.newest()?.map_or(0, |newest| newest.len);
         self.note_written(0);
         Ok(Arc::clone(&self.room))

@@ -70,6 +70,11 @@ impl Stored {
         })
     }
 
+    /// The length of the latest snapshot.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.latest.len.load(Relaxed)
+    }
+
     /// How many entries the protocol keeps behind this snapshot.
     pub(crate) fn entries_behind(&self, snapshot: &SnapshotMeta) -> u64 {
         self.keep_entries.min(snapshot.at.index.get().saturating_sub(self.purge_through.load(Relaxed)))
@@ -118,7 +123,7 @@ impl Maintained {
         Usage {
             applied: self.handle.status().applied_index.get(),
             snapshot_index: self.stored.latest.index.load(Relaxed),
-            snapshot_bytes: self.stored.latest.len.load(Relaxed),
+            snapshot_bytes: self.stored.snapshot_bytes(),
             log_bytes: 0,
         }
     }

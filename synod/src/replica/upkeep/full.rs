@@ -38,9 +38,10 @@ pub(super) async fn measure(upkeep: &Upkeep) {
         let ([log, snapshots], incidents) = measured.unwrap_or(([(u64::MAX, u64::MAX); 2], 0));
         let (available, size) = log.min(snapshots);
         let reserve = upkeep.options.reserve_bytes.unwrap_or(Volume::new(size).reserve_bytes());
-        let needed = reserve.saturating_add(upkeep.monitor.snapshot_room());
         // The margin keeps a disk at its limit from changing its state all the time.
-        let needed = needed.saturating_add(if was_full { reserve / 8 } else { 0 });
+        let margin = if was_full { reserve / 8 } else { 0 };
+        let parts = [reserve, margin, upkeep.monitor.snapshot_room(), group.space.group_snapshot_room()];
+        let (available, needed) = (u128::from(available), parts.into_iter().map(u128::from).sum::<u128>());
         // A file system of size zero doesn't report its space.
         let is_full = (available < needed && size > 0) || upkeep.monitor.is_stalled();
         match (was_full, is_full) {

@@ -52,3 +52,37 @@ async fn a_node_without_a_successor_stops_at_once() {
     pass(Duration::from_millis(100)).await;
     timeout(Duration::from_millis(100), cluster.node(leader).stop()).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_write_fails_for_a_full_disk_until_no_replica_has_room() {
+    let cluster = cluster(3).await;
+    let clients = create(&cluster.remote().groups(), 6).await;
+    let mut lengths = 2..;
+    for at in [2, 1] {
+        cluster.storage(at).set_full(true);
+        for length in lengths.by_ref().take(20) {
+            all_grow_at_once(&clients, length).await;
+            pass(Duration::from_millis(300)).await;
+        }
+    }
+    cluster.storage(0).set_full(true);
+    pass(Duration::from_secs(3)).await;
+    for client in &clients {
+        assert_eq!(client.call(&0).await, Err(CallError::DiskFull("the disk is full on node 1".to_owned())));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_without_room_for_the_snapshot_of_a_group_is_full() {
+    // A `MemoryStorage` has `u64::MAX` bytes available, so this leaves 10,000 for snapshots.
+    let build = |it| builder(it).options(|it| it.disk.reserve_bytes = Some(u64::MAX - 10_000));
+    let cluster = Cluster::start_with(1, build).await.unwrap();
+    let clients = create(&cluster.node(0).groups(), 2).await;
+    for (calls, is_full) in [(1, false), (600, true)] {
+        // Each call adds its number to the snapshot, and its reply to the session.
+        assert!(join_all((0..calls).map(|_| clients[1].call(&u64::MAX))).await.iter().all(Result::is_ok));
+        let report = cluster.node(0).admin().snapshot(1).await.unwrap();
+        pass(Duration::from_secs(3)).await;
+        assert_eq!(matches!(clients[0].call(&0).await, Err(CallError::DiskFull(_))), is_full, "{report:?}");
+    }
+}

@@ -1,7 +1,7 @@
 //! One replica of a group: its stores, its port and its driver.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use futures_util::FutureExt as _;
@@ -39,6 +39,8 @@ pub(super) struct Replica {
     pub(super) feed: Feed,
     pub(super) shown: Arc<Shown>,
     pub(super) stored: Arc<Stored>,
+    /// How many more bytes its next snapshot will take, if that is as long as the latest one.
+    pub(super) snapshot_room: Arc<AtomicU64>,
     pub(super) routes: Routes,
     pub(super) control: Box<dyn Steer>,
     /// What the catalog says: whether it is active, and whether it should lead.
@@ -157,7 +159,7 @@ impl Factory {
         let (kind, member) = (find(&self.kinds, &record.definition.kind)?, key.member());
         let (mut log, mut snapshots) = self.stores.open(key.0)?;
         log.holds_time = self.environment.is_simulated();
-        let newest = snapshots.newest()?;
+        let (newest, snapshot_room) = (snapshots.newest()?, snapshots.room()?);
         let snapshot = newest.as_ref().map_or(Position::ZERO, |it| it.at);
         let last = last_entry(&log, snapshot)?.index;
         let expected = Expected { snapshot: snapshot.index, last, may_be_unmarked: false, is_joining: false };
@@ -197,6 +199,7 @@ impl Factory {
             feed,
             shown,
             stored,
+            snapshot_room,
             routes,
             control: Box::new(driver.control()),
             is_active: false.into(),

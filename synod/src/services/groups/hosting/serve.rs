@@ -12,6 +12,7 @@ use synod_service::internal::{DISK_FULL, guarded_request, is_unmet, take_fence};
 use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
+use super::handover::successors;
 use super::host::{Host, reply};
 use super::replica::Replica;
 use crate::base::metrics::GROUPS_DIVERGED;
@@ -82,7 +83,7 @@ impl Host {
         (replica.kind.app.validate)(&request)
             .map_err(|why| self.unknown_command(replica.key.group(), why))?;
         if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
-            return Err(Response::Refused(format!("{DISK_FULL} on node {}", self.place.id)));
+            return Err(self.refusal_for_full_disk(replica));
         }
         let _admitted = self.admit(replica, request.len())?;
         self.default.space.pace(self.election_timeout).await;
@@ -102,6 +103,20 @@ impl Host {
             // A group has no locks, so every replica refuses a fence in its log, unless the session shows that this is a retry.
         }
         Ok(Hosted(self, replica).call(owner, request).await)
+    }
+
+    /// The client retries if this leader can [hand over](super::handover) to a node with room.
+    fn refusal_for_full_disk(&self, replica: &Replica) -> Response {
+        let (members, own) = (self.default.members(), self.place.id);
+        let has_room =
+            |node| members.get(NodeId::new(node)).is_some_and(|it| !self.default.space.is_full(it.store.0));
+        let successors = self.catalog.read(|catalog| successors(self, catalog, replica));
+        match successors.into_iter().any(|(_, node)| has_room(node)) {
+            true => {
+                Response::NotDone(format!("the disk of the leader, node {own}, is full, and it hands over"))
+            }
+            false => Response::Refused(format!("{DISK_FULL} on node {own}")),
+        }
     }
 
     /// Proposes a request behind a [permit](crate::services::locks::permit). `None` if the lock is lost.

@@ -1,5 +1,5 @@
-//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, limits the length of the shared log, and
-//! gives back the space of groups that have become small.
+//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, limits the length of the shared log,
+//! gives back the space of groups that have become small, and hands over the leaderships while the disk is full.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,6 +9,7 @@ use metrics::gauge;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::handover::hand_over_all;
 use super::host::Host;
 use super::kind::WATCH_BYTES;
 use super::replica::Factory;
@@ -38,9 +39,11 @@ pub(super) struct Upkeep {
     growth: JoinSet<()>,
     /// Frees garbage.
     shrinking: JoinSet<()>,
-    /// When it has last looked for some, and the bytes in all logs then.
+    /// Runs [`hand_over_all`] while the disk is full.
+    handover: JoinSet<()>,
+    /// When the upkeep has last looked for garbage, and the bytes in all logs then.
     looked: (Instant, u64),
-    /// Whether there may be some that it hasn't freed.
+    /// Whether there may be garbage that isn't freed yet.
     is_unsettled: bool,
     /// Whether a member may run another program, as of the last tick.
     is_upgrading: bool,
@@ -48,7 +51,7 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>) -> Self {
-        let (compaction, growth, shrinking) = Default::default();
+        let (compaction, growth, shrinking, handover) = Default::default();
         let (seen, looked) = ((u64::MAX, 0), (Instant::now(), 0));
         Self {
             host,
@@ -58,6 +61,7 @@ impl Upkeep {
             seen,
             growth,
             shrinking,
+            handover,
             looked,
             is_unsettled: true,
             is_upgrading: true,
@@ -89,6 +93,10 @@ impl Upkeep {
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
         let is_full = self.host.default.is_full();
         self.host.is_disk_full.store(is_full, Relaxed);
+        while self.handover.try_join_next().is_some() {}
+        if is_full && self.handover.is_empty() {
+            self.handover.spawn(hand_over_all(Arc::clone(&self.host)));
+        }
         while self.compaction.try_join_next().is_some() {}
         if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_full) {
             let sizes = factory.stores.sizes();
@@ -146,8 +154,10 @@ impl Upkeep {
 
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
-        let mut stalled = BTreeSet::new();
-        for replica in self.host.replicas().values() {
+        let (mut stalled, replicas) = (BTreeSet::new(), self.host.replicas());
+        let largest = replicas.values().max_by_key(|it| it.stored.snapshot_bytes());
+        self.host.default.space.set_group_snapshot_room(largest.map(|it| Arc::clone(&it.snapshot_room)));
+        for replica in replicas.values() {
             let shown = &replica.shown;
             stalled.extend(replica.handle.status().stalled.map(|_| replica.key.group()));
             match shown.leader.load(Relaxed) {
@@ -163,6 +173,7 @@ impl Upkeep {
                 replica.feed.trim(if shown.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
         }
+        drop(replicas);
         self.host.default.other_stall.send_replace(stalled.first().and_then(|it| self.host.stall_of(*it)));
         self.host.surveyor.local.set_stalled(stalled);
         *self.host.misplaced.lock().unwrap_or_else(PoisonError::into_inner) = misplaced;
@@ -173,7 +184,7 @@ impl Upkeep {
     }
 
     pub(super) async fn close(&mut self) {
-        for tasks in [&mut self.compaction, &mut self.growth, &mut self.shrinking] {
+        for tasks in [&mut self.compaction, &mut self.growth, &mut self.shrinking, &mut self.handover] {
             tasks.shutdown().await;
         }
     }
