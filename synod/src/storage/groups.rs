@@ -137,6 +137,14 @@ impl GroupStores {
         }
     }
 
+    /// Gives the snapshots of these replicas a second name in the quarantine, so that they outlast [`remove`](Self::remove).
+    pub(crate) fn keep_snapshots(&self, keys: &[u64]) {
+        if let Location::Directory(directory) = &self.location {
+            let file = |key| directory.join(SNAPSHOTS).join(format!("{key:020}.snapshot"));
+            quarantine::keep_together(directory, keys.iter().map(file).collect());
+        }
+    }
+
     /// Also removes the replica's database. Returns false while the stores are open.
     pub(crate) fn remove(&self, key: u64) -> Result<bool, StartError> {
         let is_removed = self.remove_stores(key)?;

@@ -32,24 +32,30 @@ pub(super) fn files(directory: &Path, is_ours: impl Fn(&str) -> bool) -> io::Res
 
 /// Keeps a file that a running node is about to replace. Its content is in memory, so the node goes on if that fails.
 pub(super) fn keep(directory: &Path, damage: &Damage) {
-    if !damage.file.exists() {
-        return;
-    }
+    keep_together(directory, vec![damage.file.clone()]);
+}
+
+/// Keeps those of the files that exist, in one incident. A failure is only logged.
+pub(super) fn keep_together(directory: &Path, mut files: Vec<PathBuf>) {
+    files.retain(|file| file.exists());
+    let Some(first) = files.first() else { return };
+    let names = match files.len() - 1 {
+        0 => first.display().to_string(),
+        more => format!("{} (with {more} more)", first.display()),
+    };
     let attempt = || match incidents(directory)?.len() {
-        // One accident can damage thousands of these, and a repair at the start needs an incident of its own.
-        count
-            if count >= MAX_INCIDENTS / 2 && damage.file.starts_with(directory.join("groups-snapshots")) =>
-        {
+        // One accident can damage thousands of snapshots, and a repair at the start needs an incident of its own.
+        count if count >= MAX_INCIDENTS / 2 && first.starts_with(directory.join("groups-snapshots")) => {
             Err(io::Error::other(format!("`{QUARANTINE}` has no more room for snapshots of groups")))
         }
-        _ => link(directory, std::slice::from_ref(&damage.file)),
+        _ => link(directory, &files),
     };
     // Another thread may take the same number.
     let is_collision =
         |it: &io::Result<_>| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
     match (1..MAX_INCIDENTS).map(|_| attempt()).find(|it| !is_collision(it)).unwrap_or_else(attempt) {
-        Ok(incident) => tracing::warn!("{} is kept in {}", damage.file.display(), incident.display()),
-        Err(error) => tracing::error!(%error, "cannot keep a copy of {}", damage.file.display()),
+        Ok(incident) => tracing::warn!("{names} is kept in {}", incident.display()),
+        Err(error) => tracing::error!(%error, "cannot keep a copy of {names}"),
     }
 }
 

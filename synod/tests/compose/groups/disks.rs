@@ -105,7 +105,9 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
         let old = nodes.pop().unwrap();
         old.stop().await;
         let before = files(&directory.join("groups-snapshots"));
-        flip_byte(&files(&directory.join(folder))[0], 20);
+        let file = files(&directory.join(folder)).remove(0);
+        flip_byte(&file, 20);
+        let damaged = fs::read(&file).unwrap();
         let node = in_directory(&directory, old.address()).options(|it| it.groups.max_log_bytes = 1);
         nodes.push(soon(node.start(Start::Existing)).await.unwrap());
         let own = nodes[2].identity().id.get();
@@ -114,8 +116,14 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
         }
         settled_on(&groups, |node| node <= 2 || node == own).await;
         all_grow_to(&clients, length).await;
+        let incident = directory.join(format!("damaged/{}", length - 1));
+        assert!(
+            fs::read(incident.join(file.strip_prefix(&directory).unwrap())).unwrap() == damaged,
+            "{folder}"
+        );
     }
-    assert_eq!(files(&directory.join("damaged/1/groups-snapshots")).len(), 2);
+    let kept = ["1", "2"].map(|it| files(&directory.join("damaged").join(it).join("groups-snapshots")).len());
+    assert_eq!(kept, [1, 2]);
     nodes[1].stop().await;
     all_grow_to(&clients, 5).await;
 }

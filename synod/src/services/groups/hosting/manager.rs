@@ -29,7 +29,7 @@ const BATCH: usize = 128;
 /// How many replicas that couldn't open their database are tried again at each tick. An attempt may wait for a lock.
 const RETRIES: usize = 4;
 
-/// Asks the keeper where the log of a replica ends, unless it is damaged. If that is at `recover_at`, the replica becomes the only voter.
+/// Asks the manager where the log of a replica ends, unless it is damaged. If that is at `recover_at`, the replica becomes the only voter.
 pub(super) struct Examination {
     pub(super) key: Key,
     pub(super) recover_at: Option<Position>,
@@ -45,8 +45,10 @@ pub(super) struct ReplicaManager {
     /// The replicas of this node. One that has failed is tried again after a restart, unless its failure [may pass](Failure::may_pass).
     assigned: BTreeSet<Key>,
     failed: BTreeMap<Key, Failure>,
-    /// The last of them that was tried again.
+    /// The failed replica that was last tried again.
     retried: Key,
+    /// Replicas that were just found to be damaged, and whose snapshots aren't in the quarantine yet.
+    newly_damaged: Vec<u64>,
     /// Stores that belong to no replica any more.
     unused: BTreeSet<Key>,
     /// Each waits until its replica has stopped.
@@ -68,6 +70,7 @@ impl ReplicaManager {
             assigned,
             failed,
             retried: Key(0),
+            newly_damaged: Vec::new(),
             unused,
             examined,
         }
@@ -79,6 +82,7 @@ impl ReplicaManager {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.follow_catalog().await;
+            self.quarantine().await;
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {
@@ -252,7 +256,22 @@ impl ReplicaManager {
             self.factory
                 .inventory
                 .set(key, Some(if failure.is_damage { Item::Damaged } else { Item::Failed }));
+            // If the catalog knows of the damage, the snapshot was kept before a restart.
+            let state = self.host.catalog.read(|it| Some(it.groups.get(&id)?.replica(key.member())?.state));
+            if failure.is_damage && state != Some(ReplicaState::Damaged) {
+                self.newly_damaged.push(key.0);
+            }
             self.failed.insert(key, failure);
+        }
+    }
+
+    /// Keeps the snapshots of damaged replicas, before these are reported, replaced and erased.
+    async fn quarantine(&mut self) {
+        let keys = std::mem::take(&mut self.newly_damaged);
+        // If the whole log has failed, the node stops, and erases nothing.
+        if !keys.is_empty() && self.factory.stores.failure().is_none() {
+            let stores = self.factory.stores.clone();
+            self.factory.environment.blocking(move || stores.keep_snapshots(&keys)).await;
         }
     }
 
