@@ -208,6 +208,19 @@ tests:
               summary: Groups can't serve. synodctl status names them. Bring back their nodes, or recover them.
   - interval: 1m
     input_series:
+      - series: synod_group_replicas_diverged{node="1"}
+        values: 0 1x39
+      - series: synod_group_replicas_diverged{node="2"}
+        values: 0x40
+    alert_rule_test:
+      - alertname: SynodGroupReplicasDiverged
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, node: "1" }
+            exp_annotations:
+              summary: The replicas of a group have different states, so its application isn't deterministic. The node's log names the group.
+  - interval: 1m
+    input_series:
       - series: synod_groups_under_replicated{node="1"}
         values: 2x40
       - series: synod_groups_under_replicated{node="2"}

@@ -35,6 +35,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Groups can't serve. synodctl status names them. Bring back their nodes, or recover them.
+      - alert: SynodGroupReplicasDiverged
+        expr: synod_group_replicas_diverged > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The replicas of a group have different states, so its application isn't deterministic. The node's log names the group.
       - alert: SynodGroupsUnderReplicated
         expr: synod_groups_under_replicated > 0
         for: 15m

@@ -23,7 +23,7 @@ use super::groups::catalog::Catalog;
 use super::groups::mirror::Mirror;
 use crate::base::environment::Environment;
 use crate::base::error::OperationError;
-use crate::base::metrics::{UNDER_REPLICATED, WITHOUT_QUORUM};
+use crate::base::metrics::{GROUPS_DIVERGED, UNDER_REPLICATED, WITHOUT_QUORUM};
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::changes::{Guard, Removal};
 use crate::replica::group::DefaultReplica;
@@ -100,6 +100,8 @@ impl Surveyor {
         for (name, value) in [UNDER_REPLICATED, WITHOUT_QUORUM].into_iter().zip(values) {
             metrics::gauge!(name, "node" => self.group.place.id.get().to_string()).set(value);
         }
+        // This gives the gauge a value before the first comparison of states, and keeps a later one.
+        metrics::gauge!(GROUPS_DIVERGED, "node" => self.group.place.id.get().to_string()).increment(0);
     }
 
     /// The last survey that anybody has asked for.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use metrics::Label;
 use synod_transport::store::StoreError;
 use synod_wal::{SharedLog, SharedSnapshots};
 
@@ -11,6 +12,7 @@ use super::databases::Databases;
 use super::location::Location;
 use super::log::{Growth, Log};
 use super::memory::GroupDisks;
+use super::meter::MeteredLog;
 use super::monitor::Monitor;
 use super::scrub::Scrub;
 use super::snapshots::Snapshots;
@@ -120,6 +122,13 @@ impl GroupStores {
         keys.sort_unstable();
         keys.dedup();
         keys
+    }
+
+    /// What the meters of all replicas share.
+    pub(crate) fn metered_log(&self, labels: Vec<Label>) -> Arc<MeteredLog> {
+        let directory =
+            if let Location::Directory(path) = &self.location { Some(path.as_path()) } else { None };
+        MeteredLog::new(labels, directory)
     }
 
     /// Both are empty for a new key.

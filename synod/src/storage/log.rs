@@ -131,7 +131,7 @@ impl LogStore for Log {
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
-        self.meter.iter_mut().for_each(|meter| meter.warn_if_slow());
+        self.meter.iter().for_each(|meter| meter.warn_if_slow());
         loop {
             let receipt = match &mut self.slow {
                 Some(slow) => slow.poll_durable(&mut *self.store, cx),

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use metrics::{Label, counter, histogram};
@@ -15,43 +17,82 @@ pub(crate) const MAX_PENDING: usize = 4096;
 const SLOW: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Times the writes of one replica.
+///
+/// One sync of the shared log covers the writes of many replicas, so their meters take turns, and only one of them has writes pending. That gives
+/// at most one sample per sync, and the cost doesn't grow with the number of groups.
 pub(crate) struct LogMeter {
-    labels: Vec<Label>,
+    log: Arc<MeteredLog>,
+    pending: VecDeque<(WriteId, Instant)>,
+}
+
+/// What the meters of one log share.
+pub(crate) struct MeteredLog {
+    pub(crate) labels: Vec<Label>,
     /// How warnings name the disk.
     disk: String,
-    pending: VecDeque<(WriteId, Instant)>,
-    warned_at: Option<Instant>,
+    /// Invariant: it is true while one of the meters has writes pending.
+    is_timed: AtomicBool,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl MeteredLog {
+    pub(crate) fn new(labels: Vec<Label>, directory: Option<&Path>) -> Arc<Self> {
+        let disk = directory.map_or("the storage".into(), |it| format!("the disk of {}", it.display()));
+        Arc::new(Self { labels, disk, is_timed: false.into(), warned_at: Mutex::default() })
+    }
 }
 
 impl LogMeter {
+    /// For a replica that has a log to itself.
     pub(crate) fn new(labels: Vec<Label>, directory: Option<&Path>) -> Self {
-        let disk = directory.map_or("the storage".into(), |it| format!("the disk of {}", it.display()));
-        Self { labels, disk, pending: VecDeque::new(), warned_at: None }
+        Self::of(MeteredLog::new(labels, directory))
+    }
+
+    pub(crate) fn of(log: Arc<MeteredLog>) -> Self {
+        Self { log, pending: VecDeque::new() }
     }
 
     pub(super) fn submitting(&mut self, id: WriteId) {
-        if self.pending.len() < MAX_PENDING {
+        // A load leaves the cache line to all cores.
+        let is_timed = &self.log.is_timed;
+        let has_turn = !self.pending.is_empty() || !is_timed.load(Relaxed) && !is_timed.swap(true, Relaxed);
+        if has_turn && self.pending.len() < MAX_PENDING {
             self.pending.push_back((id, Instant::now()));
         }
     }
 
-    pub(super) fn warn_if_slow(&mut self) {
+    pub(super) fn warn_if_slow(&self) {
         let waited = self.pending.front().map_or(Duration::ZERO, |(_, submitted)| submitted.elapsed());
-        if waited < SLOW || self.warned_at.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+        if waited < SLOW {
             return;
         }
-        self.warned_at = Some(Instant::now());
+        let mut warned_at = self.log.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+            return;
+        }
+        *warned_at = Some(Instant::now());
         tracing::warn!(
             "{} is slow: a write has waited {waited:.1?} for its sync. Commands and elections wait for it",
-            self.disk
+            self.log.disk
         );
     }
 
     /// One sync can cover many writes. The oldest of them counts.
     pub(super) fn synced(&mut self, through: WriteId) {
         let durable = self.pending.partition_point(|(id, _)| *id <= through);
-        if let Some((_, submitted)) = self.pending.drain(..durable).next() {
-            histogram!(FSYNC_DURATION, self.labels.clone()).record(submitted.elapsed());
+        let Some((_, submitted)) = self.pending.drain(..durable).next() else { return };
+        histogram!(FSYNC_DURATION, self.log.labels.clone()).record(submitted.elapsed());
+        if self.pending.is_empty() {
+            self.log.is_timed.store(false, Relaxed);
+        }
+    }
+}
+
+impl Drop for LogMeter {
+    fn drop(&mut self) {
+        if !self.pending.is_empty() {
+            self.log.is_timed.store(false, Relaxed);
         }
     }
 }
@@ -61,5 +102,27 @@ pub(super) fn record_snapshot(labels: &[Label], bytes: u64, begun: Option<Instan
     counter!(SNAPSHOT_BYTES, labels.to_vec()).increment(bytes);
     if let Some(begun) = begun {
         histogram!(SNAPSHOT_DURATION, labels.to_vec()).record(begun.elapsed());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_meters_of_one_log_take_turns() {
+        let log = MeteredLog::new(Vec::new(), None);
+        let [mut first, mut second] = [(); 2].map(|()| LogMeter::of(Arc::clone(&log)));
+        let gets_turn = |meter: &mut LogMeter, id| {
+            meter.submitting(WriteId::new(id));
+            !meter.pending.is_empty()
+        };
+        assert!(gets_turn(&mut first, 1) && !gets_turn(&mut second, 1));
+        second.synced(WriteId::new(1));
+        assert!(!gets_turn(&mut second, 2));
+        first.synced(WriteId::new(1));
+        assert!(gets_turn(&mut second, 3) && !gets_turn(&mut first, 2));
+        drop(second);
+        assert!(gets_turn(&mut first, 3));
     }
 }

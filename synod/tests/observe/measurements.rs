@@ -191,3 +191,29 @@ async fn failed_snapshots_are_repeated_once_a_full_disk_has_room_again() {
     assert_eq!(scraper.of(0, "synod_snapshots_failing"), 0.0);
     assert_eq!(node.admin().details().await.unwrap().snapshot_failure, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_syncs_and_snapshots_of_all_groups_count_for_their_node() {
+    let build = |storage| Node::builder(storage, Sum(0)).group_kind("sum", Sum::default);
+    let (cluster, scraper) = (Cluster::start_with(1, build).await.unwrap(), Scraper::new());
+    let (node, mut clients) = (cluster.node(0), Vec::new());
+    for name in ["a", "b", "c"] {
+        node.groups().create(name, "sum").await.unwrap();
+        let client = node.groups().open::<Sum>(name).await.unwrap();
+        client.call(&1).await.unwrap();
+        clients.push(client);
+    }
+    cluster.storage(0).set_sync_time(Duration::from_millis(300));
+    pass(SETTLE * 3).await;
+    let _recorder = set_default_local_recorder(&scraper.0);
+    assert!(join_all(clients.iter().map(|it| it.call(&1))).await.iter().all(Result::is_ok));
+    assert_eq!(scraper.of(0, "synod_fsync_duration_seconds_count"), 1.0);
+    assert_eq!(scraper.of(0, "synod_fsync_duration_seconds_sum"), 0.3);
+
+    let report = node.admin().snapshot(1).await.unwrap();
+    assert_eq!(scraper.of(0, "synod_snapshots_total"), 4.0);
+    assert_eq!(scraper.of(0, "synod_snapshot_duration_seconds_count"), 4.0);
+    assert_eq!(scraper.of(0, "synod_snapshot_bytes_total"), (report.bytes + report.group_bytes) as f64);
+    pass(SETTLE).await;
+    assert_eq!(scraper.of(0, "synod_group_replicas_diverged"), 0.0);
+}

@@ -48,6 +48,7 @@ use crate::base::error::StartError;
 use crate::base::retry::Retry;
 use crate::net::endpoint::Channel;
 use crate::replica::launch::StartedReplica;
+use crate::replica::metrics::labels;
 use crate::replica::probe::stay_introduced;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
@@ -176,6 +177,7 @@ fn factory(node: &StartedReplica, host: &Host, kinds: Kinds, stores: GroupStores
     Factory {
         cluster: host.place.cluster,
         kinds,
+        metered: stores.metered_log(labels(host.place)),
         stores,
         mux: host.mux.clone(),
         consensus: Config {

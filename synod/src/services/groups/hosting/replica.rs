@@ -28,8 +28,9 @@ use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{CatalogEntry, Key};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
+use crate::storage::meter::{LogMeter, MeteredLog};
 use crate::storage::owner::Expected;
-use crate::storage::{GroupStores, Log};
+use crate::storage::{GroupStores, Log, Snapshots};
 
 /// A replica that runs until its driver is told to stop.
 pub(super) struct Replica {
@@ -128,6 +129,7 @@ pub(super) struct Factory {
     pub(super) cluster: ClusterId,
     pub(super) kinds: Kinds,
     pub(super) stores: GroupStores,
+    pub(super) metered: Arc<MeteredLog>,
     pub(super) mux: Multiplexer,
     pub(super) consensus: Config,
     pub(super) driver: synod_node::Options,
@@ -157,14 +159,14 @@ impl Factory {
         record: &CatalogEntry,
     ) -> Result<(Replica, Running), StartError> {
         let (kind, member) = (find(&self.kinds, &record.definition.kind)?, key.member());
-        let (mut log, mut snapshots) = self.stores.open(key.0)?;
-        log.holds_time = self.environment.is_simulated();
+        let (mut log, mut snapshots) = self.open_stores(key)?;
         let (newest, snapshot_room) = (snapshots.newest()?, snapshots.room()?);
         let snapshot = newest.as_ref().map_or(Position::ZERO, |it| it.at);
         let last = last_entry(&log, snapshot)?.index;
         let expected = Expected { snapshot: snapshot.index, last, may_be_unmarked: false, is_joining: false };
         let (application, feed) = kind.open(&self.stores.databases, (self.cluster, key), expected)?;
         let stored = log.resume(newest.as_ref())?;
+        log.meter = Some(Box::new(LogMeter::of(Arc::clone(&self.metered))));
         let history = match member <= record.founders {
             true => History::new(Position::ZERO, steps::voters(1..=record.founders).map_err(failed)?),
             false => History::joining(steps::id(member), steps::learner(member)),
@@ -211,6 +213,13 @@ impl Factory {
             reason.get().map_or(Ok(()), |why| Err(HostError::Store(StoreError::Damaged(why.clone())).into()))
         };
         Ok((replica, Box::pin(driver.run().map(|ended| ended.and_then(damage)))))
+    }
+
+    fn open_stores(&self, key: Key) -> Result<(Log, Snapshots), StartError> {
+        let (mut log, mut snapshots) = self.stores.open(key.0)?;
+        log.holds_time = self.environment.is_simulated();
+        snapshots.labels.clone_from(&self.metered.labels);
+        Ok((log, snapshots))
     }
 }
 
