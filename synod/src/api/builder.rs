@@ -91,6 +91,8 @@ impl<A: App> NodeBuilder<A> {
 
     /// Replaces the write-ahead log. `open` runs on a blocking thread, once the data directory is locked. Use the same store at every start.
     ///
+    /// Only the default group uses this store. Other [groups](crate::groups) use the built-in shared log, and a node with both warns of that at its start.
+    ///
     /// ```no_run
     /// # fn example(builder: synod::NodeBuilder<synod::LockTable>) -> synod::NodeBuilder<synod::LockTable> {
     /// use synod_redb::{Options, RedbStore};
@@ -106,7 +108,7 @@ impl<A: App> NodeBuilder<A> {
         self
     }
 
-    /// Replaces the files that keep the latest snapshot, like [`log_store`](Self::log_store).
+    /// Replaces the files that keep the latest snapshot, like [`log_store`](Self::log_store). Only the default group uses this store.
     pub fn snapshot_store<S: SnapshotStore + Send + 'static>(
         mut self,
         open: impl FnOnce(&mut StoreContext) -> Result<S, Box<dyn Error + Send + Sync>> + Send + Sync + 'static,
@@ -123,6 +125,7 @@ impl<A: App> NodeBuilder<A> {
     }
 
     /// Runs any protocol instead of [`NodeOptions::protocol`]. The cluster remembers the name, and refuses nodes with another one.
+    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec::protocol).
     pub fn replicated_log<L: ReplicatedLog<History> + Send + 'static>(mut self, name: &str) -> Self {
         self.spec.engine = Some(Engine::new::<L>(name));
         self

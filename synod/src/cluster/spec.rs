@@ -127,6 +127,23 @@ impl NodeSpec {
         Box::pin(Startup { bound, found, app, skipped, extras, hairpin, progress }.run(name, entry)).await
     }
 
+    /// Names the replaced parts that only the default group uses. Release d5204a4 accepted these settings, so even a strict node starts.
+    fn explain_parts_of_groups(&self) {
+        if self.extras.kinds.is_empty() {
+            return;
+        }
+        if self.storage.log.is_some() || self.storage.snapshots.is_some() {
+            tracing::warn!(
+                "only the default group uses `log_store` and `snapshot_store`; the other groups use the built-in stores"
+            );
+        }
+        if self.engine.is_some() || self.options.protocol != Protocol::default() {
+            tracing::info!(
+                "only the default group runs this node's protocol; the other groups run Raft, unless `GroupSpec::protocol` chooses another one"
+            );
+        }
+    }
+
     /// Checks the options, and resolves the address to listen on. Returns the node's host name, if it has one.
     async fn prepare(&mut self) -> Result<Option<String>, StartError> {
         if self.engine.is_some() && self.options.protocol != Protocol::default() {
@@ -140,6 +157,7 @@ impl NodeSpec {
             }
             tracing::warn!("{why}");
         }
+        self.explain_parts_of_groups();
         let mut is_own_name = false;
         if let Some(name) = &self.listen {
             let found = local_address(&*self.network, name).await;

@@ -84,7 +84,23 @@ async fn the_leadership_can_be_transferred_between_slow_disks() {
 
 /// What the nodes of this thread log.
 #[derive(Clone, Default)]
-struct Logged(Arc<Mutex<Vec<u8>>>);
+pub(super) struct Logged(Arc<Mutex<Vec<u8>>>);
+
+impl Logged {
+    /// Collects the lines until the second value is dropped.
+    pub(super) fn capture() -> (Self, impl Sized) {
+        let logged = Self::default();
+        // With only one subscriber, tracing would let another thread decide that nobody listens.
+        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+        let writer = logged.clone();
+        let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
+        (logged, (tracing::subscriber::set_default(subscriber), second))
+    }
+
+    pub(super) fn count(&self, text: &str) -> usize {
+        String::from_utf8_lossy(&self.0.lock().unwrap()).matches(text).count()
+    }
+}
 
 impl io::Write for Logged {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -98,15 +114,8 @@ impl io::Write for Logged {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_disk_causes_one_warning_per_minute() {
-    let logged = Logged::default();
-    // With only one subscriber, tracing would let another thread decide that nobody listens.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-    let writer = logged.clone();
-    let _guard = tracing::subscriber::set_default(
-        tracing_subscriber::fmt().with_writer(move || writer.clone()).finish(),
-    );
-    let warnings =
-        || String::from_utf8_lossy(&logged.0.lock().unwrap()).matches("is slow: a write has waited").count();
+    let (logged, _guard) = Logged::capture();
+    let warnings = || logged.count("is slow: a write has waited");
     let cluster = cluster_of(1, PROTOCOLS[0]).await;
     write(&cluster, 3).await;
     assert_eq!(warnings(), 0);

@@ -80,7 +80,7 @@ impl GroupSpec {
         Self { replicas: Some(count), ..self }
     }
 
-    /// Sets the consensus protocol. Default: Raft.
+    /// Sets the consensus protocol. Default: Raft, whichever protocol the default group runs.
     #[must_use]
     pub fn protocol(self, protocol: Protocol) -> Self {
         Self { protocol: Some(protocol.to_string()), ..self }

@@ -6,10 +6,12 @@ use std::time::Duration;
 use futures_util::future::{join_all, pending};
 use synod::groups::{GroupError, GroupSpec};
 use synod::testing::Cluster;
-use synod::{CallError, MemoryStorage, Start};
+use synod::transport::store::MemSnapshotStore;
+use synod::{CallError, MemoryStorage, Protocol, Start};
 use tokio::time::{Instant, timeout};
 
 use super::{all_grow_to, builder, cluster, cluster_with, create, name};
+use crate::compose::slow_disks::Logged;
 use crate::compose::{Length, List, Slow, Which, quick, soon, stays_pending};
 
 #[tokio::test(start_paused = true)]
@@ -180,4 +182,20 @@ async fn a_new_kind_waits_until_all_nodes_have_it() {
     cluster.restart(2).await.unwrap();
     let reason = soon(cluster.node(2).stopped()).await.unwrap();
     assert!(reason.contains("groups of the kind \"new\""), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_says_once_which_of_its_parts_the_groups_do_not_use() {
+    let (logged, _guard) = Logged::capture();
+    let notices =
+        || ["only the default group uses", "only the default group runs"].map(|it| logged.count(it));
+    let _plain = cluster(1).await;
+    assert_eq!(notices(), [0, 0]);
+    let build = |storage| {
+        let node = builder(storage).options(|it| it.protocol = Protocol::Paxos);
+        node.snapshot_store(|_| Ok(MemSnapshotStore::new(1 << 20)))
+    };
+    let composed = Cluster::start_with(1, build).await.unwrap();
+    assert_eq!(composed.node(0).groups().create("a", "list").await.unwrap().protocol, "raft");
+    assert_eq!(notices(), [1, 1]);
 }
