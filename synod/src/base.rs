@@ -18,4 +18,6 @@ pub(crate) mod options;
 pub(crate) mod os;
 #[cfg(feature = "raft")]
 pub(crate) mod protocol;
+#[cfg(feature = "raft")]
+pub(crate) mod quorum;
 pub(crate) mod retry;

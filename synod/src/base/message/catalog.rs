@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog_change::{Change, Definition};
 use crate::base::error::groups::GroupError;
 use crate::base::protocol::Protocol;
+use crate::base::quorum::is_majority;
 
 const MAX_NAME_BYTES: usize = 255;
 const DEFAULT_REPLICAS: u8 = 3;
@@ -111,7 +112,8 @@ impl GroupSpec {
         let protocol = self.protocol.unwrap_or_else(|| Protocol::default().to_string());
         protocol.parse::<Protocol>().map_err(|error| GroupError::Invalid(error.to_string()))?;
         let first = self.replicas.map_or(nodes.clamp(1, DEFAULT_REPLICAS.into()), usize::from);
-        let least = if self.replicas.is_some() { first } else { first / 2 + 1 };
+        let majority = (1..first).find(|count| is_majority(*count, first));
+        let least = majority.filter(|_| self.replicas.is_none()).unwrap_or(first);
         Ok((Definition { name, kind: self.kind, protocol, replicas }, least..=first))
     }
 }

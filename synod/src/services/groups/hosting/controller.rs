@@ -14,6 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::host::Host;
 use crate::base::error::groups::GroupError;
+use crate::base::quorum::is_majority;
 use crate::net::rpc::Response;
 use crate::services::groups::catalog::{self, Assignment, Catalog, CatalogEntry, Change, Definition, Key};
 use crate::services::groups::info::ReplicaState;
@@ -211,7 +212,7 @@ fn describe(id: u64, record: &CatalogEntry, alive: &BTreeSet<NodeId>) -> placeme
     group.leader = record.replica(record.leader).map_or(group.leader, place_of);
     // If the target of a move is lost, its source may be the only node that can take a new replica.
     let survivors = group.replicas.iter().filter(|node| alive.contains(node)).count();
-    if survivors < group.replicas.len() && survivors > group.replicas.len() / 2 {
+    if survivors < group.replicas.len() && is_majority(survivors, group.replicas.len()) {
         group.leaving.clear();
     }
     group

@@ -15,6 +15,7 @@ use crate::base::environment::Environment;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::options::groups::GroupOptions;
+use crate::base::quorum::is_majority;
 use crate::net::rpc::{Request, Response, Router};
 use crate::services::groups::catalog::{Change, Key};
 use crate::services::groups::mirror::Mirror;
@@ -91,7 +92,7 @@ impl Host {
     pub(super) fn usable_nodes(&self) -> usize {
         let members = self.default.members();
         let required = members.iter().filter(|(id, _)| !self.is_optional(&members, *id)).count();
-        members.ids().len().min((2 * required).saturating_sub(1))
+        (1..=members.ids().len()).rfind(|replicas| is_majority(required, *replicas)).unwrap_or(0)
     }
 
     /// During a rolling upgrade, some nodes can't run the group yet. One without any kinds must not lead a cluster that has groups.
