@@ -124,6 +124,9 @@ impl Admin {
 
     /// Removes a node. When this returns, you can shut it down. Its id is never used again.
     ///
+    /// A running node is first drained of its replicas of [groups](crate::groups). If the removal then fails or times out, the node stays draining
+    /// until you call [`Groups::undrain`](crate::groups::Groups::undrain).
+    ///
     /// # Errors
     /// [`AdminError::Refused`] names the [groups](crate::groups) that would lose their quorum or their last good copy. For other errors, see
     /// `AdminError`.

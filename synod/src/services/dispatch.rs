@@ -141,10 +141,11 @@ impl Services {
     async fn remove(&self, node: u64, request: Request) -> Result<Response, Response> {
         // Don't drain the node for a replacement that will be refused because its successor is invalid.
         let is_valid = !matches!(request, Request::Replace { new, .. } if new == node || self.group.members().get(new.into()).is_none());
-        if let Some(groups) = self.groups.as_ref().filter(|_| is_valid) {
-            groups.before_removal(node).await?;
-        }
-        Ok(self.group.request(request).await)
+        let Some(groups) = self.groups.as_ref().filter(|_| is_valid) else {
+            return Ok(self.group.request(request).await);
+        };
+        groups.before_removal(node).await.map_err(|failure| groups.mention_drain(node, failure))?;
+        Ok(groups.mention_drain(node, self.group.request(request).await))
     }
 
     /// Checks that the current state reads back from CBOR, because a migration can't be undone.

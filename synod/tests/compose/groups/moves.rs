@@ -73,6 +73,18 @@ async fn a_drain_that_has_no_target_says_so_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removal_that_times_out_says_that_its_node_stays_draining() {
+    let cluster = cluster(3).await;
+    let groups = cluster.remote().groups();
+    create(&groups, 2).await;
+    let failed = cluster.remote().admin().remove(3).await.unwrap_err().to_string();
+    assert!(failed.contains("node 3 stays draining") && failed.contains("`synodctl undrain 3`"), "{failed}");
+    assert!(groups.nodes().await.unwrap()[2].is_draining);
+    groups.undrain(3).await.unwrap();
+    assert!(!groups.nodes().await.unwrap()[2].is_draining);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_replicas_of_a_dead_node_are_replaced_from_snapshots() {
     let mut cluster =
         cluster_with(4, |it| (it.replace_after, it.max_log_bytes) = (Duration::from_secs(10), 1)).await;

@@ -98,7 +98,8 @@ impl GroupServer {
             }
             CatalogRequest::Nodes => reply(Ok(self.nodes())),
             CatalogRequest::Drain { node, is_draining } => {
-                reply(self.drain(node, if is_draining { Drain::Begin } else { Drain::End }).await?)
+                let drained = self.drain(node, if is_draining { Drain::Begin } else { Drain::End }).await;
+                reply(drained.map_err(|failure| self.mention_drain(node, failure))?)
             }
             CatalogRequest::Recover { id } => reply(Ok(self.recover(id).await?)),
             CatalogRequest::Restore(request) => {
@@ -127,6 +128,20 @@ impl GroupServer {
         } else {
             Ok(())
         }
+    }
+
+    /// A removal or a drain that fails leaves its node draining, so this adds that fact and the remedy to the error.
+    pub(crate) fn mention_drain(&self, node: u64, mut response: Response) -> Response {
+        let is_draining =
+            self.host.catalog.read(|it| it.host_of(node).is_some_and(|(_, host)| host.is_draining));
+        if let (Response::NotDone(why) | Response::InDoubt(why) | Response::Refused(why), true) =
+            (&mut response, is_draining)
+        {
+            *why = format!(
+                "{why}; node {node} stays draining until it is removed, or until you run `synodctl undrain {node}` or call `Groups::undrain`"
+            );
+        }
+        response
     }
 
     async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {
