@@ -125,7 +125,7 @@ impl<A: App> NodeBuilder<A> {
     }
 
     /// Runs any protocol instead of [`NodeOptions::protocol`]. The cluster remembers the name, and refuses nodes with another one.
-    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec::protocol).
+    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec).
     pub fn replicated_log<L: ReplicatedLog<History> + Send + 'static>(mut self, name: &str) -> Self {
         self.spec.engine = Some(Engine::new::<L>(name));
         self

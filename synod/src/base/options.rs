@@ -26,7 +26,7 @@ pub struct NodeOptions {
     /// The address where others can reach this node, if it isn't `address`. For a host name, see [`NodeBuilder::advertise`](crate::NodeBuilder::advertise).
     pub advertise: Option<SocketAddr>,
     /// The consensus protocol. Use the same on all nodes, and never change it for an existing data directory. Default Raft.
-    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec::protocol).
+    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec).
     pub protocol: Protocol,
     /// Settings of the protocol, such as the election timeout. Leave `id`, `seed` and `auto_campaign` alone: the data directory determines the
     /// first two, and a node always starts its own elections.
