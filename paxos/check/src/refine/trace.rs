@@ -272,12 +272,14 @@ impl Node {
     /// Checks what a message says about the node's disk.
     fn send(&self, message: &Message, behavior: &mut Behavior<'_>) -> Result<(), RunError> {
         match message.kind.as_str() {
-            "Promise" if message.ballot > self.promised => {
-                Err(behavior.unfit(self.id, "the node sends a promise that it hasn't stored"))
-            }
             // A candidate repeats its own promise with the adopted log. `Lead` checks that log.
             "Promise" if message.peer != self.id => {
-                behavior.send_promise(self.id, message.ballot, message.at)
+                behavior.send_promise(self.id, message.ballot, message.at)?;
+                // Once the ballot has a leader, the module doesn't record promises.
+                if message.ballot > self.promised {
+                    return Err(behavior.unfit(self.id, "the node sends a promise that it hasn't stored"));
+                }
+                Ok(())
             }
             "Accepted" => behavior.acknowledge(self.id, message.ballot, self.promised, message.number),
             _ => Ok(()),
