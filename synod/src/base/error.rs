@@ -144,6 +144,11 @@ impl StartError {
         move |error| Self::Step { action, source: Box::new(error), remedy }
     }
 
+    /// Like [`Self::step`], for an operation on the files of the data directory.
+    pub(crate) fn files(action: &'static str) -> impl Fn(std::io::Error) -> Self + Copy {
+        Self::step(action, "check the free space and the permissions of the data directory, and try again")
+    }
+
     /// The members of a new, restored or recovered cluster don't form a valid configuration.
     pub(crate) fn invalid_members(error: ConfigurationError) -> Self {
         Self::step(

@@ -151,10 +151,7 @@ impl Repair {
 
     fn set_aside(self, source: Source, environment: Environment) -> Result<Directory, StartError> {
         let Self { location, mut record, mut peers, .. } = self;
-        let failed = StartError::step(
-            "set the damaged files aside",
-            "check the free space and the permissions of the data directory, and start the node again",
-        );
+        let failed = StartError::files("set the damaged files aside");
         let (own, others): (Vec<_>, Vec<_>) =
             source.overview.members.iter().partition(|member| peers.ids.contains(&member.id));
         let name = record.names()?.remove(&peers.store).flatten();

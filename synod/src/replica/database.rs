@@ -27,15 +27,16 @@ impl Unchecked {
         slot: Slot,
         open: impl FnOnce(&Path) -> Result<(AnyService, Feed), StoreError>,
     ) -> Result<Self, StartError> {
+        let unmarked = StartError::files("restrict access to the directory of the databases");
         let (mut service, feed) = match open(&slot.path) {
             Ok(opened) => opened,
             Err(error) => {
-                slot.mark_used().map_err(StoreError::from)?;
+                slot.mark_used().map_err(unmarked)?;
                 return Err(explain(error, &slot));
             }
         };
         if (app.replica)(&service).is_some_and(AnyReplica::has_database) {
-            slot.mark_used().map_err(StoreError::from)?;
+            slot.mark_used().map_err(unmarked)?;
             service.slot = Some(slot);
         } else {
             slot.release();

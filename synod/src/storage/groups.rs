@@ -46,7 +46,8 @@ impl Monitor {
         max_snapshot_bytes: u64,
         threads: &mut Threads,
     ) -> Result<GroupStores, StartError> {
-        let databases = self.location.databases().map_err(StoreError::from)?;
+        let databases =
+            self.location.databases().map_err(StartError::files("find the databases of the groups"))?;
         let (location, volume) = (self.location.clone(), self.volume);
         let growth = Arc::new(Growth::new(volume.shared_log_bytes() / 16));
         let on = |backend| GroupStores { backend, databases, location, volume, growth };
@@ -66,7 +67,7 @@ impl Monitor {
         let found = databases
             .find_groups()
             .and_then(|()| databases.keep_only(|key| keys.binary_search(&key).is_ok()));
-        found.map_err(StoreError::from)?;
+        found.map_err(StartError::files("list the stores of the groups"))?;
         Ok(stores)
     }
 
@@ -108,7 +109,7 @@ impl Monitor {
 }
 
 fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let files = |folder: &str| quarantine::files(&directory.join(folder), |name| name != "LOCK");
+    let files = |store: &str| quarantine::files(&directory.join(store), |name| name != "LOCK");
     Ok([files(LOG)?, files(SNAPSHOTS)?].concat())
 }
 
@@ -158,7 +159,7 @@ impl GroupStores {
     pub(crate) fn remove(&self, key: u64) -> Result<bool, StartError> {
         let is_removed = self.remove_stores(key)?;
         if is_removed {
-            self.databases.remove_group(key).map_err(StoreError::from)?;
+            self.databases.remove_group(key).map_err(StartError::files("remove the database of a group"))?;
         }
         Ok(is_removed)
     }

@@ -36,7 +36,10 @@ impl Opener {
     pub(super) fn open(&self) -> Result<Opened, StartError> {
         match self.try_open() {
             Err(error) if is_damage(&error) && self.alone_with.is_none() => {
-                let kept = self.monitor.set_groups_aside().map_err(StoreError::from)?;
+                let kept = self
+                    .monitor
+                    .set_groups_aside()
+                    .map_err(StartError::files("set the damaged files of the groups aside"))?;
                 tracing::error!(
                     "{error}; this node's replicas are kept in {}, and each is replaced if its group has a majority without it",
                     kept.display()

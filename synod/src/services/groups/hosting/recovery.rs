@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use synod_transport::ids::{LogIndex, Position};
-use synod_transport::store::StoreError;
 
 use super::kind::Kinds;
 use super::replica::{failed, find, is_damage, last_entry};
@@ -43,7 +42,8 @@ pub(super) fn run(
         }
     }
     if has_damage {
-        let kept = monitor.keep_groups().map_err(StoreError::from)?;
+        let kept =
+            monitor.keep_groups().map_err(StartError::files("keep the damaged files of the groups"))?;
         tracing::error!("the files of all groups are kept in {}", kept.display());
     }
     tracing::warn!(

@@ -50,7 +50,7 @@ pub(super) async fn register(
     }
 }
 
-const OUTDATED: &str = "the folder `groups-log` is older than what this node has acknowledged, perhaps because it is a restored copy; \
+const OUTDATED: &str = "the directory `groups-log` is older than what this node has acknowledged, perhaps because it is a restored copy; \
     start the node again, so that its replicas are replaced";
 
 pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {

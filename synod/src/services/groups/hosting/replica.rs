@@ -94,8 +94,9 @@ pub(super) fn is_damage(error: &StartError) -> bool {
 
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
-        use StartError::{Database, Store};
-        let may_pass = matches!(error, Database(_) | Store(StoreError::Stalled(_) | StoreError::Fatal(_)));
+        use StartError::{Database, Step, Store};
+        let may_pass =
+            matches!(error, Database(_) | Step { .. } | Store(StoreError::Stalled(_) | StoreError::Fatal(_)));
         Self { why: error.to_string(), is_damage: is_damage(&error), may_pass }
     }
 }
