@@ -140,7 +140,7 @@ synod_plant::faults! {
     /// Takes part without asking whether its data directory is a copy.
     NoIntroduction = "no-introduction" breaks "a copy is refused"
         edit("replica::introduction::introduce",
-            "lineage.introduce(peers, address, members.get(group.place.id).map(|it| it.address)).await", "Ok(())");
+            "lineage.introduce(peers, address, members.get(group.identity.id).map(|it| it.address)).await", "Ok(())");
 
     /// A disk that was full once counts as full until a restart.
     StayFull = "stay-full" breaks "writes resume without a restart"
@@ -173,7 +173,7 @@ synod_plant::faults! {
 
     /// A node that has lost its shared log is the same host as before.
     KeepHostId = "keep-host-id" breaks "a replica never votes on what it has lost"
-        edit("services::groups::hosting::disk::claim", "self.environment.random().map_err(|_| StartError::Random)?", "self.place.id.get()");
+        edit("services::groups::hosting::disk::claim", "self.environment.random().map_err(|_| StartError::Random)?", "self.identity.id.get()");
 
     /// A replaced node is ready before the groups are repaired.
     ReadyAtOnce = "ready-at-once" breaks "an operator who waits for readiness loses no group"

@@ -35,7 +35,7 @@ impl DataDirectory {
 
     /// Which node this is. `None` if the directory is new.
     pub fn identity(&self) -> Option<NodeIdentity> {
-        self.directory().record.place
+        self.directory().record.node_identity
     }
 
     /// The id of this data directory: a random number that was chosen when the directory was created.
@@ -76,7 +76,7 @@ impl DataDirectory {
     pub fn join(&mut self, identity: NodeIdentity) -> Result<(), StartError> {
         let mut directory = self.directory();
         directory.prepare_join()?;
-        directory.set_place(identity)
+        directory.set_node_identity(identity)
     }
 
     /// Turns what is left of a cluster into a new cluster with a single node, if a majority of the old nodes is lost for good, or to

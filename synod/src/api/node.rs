@@ -69,7 +69,7 @@ impl<V: Service + Send + 'static> Node<V> {
 
     /// Which node this is.
     pub fn identity(&self) -> NodeIdentity {
-        self.running.group.place
+        self.running.group.identity
     }
 
     /// Where other nodes and clients reach this one.
@@ -211,7 +211,7 @@ impl<V: Service + Send + 'static> Node<V> {
 impl<V> fmt::Debug for Node<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
-            .field("identity", &self.running.group.place)
+            .field("identity", &self.running.group.identity)
             .field("handle", &self.handle)
             .finish_non_exhaustive()
     }

@@ -105,7 +105,7 @@ pub(super) async fn enter(
     };
     bound.list.clone_from(&peers);
     let (stored, store) = (stored?, directory.record.store().0);
-    if directory.record.place.is_some() || stored.is_some() {
+    if directory.record.node_identity.is_some() || stored.is_some() {
         Search::new(bound, &responder, store, &peers, progress)?
             .relocate(names?.remove(&store).flatten())
             .await?;
@@ -183,10 +183,10 @@ async fn begin(
     progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let BoundNode { options, environment, address, .. } = bound;
-    let (tag, address, place) = (bound.engine.tag, *address, directory.record.place);
+    let (tag, address, identity) = (bound.engine.tag, *address, directory.record.node_identity);
     let may_vote = options.asks_for_vote();
-    let has_data = stored.as_ref().map_or(place.is_some(), |joining| joining.has_data);
-    let is_joining = stored.is_some() || (place.is_none() && matches!(start, Start::Join(_)));
+    let has_data = stored.as_ref().map_or(identity.is_some(), |joining| joining.has_data);
+    let is_joining = stored.is_some() || (identity.is_none() && matches!(start, Start::Join(_)));
     let mut former = Vec::new();
     if stored.is_some() {
         (directory, former) = environment.blocking(move || with_former_ids(directory)).await?;
@@ -200,16 +200,16 @@ async fn begin(
     let joining = is_joining.then(|| Joining { seeds: seeds.clone(), wants_vote, has_data });
     let network = bound.endpoint.ports().network.clone();
     let joiner =
-        joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, place, progress.clone()));
+        joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, identity, progress.clone()));
     if let Some(joiner) = &joiner {
         let is_own = |seed: &String| {
             parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == bound.name)
         };
-        if place.is_none() && split_addresses(&seeds).iter().all(is_own) {
+        if identity.is_none() && split_addresses(&seeds).iter().all(is_own) {
             return Err(StartError::Refused("the only node that was given is this one".to_owned()));
         }
         directory = joiner.join(directory, bound).await?;
-    } else if place.is_none() {
+    } else if identity.is_none() {
         bound.origin.as_ref().map_or(Ok(()), |origin| origin.require(None))?;
         directory =
             environment.blocking(move || directory.bootstrap(tag, address).map(|_| directory)).await?;
@@ -223,6 +223,6 @@ async fn begin(
 
 fn with_former_ids(directory: Directory) -> Result<(Directory, Vec<NodeId>), StartError> {
     let ids = StoredPeers::load(&directory.record)?.into_iter().flat_map(|peers| peers.ids).map(NodeId::new);
-    let former = ids.filter(|id| directory.record.place.is_none_or(|own| own.id != *id)).collect();
+    let former = ids.filter(|id| directory.record.node_identity.is_none_or(|own| own.id != *id)).collect();
     Ok((directory, former))
 }

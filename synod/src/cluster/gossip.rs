@@ -21,10 +21,10 @@ pub(crate) async fn start(node: &StartedReplica, metadata: Bytes) -> Result<Memb
     let mut tcp = node.tcp.clone();
     tcp.progress = Some(Progress::default());
     let network = TcpTransport::bind_on(node.ports.channel(Channel::Gossip), tcp).await?;
-    let (id, peers) = (group.place.id, network.peers());
+    let (id, peers) = (group.identity.id, network.peers());
     let mut options = Options::new(id, group.incarnation, group.address);
     (options.cluster, options.metadata, options.period) =
-        (group.place.cluster, metadata, group.election_timeout);
+        (group.identity.cluster, metadata, group.election_timeout);
     for (other, member) in group.members().iter().filter(|(other, _)| *other != id) {
         point_to(&peers, other, member.address);
         options.seeds.push(other);

@@ -47,7 +47,7 @@ impl Joiner {
         progress: Progress,
     ) -> Self {
         Self {
-            cluster: Router::new(network, joining.seeds.clone(), earlier.map(|place| place.cluster)),
+            cluster: Router::new(network, joining.seeds.clone(), earlier.map(|identity| identity.cluster)),
             joining,
             progress,
         }
@@ -62,7 +62,7 @@ impl Joiner {
         let environment = &bound.environment;
         self.progress.report(&format!("asking {} to let it join", self.joining.seeds.join(", ")));
         let request = Request::Join { store: directory.record.store().0, address: bound.address };
-        let response = if directory.record.place.is_some() {
+        let response = if directory.record.node_identity.is_some() {
             // After a timeout, start with the stored id. This node may already be a voter, without which no leader can be elected.
             let Ok(response) = timeout(REJOIN_TIMEOUT, self.insist(&request, || false)).await else {
                 return Ok(directory);
@@ -89,10 +89,11 @@ impl Joiner {
         let Response::Joined { cluster, id } = response else {
             return Err(StartError::Refused(format!("unexpected response: {response}")));
         };
-        let place = NodeIdentity { cluster: ClusterId(cluster), id: NodeId::new(id) };
-        let stored = environment.blocking(move || directory.set_place(place).map(|()| directory)).await;
+        let identity = NodeIdentity { cluster: ClusterId(cluster), id: NodeId::new(id) };
+        let stored =
+            environment.blocking(move || directory.set_node_identity(identity).map(|()| directory)).await;
         if stored.is_err() {
-            self.withdraw(place.id).await;
+            self.withdraw(identity.id).await;
         }
         stored
     }
@@ -169,7 +170,7 @@ impl JoinTask {
             // While joining, wait for the commit. The next leader may undo an uncommitted promotion of this node or removal of its predecessor.
             let is_final = self.unfinished.is_none() || self.await_commit(pause).await;
             let (version, members) = (group.changes.version(), group.members());
-            let me = members.get(group.place.id);
+            let me = members.get(group.identity.id);
             // If an operator demotes this node later, it doesn't ask again.
             self.wants_vote &= !is_final || me.is_none_or(|me| me.seat == Seat::Learner);
             is_confirmed &= is_final && me.is_some_and(|me| me.address == group.address);
@@ -217,7 +218,7 @@ impl JoinTask {
     }
 
     fn next_request(&self, members: &Configuration, is_confirmed: bool) -> Option<Request> {
-        let id = self.group.place.id;
+        let id = self.group.identity.id;
         let announce = Request::Move { id: id.get(), store: self.group.store.0, address: self.group.address };
         if !is_confirmed {
             return Some(announce);
@@ -258,7 +259,7 @@ impl JoinTask {
         if let Err(error) = record.with(|record| record.set_joining(None)).await {
             tracing::warn!(%error, "cannot record that the join is finished; the next start will check it again");
         }
-        tracing::info!("joined the cluster as node {}", self.group.place.id);
+        tracing::info!("joined the cluster as node {}", self.group.identity.id);
         self.group.is_joined.send_replace(true);
     }
 
@@ -271,7 +272,7 @@ impl JoinTask {
             if self
                 .group
                 .members()
-                .get(self.group.place.id)
+                .get(self.group.identity.id)
                 .is_some_and(|me| me.address != self.group.address)
             {
                 return Some(());

@@ -44,7 +44,7 @@ impl Readiness {
         }
         // Not ready while a predecessor votes, which an autopilot may take a while to change. Replacing the next node could cost the quorum.
         let members = group.members();
-        if group.changes.predecessors(&members, group.place.id).into_iter().any(|old| members.votes(old)) {
+        if group.changes.predecessors(&members, group.identity.id).into_iter().any(|old| members.votes(old)) {
             return Err("the node that this one replaces still has a vote".to_owned());
         }
         group.unready.borrow().clone().map_or(Ok(()), Err)

@@ -84,14 +84,16 @@ impl Repair {
             return Err(damage);
         }
         let record = NodeRecord::load(location.salvage()?, None, environment)?;
-        let own = record.place.map(|place| StoredPeers {
-            cluster: place.cluster.0,
+        let own = record.node_identity.map(|identity| StoredPeers {
+            cluster: identity.cluster.0,
             store: record.store().0,
-            ids: vec![place.id.get()],
+            ids: vec![identity.id.get()],
             ..StoredPeers::default()
         });
         let Some(mut peers) = StoredPeers::load(&record)?.or(own) else { return Err(damage) };
-        peers.ids.extend(record.place.map(|place| place.id.get()).filter(|id| !peers.ids.contains(id)));
+        peers.ids.extend(
+            record.node_identity.map(|identity| identity.id.get()).filter(|id| !peers.ids.contains(id)),
+        );
         peers.others.extend(seeds);
         peers.others.extend(record.joining()?.into_iter().flat_map(|joining| joining.seeds));
         let is_restoring = is_restoring(&*record.identity.state)?;

@@ -59,9 +59,9 @@ impl Rivals {
         list: Option<Vec<String>>,
         seeds: Vec<String>,
     ) -> Result<Option<Self>, StartError> {
-        let Some(place) = directory.record.place else { return Ok(None) };
+        let Some(identity) = directory.record.node_identity else { return Ok(None) };
         let latest = directory.configurations()?.into_iter().max_by_key(|(at, _)| at.index);
-        let is_alone = latest.is_some_and(|(_, it)| it.ids().ids() == [place.id]);
+        let is_alone = latest.is_some_and(|(_, it)| it.ids().ids() == [identity.id]);
         let record = &directory.record;
         // Also skip the check if the cluster has shrunk to one node. Its list may still name former hosts, whatever those run today.
         if !is_alone
@@ -70,7 +70,7 @@ impl Rivals {
             return Ok(None);
         }
         let is_first = StoredPeers::load(record)?.is_none();
-        let (needs_all, mut clusters) = (is_first && list.is_some(), vec![place.cluster]);
+        let (needs_all, mut clusters) = (is_first && list.is_some(), vec![identity.cluster]);
         let mut peers = match list {
             Some(list) => list,
             // A recovered node still knows its old cluster. Without a list, it may be a copy that is meant to run next to that one.

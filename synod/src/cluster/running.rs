@@ -37,7 +37,7 @@ impl RunningNode {
     async fn hand_over_default_group(&self) {
         let (group, members) = (&self.group, self.group.members());
         let is_successor =
-            |id| id != group.place.id && members.votes(id) && group.changes.peers.reached(id).is_some();
+            |id| id != group.identity.id && members.votes(id) && group.changes.peers.reached(id).is_some();
         if group.require_leader().is_ok() && members.iter().any(|(id, _)| is_successor(id)) {
             if let Err(error) = group.changes.transfer(None).await {
                 tracing::debug!("nobody has taken over the leadership: {error}");

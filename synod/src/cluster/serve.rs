@@ -20,7 +20,7 @@ pub(crate) fn open(node: &StartedReplica, handler: Arc<dyn Rpc>) -> Link {
     let server = Server {
         handler: Arc::new(Gated { handler: Arc::clone(&handler), group: Arc::clone(group), gate }),
         authorize,
-        cluster: Some(group.place.cluster),
+        cluster: Some(group.identity.cluster),
         members: Box::new(move || roster.changes.roster()),
         max_command_bytes: options.driver.max_frame_bytes,
         shutdown: lifecycle.shutdown.clone(),
@@ -79,7 +79,7 @@ impl Local {
         let response = self.router.request_to(node, request).await;
         match response.target() {
             // Don't pass on a redirect to this node itself. The next attempt is handled locally, without a connection.
-            Some(next) if Some(&next) == self.group.changes.target(self.group.place.id).as_ref() => {
+            Some(next) if Some(&next) == self.group.changes.target(self.group.identity.id).as_ref() => {
                 Response::NotDone("the leader has changed".to_owned())
             }
             _ => response,

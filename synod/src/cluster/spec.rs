@@ -229,7 +229,7 @@ fn open(
         return Err(missing());
     }
     let directory = open(storage)?;
-    if must_exist && directory.record.place.is_none() && directory.record.joining()?.is_none() {
+    if must_exist && directory.record.node_identity.is_none() && directory.record.joining()?.is_none() {
         return Err(missing());
     }
     Ok(directory)

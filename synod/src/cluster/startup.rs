@@ -111,7 +111,7 @@ impl Startup {
             // Open the application only after the repair, which moves its database to the quarantine.
             let open = move || app.open(&directory, builtins, skipped).map(|replica| (replica, directory));
             let (replica, directory) = bound.environment.blocking(open).await?;
-            if directory.record.place.is_none() {
+            if directory.record.node_identity.is_none() {
                 bound.origin = replica.origin()?;
             }
             Ok((replica, enter(&mut bound, directory, name, entry, &hairpin, &progress).await?))
@@ -123,7 +123,7 @@ impl Startup {
                 return Err(error);
             }
         };
-        let place = directory.record.place;
+        let identity = directory.record.node_identity;
         progress.report("restoring its state from the snapshot and the log");
         let started = match claim_and_run(bound, directory, replica).await {
             Ok((replica, feed)) => {
@@ -134,8 +134,8 @@ impl Startup {
         };
         // Don't withdraw if this directory is a copy. It has the id of the original node, which would be removed from the cluster.
         let joiner = joiner.filter(|_| !matches!(started, Err(StartError::Copy(_))));
-        if let Some((joiner, place)) = joiner.zip(place).filter(|_| started.is_err()) {
-            joiner.withdraw(place.id).await;
+        if let Some((joiner, identity)) = joiner.zip(identity).filter(|_| started.is_err()) {
+            joiner.withdraw(identity.id).await;
         }
         started
     }
@@ -167,7 +167,7 @@ pub(crate) fn bare(
         for why in options.ineffective(true) {
             tracing::warn!("{why}");
         }
-        directory.record.place.ok_or(StartError::New)?;
+        directory.record.node_identity.ok_or(StartError::New)?;
         let engine = Engine::of(options.protocol);
         let hairpin = Hairpin::new(Arc::new(Tcp::default()));
         let bound = BoundNode::bind(hairpin.clone(), engine, options, Environment::default()).await?;
@@ -212,7 +212,7 @@ async fn complete(
     let registered = registered.map(GroupServer::registered);
     let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
     let (backups, released) =
-        BackupServer::new(group.place.cluster, environment.clone(), lifecycle.shutdown.clone());
+        BackupServer::new(group.identity.cluster, environment.clone(), lifecycle.shutdown.clone());
     lifecycle.spawn_graceful(released);
     let services = Arc::new(Services {
         group: Arc::clone(group),
@@ -280,7 +280,7 @@ async fn host_groups(
 
 fn is_alone(node: &StartedReplica) -> bool {
     let members = node.group.members();
-    members.ids().len() == 1 && members.votes(node.group.place.id)
+    members.ids().len() == 1 && members.votes(node.group.identity.id)
 }
 
 /// Waits until the node is as ready as it can be without an operator. A node that restarts waits for nobody else.
@@ -293,7 +293,7 @@ async fn settle(
     progress: &Progress,
 ) -> Result<(), StartError> {
     let StartedReplica { group, lifecycle, options, .. } = node;
-    let (id, members) = (group.place.id, group.members());
+    let (id, members) = (group.identity.id, group.members());
     let join_task = |wants_vote, unfinished| JoinTask {
         group: Arc::clone(group),
         router: node.router(plan.seeds.clone()),

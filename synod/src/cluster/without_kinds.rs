@@ -17,7 +17,7 @@ const HAS_GROUPS: &str = "the cluster has groups; add their kinds with `group_ki
 
 /// Refuses to start a recovered or restored node without kinds if the cluster had groups. Only its first start can take them over.
 pub(super) fn check_recovered(node: &StartedReplica, catalog: &Mirror) -> Result<(), StartError> {
-    match catalog.read(|it| !it.groups.is_empty() && it.cluster != node.group.place.cluster.0) {
+    match catalog.read(|it| !it.groups.is_empty() && it.cluster != node.group.identity.cluster.0) {
         true => {
             Err(StartError::Option("the recovered cluster has groups; add their kinds with `group_kind`"))
         }

@@ -42,7 +42,7 @@ pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, 
         join_all(probes.iter_mut().map(async |(member, (probe, silent))| {
             let others = all.iter().filter(|it| *it != member).cloned().collect();
             let beacon =
-                Beacon { cluster: group.place.cluster.0, member: member.clone(), others, has_leader };
+                Beacon { cluster: group.identity.cluster.0, member: member.clone(), others, has_leader };
             // Ignore failures: most beacons reach nobody, and `watch_peers` warns of that. A slow connection is kept for the next beacon.
             let sent = timeout(INTERVAL, probe.request(Request::Beacon(Box::new(beacon)))).await;
             *silent = if sent.is_ok() { 0 } else { *silent + 1 };
@@ -53,13 +53,13 @@ pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, 
 
 /// Who gets a beacon, and all nodes of the cluster with this one first.
 fn receivers(group: &DefaultReplica, list: &[String]) -> (Vec<String>, Vec<String>) {
-    let (members, own) = (group.members(), group.place.id);
+    let (members, own) = (group.members(), group.identity.id);
     let advertised = |it: &Member| group.changes.advertised(it);
     let others = || members.iter().filter(|(id, _)| *id != own);
     let mut all =
         Vec::from_iter(members.get(own).into_iter().chain(others().map(|(_, it)| it)).map(advertised));
     // A restored or recovered node has no members yet, and may be missing from the lists of its peers.
-    if others().next().is_none() && members.votes(own) && is_recovered(group.place.cluster) {
+    if others().next().is_none() && members.votes(own) && is_recovered(group.identity.cluster) {
         let peers = Vec::from_iter(list.iter().filter(|it| !all.contains(it)).cloned());
         all.extend(peers.iter().cloned());
         return (peers, all);
@@ -84,10 +84,10 @@ pub(super) async fn stop_if_second(group: Arc<DefaultReplica>, record: SharedRec
     }
     let name = group.changes.names.of(group.store);
     let is_proof = |it: &Beacon| {
-        it.cluster != group.place.cluster.0
+        it.cluster != group.identity.cluster.0
             && it.has_leader
             && it.is_for(name.as_deref(), group.address)
-            && group.members().ids().ids() == [group.place.id]
+            && group.members().ids().ids() == [group.identity.id]
     };
     let mut beacons = group.beacon.subscribe();
     let heard = beacons.wait_for(|it| it.as_deref().is_some_and(is_proof)).await.map(|it| it.clone());

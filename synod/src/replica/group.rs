@@ -33,7 +33,7 @@ pub(crate) struct DefaultReplica {
     pub(crate) handle: Handle<AnyService>,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) changes: Changes,
-    pub(crate) place: NodeIdentity,
+    pub(crate) identity: NodeIdentity,
     pub(crate) incarnation: Incarnation,
     pub(crate) store: StoreId,
     /// Where others reach this node.
@@ -93,7 +93,7 @@ impl DefaultReplica {
         let (term, leader, is_stopped) = (Self::leading_term(&status), status.leader, status.stopped);
         drop(status);
         term.ok_or_else(|| match is_stopped {
-            true => Response::NotDone(format!("node {} has stopped", self.place.id)),
+            true => Response::NotDone(format!("node {} has stopped", self.identity.id)),
             false => self.redirect(leader),
         })
     }
@@ -107,7 +107,7 @@ impl DefaultReplica {
         let members = self.members();
         members
             .iter()
-            .filter(|(id, _)| *id != self.place.id)
+            .filter(|(id, _)| *id != self.identity.id)
             .filter_map(|(id, _)| self.changes.target(id))
             .collect()
     }
@@ -145,8 +145,8 @@ impl DefaultReplica {
     pub(crate) fn node_status(&self) -> NodeStatus {
         let status = self.status.borrow();
         NodeStatus {
-            id: self.place.id.get(),
-            cluster: format!("{:x}", self.place.cluster.0),
+            id: self.identity.id.get(),
+            cluster: format!("{:x}", self.identity.cluster.0),
             incarnation: self.incarnation.get(),
             term: status.term.get(),
             leader: status.leader.map(NodeId::get),
@@ -159,7 +159,7 @@ impl DefaultReplica {
     pub(crate) fn details(&self) -> NodeDetails {
         let failure = self.status.borrow().snapshot_failure.clone();
         NodeDetails {
-            id: self.place.id.get(),
+            id: self.identity.id.get(),
             versions: self.versions.list(&self.changes),
             stall: self.stall().or_else(|| self.other_failure.borrow().clone()),
             preferred_leaders: self.changes.priorities.most_preferred(&self.members()),
@@ -187,7 +187,7 @@ impl DefaultReplica {
 
     /// Fails unless this node has the id `node`. A request can reach the wrong node if that node has taken over a member's address.
     pub(crate) fn require_id(&self, node: u64) -> Result<(), Response> {
-        let own = self.place.id.get();
+        let own = self.identity.id.get();
         if node == own { Ok(()) } else { Err(Response::Refused(format!("node {own} has its address"))) }
     }
 
@@ -207,7 +207,7 @@ impl DefaultReplica {
             let matched = progress.get(&id).map_or(0, |index| index.get());
             MemberStatus { id: id.get(), address, votes: members.votes(id), matched, name }
         };
-        let (leader, committed) = (self.place.id.get(), self.status.borrow().commit_index.get());
+        let (leader, committed) = (self.identity.id.get(), self.status.borrow().commit_index.get());
         Response::Overview(Overview { leader, committed, members: members.iter().map(member).collect() })
     }
 
@@ -225,7 +225,7 @@ impl DefaultReplica {
             self.members().iter().filter(is_connected).map(|(_, member)| member.store.0).collect();
         Response::Description(Box::new(Description {
             store: self.store.0,
-            id: Some(self.place.id.get()),
+            id: Some(self.identity.id.get()),
             connected,
             names,
             time: wall_time(),
@@ -245,7 +245,7 @@ impl DefaultReplica {
                 return Response::Refused(format!("others can't connect to {address}"));
             }
             Request::Join { store, address } => {
-                let joined = |id: NodeId| Response::Joined { cluster: self.place.cluster.0, id: id.get() };
+                let joined = |id: NodeId| Response::Joined { cluster: self.identity.cluster.0, id: id.get() };
                 changes.add_learner(StoreId(store), address).await.map(joined)
             }
             Request::Move { id, store, address } => {
@@ -286,7 +286,7 @@ impl Serve for DefaultReplica {
     }
 
     fn redirect(&self, leader: Option<NodeId>) -> Response {
-        match leader.filter(|id| *id != self.place.id).and_then(|id| self.changes.locate(id)) {
+        match leader.filter(|id| *id != self.identity.id).and_then(|id| self.changes.locate(id)) {
             Some((address, _)) => Response::Redirect(address),
             None => Response::NotDone("there is no leader at the moment".to_owned()),
         }

@@ -18,7 +18,7 @@ const UNMATCHED_TIMEOUTS: u32 = 60;
 
 /// `has_lists` says whether this node's options name preferred nodes or zones.
 pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, has_lists: bool) {
-    let (priorities, node) = (&group.changes.priorities, group.place.id);
+    let (priorities, node) = (&group.changes.priorities, group.identity.id);
     let limit = group.election_timeout.saturating_mul(UNMATCHED_TIMEOUTS);
     if priorities.own == 0 && has_lists && timeout(limit, priorities.discovered.notified()).await.is_err() {
         tracing::warn!(%node, "no reachable member matches `leader.nodes` or `leader.zones`, so none is preferred");
@@ -71,7 +71,7 @@ async fn poll(group: &DefaultReplica, router: &Router, expected: u64) -> BTreeSe
 }
 
 async fn hand_over(group: &DefaultReplica, term: u64, elected_at: Instant, connected: &BTreeSet<NodeId>) {
-    let (changes, node) = (&group.changes, group.place.id);
+    let (changes, node) = (&group.changes, group.identity.id);
     if group.require_leader() != Ok(term) || group.members().is_joint() {
         return;
     }

@@ -14,7 +14,7 @@ pub(super) async fn introduce(group: &DefaultReplica, record: &SharedRecord) -> 
     group.changes.names.apply(&members, peers);
     let lineage = record.with(|record| Lineage::load(&record.identity)).await?;
     if let Err(verdict) =
-        lineage.introduce(peers, address, members.get(group.place.id).map(|it| it.address)).await
+        lineage.introduce(peers, address, members.get(group.identity.id).map(|it| it.address)).await
     {
         return Err(record.with(move |record| store_verdict(record, verdict)).await?);
     }

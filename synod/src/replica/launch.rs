@@ -189,8 +189,8 @@ impl BoundNode {
     }
 
     async fn assemble(&mut self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
-        let place = directory.record.place.ok_or(StartError::New)?;
-        self.engine.tag.check(place.cluster)?;
+        let identity = directory.record.node_identity.ok_or(StartError::New)?;
+        self.engine.tag.check(identity.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
         let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
         let open = move || -> Result<_, StartError> {
@@ -208,12 +208,12 @@ impl BoundNode {
         };
         let (parts, trace, (names, initial_cluster, lineage)) = self.environment.blocking(open).await?;
         parts.monitor.volume.fit(&mut self.options);
-        let tcp = self.tcp_options(place, (store, incarnation), &lineage);
+        let tcp = self.tcp_options(identity, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
         Ok((self.engine.drive)(
             self,
-            Setup { place, parts, names, initial_cluster, tcp, network, service, trace },
+            Setup { identity, parts, names, initial_cluster, tcp, network, service, trace },
         )?)
     }
 
@@ -221,15 +221,16 @@ impl BoundNode {
         &self,
         setup: Setup,
     ) -> Result<Assembled, RestoreError> {
-        let Setup { place, parts, names, initial_cluster, tcp, network, service, trace } = setup;
+        let Setup { identity, parts, names, initial_cluster, tcp, network, service, trace } = setup;
         let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
         let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
         let seed = store.0 ^ incarnation.get();
-        let config = Config { id: place.id, auto_campaign: true, seed, ..options.consensus.clone() };
-        let history = History::joining(place.id, Member::learner(store, self.address));
+        let config = Config { id: identity.id, auto_campaign: true, seed, ..options.consensus.clone() };
+        let history = History::joining(identity.id, Member::learner(store, self.address));
         let protocol = L::restore(config, history, &summary)?;
 
-        let (labels, directory) = (metrics::labels(place), record.sentinel.as_deref().and_then(Path::parent));
+        let (labels, directory) =
+            (metrics::labels(identity), record.sentinel.as_deref().and_then(Path::parent));
         log.holds_time = self.environment.is_simulated();
         log.meter = Some(Box::new(LogMeter::new(labels.clone(), directory)));
         (snapshots.labels, snapshots.max_bytes) = (labels.clone(), options.max_snapshot_bytes);
@@ -254,14 +255,14 @@ impl BoundNode {
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
 
         let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
-        let (status, guard, priorities) = (handle.watch(), OnceLock::new(), self.priorities(place));
+        let (status, guard, priorities) = (handle.watch(), OnceLock::new(), self.priorities(identity));
         let (reason, policy) = (Arc::clone(&stored.reason), Policy::new(&options.driver, &options.consensus));
         let replica = Maintained { handle: handle.clone(), stored };
         let group = DefaultReplica {
-            changes: Changes { id: place.id, control, view, status, peers, names, priorities, guard },
+            changes: Changes { id: identity.id, control, view, status, peers, names, priorities, guard },
             status: handle.watch(),
             handle,
-            place,
+            identity,
             incarnation,
             store,
             address: self.address,
@@ -287,24 +288,24 @@ impl BoundNode {
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, monitor })
     }
 
-    fn priorities(&self, place: NodeIdentity) -> Priorities {
+    fn priorities(&self, identity: NodeIdentity) -> Priorities {
         let options = &self.options;
         let own = leader::priority(
             options.leader_priority,
             (&options.leader_nodes, self.name.as_deref(), self.address),
             (&options.leader_zones, &options.groups.zone),
         );
-        Priorities::new(place.id, own, options)
+        Priorities::new(identity.id, own, options)
     }
 
     fn tcp_options(
         &self,
-        place: NodeIdentity,
+        identity: NodeIdentity,
         (store, incarnation): (StoreId, Incarnation),
         lineage: &Lineage,
     ) -> TcpOptions {
         let ports = self.endpoint.ports();
-        let mut tcp = TcpOptions::new(place.cluster, place.id, incarnation, ports.address);
+        let mut tcp = TcpOptions::new(identity.cluster, identity.id, incarnation, ports.address);
         // This node's name may resolve to a stale address here, or to loopback. So announce the wildcard, for which peers take the connection's source.
         let mut announced = self.address;
         if self.name.is_some() && ports.address.ip().is_unspecified() {
@@ -385,7 +386,7 @@ impl BoundNode {
 impl StartedReplica {
     /// A router to the other members of this cluster, and to `seeds`.
     pub(crate) fn router(&self, seeds: Vec<String>) -> Router {
-        Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.place.cluster))
+        Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.identity.cluster))
     }
 
     fn follow_preference(&self) {
@@ -418,7 +419,7 @@ impl Assembled {
 
 /// What a protocol runs on.
 struct Setup {
-    place: NodeIdentity,
+    identity: NodeIdentity,
     parts: Parts,
     names: HostNames,
     initial_cluster: Option<InitialCluster>,

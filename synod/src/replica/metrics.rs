@@ -25,14 +25,17 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The labels of one node.
-pub(crate) fn labels(place: NodeIdentity) -> Vec<Label> {
+pub(crate) fn labels(identity: NodeIdentity) -> Vec<Label> {
     let label = |key, value: String| Label::new(key, Arc::<str>::from(value));
-    vec![label("cluster_id", format!("{:x}", place.cluster.0)), label("node", place.id.get().to_string())]
+    vec![
+        label("cluster_id", format!("{:x}", identity.cluster.0)),
+        label("node", identity.id.get().to_string()),
+    ]
 }
 
 /// Sets the gauges until it is dropped.
 pub(super) async fn sample(group: Arc<DefaultReplica>) {
-    let mut gauges = Gauges { labels: labels(group.place), followers: Vec::new() };
+    let mut gauges = Gauges { labels: labels(group.identity), followers: Vec::new() };
     let fast = async {
         loop {
             gauges.set(&group);

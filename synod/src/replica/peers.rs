@@ -35,7 +35,7 @@ impl StoredPeers {
         Ok(record
             .identity
             .get(PEERS)?
-            .filter(|it: &Self| record.place.is_none_or(|own| own.cluster.0 == it.cluster)))
+            .filter(|it: &Self| record.node_identity.is_none_or(|own| own.cluster.0 == it.cluster)))
     }
 
     pub(crate) fn save(&self, record: &mut NodeRecord) -> Result<(), StoreError> {
@@ -45,23 +45,23 @@ impl StoredPeers {
 
 /// Stores the peers and their names whenever they change.
 pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
-    let (mut host_names, place, store) = (group.changes.names.host_names(), group.place, group.store.0);
+    let (mut host_names, identity, store) = (group.changes.names.host_names(), group.identity, group.store.0);
     loop {
         let names = host_names.borrow_and_update().clone();
         let (version, members) = (group.changes.version(), group.members());
         let others: Vec<_> = group.others().iter().map(ToString::to_string).collect();
-        let is_only_voter =
-            members.iter().all(|(id, _)| members.votes(id) == (id == place.id)) && members.votes(place.id);
+        let is_only_voter = members.iter().all(|(id, _)| members.votes(id) == (id == identity.id))
+            && members.votes(identity.id);
         let stored = record.with(move |record| {
             record.set_names(names)?;
             let mut peers = StoredPeers::load(record)?.unwrap_or_default();
-            peers.ids.retain(|id| *id != place.id.get());
-            peers.ids.push(place.id.get());
+            peers.ids.retain(|id| *id != identity.id.get());
+            peers.ids.push(identity.id.get());
             // A node that has just joined knows only itself.
             if is_only_voter || !others.is_empty() {
                 peers.others = others;
             }
-            StoredPeers { cluster: place.cluster.0, store, is_only_voter, ..peers }.save(record)
+            StoredPeers { cluster: identity.cluster.0, store, is_only_voter, ..peers }.save(record)
         });
         if let Err(error) = stored.await {
             tracing::warn!(%error, "cannot store the addresses of the members");

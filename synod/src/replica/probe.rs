@@ -47,7 +47,7 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
             members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)
         {
             let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
-            report(SKEW, group.place.id, id, skew);
+            report(SKEW, group.identity.id, id, skew);
             group.space.note(peer.store, peer.is_full);
         }
         // A new node must answer the leader before it receives the configuration, so register the names of peers that it doesn't know as members yet.
@@ -69,7 +69,7 @@ pub(crate) async fn keep(group: Arc<DefaultReplica>, router: Arc<Router>) {
         let version = group.changes.version();
         round(&group, &router).await;
         // A new node probes more often, because the leader may not be able to reach it before learning its name.
-        let is_new = group.others().is_empty() && !group.members().votes(group.place.id);
+        let is_new = group.others().is_empty() && !group.members().votes(group.identity.id);
         let pause = if is_new { group.election_timeout / 2 } else { group.election_timeout * PROBE_TIMEOUTS };
         if timeout(pause, group.changes.changed(version)).await == Ok(None) {
             return;
@@ -97,7 +97,7 @@ const CHANGES_PER_PAUSE: u32 = 16;
 
 /// Logs who leads.
 pub(super) async fn log_leaders(group: Arc<DefaultReplica>) {
-    let (mut known, own, mut status) = (None, group.place.id, group.status.clone());
+    let (mut known, own, mut status) = (None, group.identity.id, group.status.clone());
     for turn in (0..CHANGES_PER_PAUSE).cycle() {
         let current = status.borrow_and_update().clone();
         if let Some(leader) = current.leader.filter(|leader| known != Some((*leader, current.term))) {
@@ -113,15 +113,15 @@ pub(super) async fn log_leaders(group: Arc<DefaultReplica>) {
 
 /// Warns of peers to which there is no connection.
 pub(super) async fn watch_peers(group: Arc<DefaultReplica>) {
-    let mut due = Watched { own: group.place.id, peers: BTreeMap::new() };
+    let mut due = Watched { own: group.identity.id, peers: BTreeMap::new() };
     loop {
         sleep(group.election_timeout).await;
         let (members, peers, now) = (group.members(), &group.changes.peers, Instant::now());
         due.retain(|id| members.get(id).is_some());
-        for (id, member) in members.iter().filter(|(id, _)| *id != group.place.id) {
+        for (id, member) in members.iter().filter(|(id, _)| *id != group.identity.id) {
             let (is_up, later) =
                 (peers.reached(id).is_some(), now + group.election_timeout * UNREACHABLE_TIMEOUTS);
-            report(UP, group.place.id, id, f64::from(is_up));
+            report(UP, group.identity.id, id, f64::from(is_up));
             let due = due.peers.entry(id).or_insert(later);
             if is_up {
                 *due = later.max(*due);
@@ -129,7 +129,7 @@ pub(super) async fn watch_peers(group: Arc<DefaultReplica>) {
                 *due = now + WARNING_INTERVAL;
                 let at = group.changes.advertised(member);
                 let why = peers.last_error(id).map_or_else(|| "no response".to_owned(), |it| it.to_string());
-                tracing::warn!(node = %group.place.id, "member {id} at {at} is unreachable: {why}");
+                tracing::warn!(node = %group.identity.id, "member {id} at {at} is unreachable: {why}");
             }
         }
     }

@@ -118,6 +118,6 @@ impl Upkeep {
     }
 
     fn labels(&self) -> Vec<metrics::Label> {
-        super::metrics::labels(self.group.place)
+        super::metrics::labels(self.group.identity)
     }
 }

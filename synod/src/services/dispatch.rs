@@ -162,7 +162,7 @@ pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
     loop {
         sleep(every).await;
         if let Some(diverged) = log.group.compare_states(log.app).await {
-            tracing::error!(node = %log.group.place.id, "{diverged}");
+            tracing::error!(node = %log.group.identity.id, "{diverged}");
         }
     }
 }
@@ -171,7 +171,7 @@ pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
 pub(crate) async fn count_sessions(log: Arc<SharedLog>) {
     loop {
         if let Ok(count) = log.read(Consistency::Stale, |replica| Some(replica.session_count())).await {
-            metrics::gauge!("synod_sessions", "node" => log.group.place.id.get().to_string())
+            metrics::gauge!("synod_sessions", "node" => log.group.identity.id.get().to_string())
                 .set(count as f64);
         }
         sleep(COUNT_INTERVAL).await;
@@ -181,7 +181,7 @@ pub(crate) async fn count_sessions(log: Arc<SharedLog>) {
 /// Reports how many replicas fail to take snapshots.
 pub(crate) async fn count_failing_snapshots(services: Arc<Services>) {
     loop {
-        metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.place))
+        metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.identity))
             .set(services.details().failing_snapshots as f64);
         sleep(COUNT_INTERVAL).await;
     }

@@ -98,10 +98,10 @@ impl Surveyor {
         let counts = survey.map(Survey::report).map(|it| [it.under_replicated, it.without_quorum]);
         let values = counts.map_or([f64::NAN; 2], |counts| counts.map(|count| count as f64));
         for (name, value) in [UNDER_REPLICATED, WITHOUT_QUORUM].into_iter().zip(values) {
-            metrics::gauge!(name, "node" => self.group.place.id.get().to_string()).set(value);
+            metrics::gauge!(name, "node" => self.group.identity.id.get().to_string()).set(value);
         }
         // This gives the gauge a value before the first comparison of states, and keeps a later one.
-        metrics::gauge!(GROUPS_DIVERGED, "node" => self.group.place.id.get().to_string()).increment(0);
+        metrics::gauge!(GROUPS_DIVERGED, "node" => self.group.identity.id.get().to_string()).increment(0);
     }
 
     /// The last survey that anybody has asked for.
@@ -136,8 +136,8 @@ impl Surveyor {
 
     /// Answers [`Request::Inventory`].
     pub(super) fn inventory(&self, node: u64, known: Option<u64>) -> Response {
-        if node != self.group.place.id.get() {
-            return Response::NotDone(format!("this is node {}", self.group.place.id));
+        if node != self.group.identity.id.get() {
+            return Response::NotDone(format!("this is node {}", self.group.identity.id));
         }
         self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
         Response::cbor(Some(self.local.get()).filter(|it| Some(it.version) != known))
@@ -183,7 +183,7 @@ impl Surveyor {
 
     /// `None` if the node doesn't answer.
     async fn ask(&self, id: NodeId, known: &Answers) -> Option<Option<Inventory>> {
-        if id == self.group.place.id {
+        if id == self.group.identity.id {
             self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
             return Some(Some(self.local.get()));
         }
@@ -210,7 +210,7 @@ impl Guard for Surveyor {
             return Ok(permit);
         }
         // A leader that isn't stalled remains, unless it removes itself.
-        if node == self.group.place.id || self.group.own_stall().is_some() {
+        if node == self.group.identity.id || self.group.own_stall().is_some() {
             let members = self.group.members();
             let answers = self.ask_all(&members, &Answers::new()).await;
             let census = Census::new(Catalog::default(), members, answers, BTreeSet::new());

@@ -49,7 +49,7 @@ impl SharedLog {
 
     /// Checks a fence for another group, on any node. `None` if its lock is lost.
     pub(crate) async fn permit(&self, fence: Bytes) -> Result<Option<Permit>, Response> {
-        let cluster = self.group.place.cluster;
+        let cluster = self.group.identity.cluster;
         let issue = move |it: &dyn AnyReplica| Some(Permit::issue(locks(it)?, it.last(), cluster, &fence));
         self.read(Consistency::Linearizable, issue).await
     }

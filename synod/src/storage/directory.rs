@@ -89,7 +89,7 @@ impl Directory {
         directory.record.joining()?;
         directory.record.initial_cluster()?;
         Lineage::load(&directory.record.identity)?;
-        if directory.record.place.is_some() {
+        if directory.record.node_identity.is_some() {
             directory.verify(location)?;
         }
         directory.record.begin()?;
@@ -103,7 +103,7 @@ impl Directory {
         }
         let record = NodeRecord::load(state, stores.sentinel(), &environment)?;
         let mut directory = Self { stores, record, environment };
-        if directory.record.place.is_none() && directory.last()? > Position::ZERO {
+        if directory.record.node_identity.is_none() && directory.last()? > Position::ZERO {
             return Err(StartError::IdentityLost);
         }
         Ok(directory)
@@ -131,13 +131,13 @@ impl Directory {
         tag: ProtocolTag,
         address: SocketAddr,
     ) -> Result<NodeIdentity, StartError> {
-        let place = NodeIdentity { cluster: tag.new_cluster(&self.environment)?, id: FIRST };
+        let identity = NodeIdentity { cluster: tag.new_cluster(&self.environment)?, id: FIRST };
         // A snapshot left by an interrupted attempt names the same store, so it is as good as a new one.
         self.prepare()?;
-        let members = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
+        let members = Configuration::new([(identity.id, Member::voter(self.record.store(), address))]);
         self.save_founders(members)?;
         self.record.set_joining(None)?;
-        self.set_place(place).map(|()| place)
+        self.set_node_identity(identity).map(|()| identity)
     }
 
     /// Makes this directory one of the initial members of a cluster that is bootstrapped from a list of peers.
@@ -154,7 +154,10 @@ impl Directory {
         self.save_founders(Configuration::new(members))?;
         self.record.set_initial_cluster(initial_cluster)?;
         self.record.set_names(founders().map(|(_, (store, _, name))| (*store, name.clone())).collect())?;
-        self.set_place(NodeIdentity { cluster: ClusterId(u128::from_be_bytes(initial_cluster.cluster)), id })
+        self.set_node_identity(NodeIdentity {
+            cluster: ClusterId(u128::from_be_bytes(initial_cluster.cluster)),
+            id,
+        })
     }
 
     /// Fails unless this directory can become a node of an existing cluster.
@@ -167,11 +170,11 @@ impl Directory {
         Err(StoreError::Misuse(why).into())
     }
 
-    pub(crate) fn set_place(&mut self, place: NodeIdentity) -> Result<(), StartError> {
-        if self.record.place.is_some_and(|old| old.id != place.id) {
+    pub(crate) fn set_node_identity(&mut self, identity: NodeIdentity) -> Result<(), StartError> {
+        if self.record.node_identity.is_some_and(|old| old.id != identity.id) {
             Lineage::forget_peers(&mut self.record.identity)?;
         }
-        self.record.place = Some(place);
+        self.record.node_identity = Some(identity);
         Ok(self.record.save()?)
     }
 
@@ -182,19 +185,20 @@ impl Directory {
         address: SocketAddr,
         options: &RecoveryOptions,
     ) -> Result<Recovered, StartError> {
-        let old = self.record.place.ok_or(StartError::New)?;
-        let place = NodeIdentity { cluster: successor(old.cluster, &self.environment)?, ..old };
+        let old = self.record.node_identity.ok_or(StartError::New)?;
+        let identity = NodeIdentity { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
         let replay = Replay::of(log, snapshots, &mut service, || options.first_index())?;
         let certain = self.record.committed.max(snapshots.end()?.index);
         let next_id =
             self.configurations()?.iter().map(|(_, it)| it.next_id()).fold(NodeId::ZERO, NodeId::max);
-        let recovered = Recovered { place, certain, last: replay.last, next: replay.at.index.next() };
+        let recovered =
+            Recovered { place: identity, certain, last: replay.last, next: replay.at.index.next() };
         // From here on, the old nodes refuse this one, and it refuses them.
         self.record.set_joining(None)?;
         self.record.identity.store = self.environment.random().map_err(|_| StartError::Random)?;
-        self.set_place(place)?;
-        let survivor = Configuration::new([(place.id, Member::voter(self.record.store(), address))]);
+        self.set_node_identity(identity)?;
+        let survivor = Configuration::new([(identity.id, Member::voter(self.record.store(), address))]);
         let survivor = survivor.map_err(StartError::invalid_members)?;
         let (log, snapshots) = self.stores.both()?;
         replay.install(log, snapshots, &survivor.reserve_ids_below(next_id))?;
@@ -251,8 +255,8 @@ impl Directory {
 
     /// Creates an empty log with a hard state, so that a log without one can be recognised as lost. Returns whether there is no snapshot.
     fn prepare(&mut self) -> Result<bool, StartError> {
-        if let Some(place) = self.record.place {
-            return Err(StartError::Taken(place.id));
+        if let Some(identity) = self.record.node_identity {
+            return Err(StartError::Taken(identity.id));
         }
         if self.last()? > Position::ZERO {
             return Err(StartError::IdentityLost);

@@ -78,8 +78,14 @@ pub(crate) enum Verdict {
 impl Owner {
     /// `None` until the node belongs to a cluster.
     pub(crate) fn of_node(record: &NodeRecord) -> Option<Self> {
-        let (place, store) = (record.place?, record.store().0);
-        Some(Self { cluster: place.cluster, group: 0, member: place.id.get(), store, is_recovering: false })
+        let (identity, store) = (record.node_identity?, record.store().0);
+        Some(Self {
+            cluster: identity.cluster,
+            group: 0,
+            member: identity.id.get(),
+            store,
+            is_recovering: false,
+        })
     }
 
     pub(crate) fn of_group(cluster: ClusterId, key: Key) -> Self {

@@ -48,7 +48,7 @@ pub(crate) struct Joining {
 /// A node's identity and its other small records. All methods block.
 pub(crate) struct NodeRecord {
     pub(crate) identity: Identity,
-    pub(crate) place: Option<NodeIdentity>,
+    pub(crate) node_identity: Option<NodeIdentity>,
     /// Everything up to here is committed. While a node runs, this is a few seconds old.
     pub(crate) committed: LogIndex,
     /// A path that exists as long as nobody has deleted or moved the data. `None` without a data directory.
@@ -63,21 +63,21 @@ impl NodeRecord {
     ) -> Result<Self, StoreError> {
         let (identity, rest) = Identity::load(state, environment, |from| {
             let committed = from.index()?;
-            let place = match from.bool("place")? {
+            let node_identity = match from.bool("place")? {
                 true => Some(NodeIdentity { cluster: ClusterId(from.u128()?), id: from.node()? }),
                 false => None,
             };
-            Ok((committed, place))
+            Ok((committed, node_identity))
         })?;
-        let (committed, place) = rest.unwrap_or_default();
-        Ok(Self { identity, place, committed, sentinel })
+        let (committed, node_identity) = rest.unwrap_or_default();
+        Ok(Self { identity, node_identity, committed, sentinel })
     }
 
     pub(crate) fn save(&mut self) -> Result<(), StoreError> {
         self.identity.save(|out| {
             out.u64(self.committed.get());
-            out.bool(self.place.is_some());
-            if let Some(NodeIdentity { cluster, id }) = self.place {
+            out.bool(self.node_identity.is_some());
+            if let Some(NodeIdentity { cluster, id }) = self.node_identity {
                 out.u128(cluster.0);
                 out.u64(id.get());
             }
@@ -125,7 +125,7 @@ impl NodeRecord {
 
     /// How the cluster was created, if that was from a list of peers.
     pub(crate) fn initial_cluster(&self) -> Result<Option<InitialCluster>, StoreError> {
-        let cluster = self.place.map(|place| place.cluster.0.to_be_bytes());
+        let cluster = self.node_identity.map(|node_identity| node_identity.cluster.0.to_be_bytes());
         Ok(self.identity.get(INITIAL_CLUSTER)?.filter(|it: &InitialCluster| Some(it.cluster) == cluster))
     }
 
@@ -133,7 +133,7 @@ impl NodeRecord {
     pub(crate) fn is_founder(&self) -> Result<bool, StoreError> {
         let founders =
             self.initial_cluster()?.map_or(1, |initial_cluster| initial_cluster.founders.len() as u64);
-        Ok(self.place.is_some_and(|place| place.id.get() <= founders))
+        Ok(self.node_identity.is_some_and(|node_identity| node_identity.id.get() <= founders))
     }
 
     pub(crate) fn set_initial_cluster(&mut self, initial_cluster: &InitialCluster) -> Result<(), StoreError> {

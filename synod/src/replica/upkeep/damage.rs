@@ -74,7 +74,7 @@ fn read(stores: &mut Vec<Arc<dyn Scrub>>, max_reads: u64, alarm: &Notify) -> (u6
 
 /// Takes snapshots while a file is damaged.
 pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
-    let (node, timeout) = (upkeep.group.place.id, upkeep.group.election_timeout);
+    let (node, timeout) = (upkeep.group.identity.id, upkeep.group.election_timeout);
     let (mut known, mut stuck, mut pause) = (BTreeSet::new(), BTreeMap::new(), REPAIR_PAUSE);
     loop {
         if known.is_empty() {

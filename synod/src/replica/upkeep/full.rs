@@ -24,7 +24,7 @@ const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 /// Measures the free space, and decides which writes this node refuses.
 pub(super) async fn measure(upkeep: &Upkeep) {
     let (group, gauges) = (&upkeep.group, Gauges(upkeep.labels()));
-    let (node, mut has_failed) = (group.place.id, false);
+    let (node, mut has_failed) = (group.identity.id, false);
     loop {
         let look = |it: &Monitor| Ok::<_, std::io::Error>((it.location.space()?, it.location.incidents()?));
         let (measured, was_full) = (upkeep.look(look).await, group.space.is_full(group.store.0));
@@ -74,9 +74,9 @@ pub(super) async fn hand_over(upkeep: &Upkeep, router: &Router) {
             let progress = group.changes.progress();
             let voters = with_room(group, &members).filter(|id| members.votes(*id));
             let next = voters.max_by_key(|id| progress.get(id).copied());
-            tracing::warn!(node = %group.place.id, "handing over the leadership, because the disk is full");
+            tracing::warn!(node = %group.identity.id, "handing over the leadership, because the disk is full");
             if let Err(error) = group.changes.transfer(next).await {
-                tracing::warn!(node = %group.place.id, "nobody has taken over the leadership: {error}");
+                tracing::warn!(node = %group.identity.id, "nobody has taken over the leadership: {error}");
             }
         }
         sleep(TICK).await;
@@ -124,7 +124,7 @@ async fn ask_peers(group: &DefaultReplica, router: &Router) {
 }
 
 fn limit(group: &DefaultReplica, is_stalled: bool) -> Option<Limit> {
-    let (members, own) = (group.members(), group.place.id);
+    let (members, own) = (group.members(), group.identity.id);
     let is_full = |id: &NodeId| members.get(*id).is_some_and(|it| group.space.is_full(it.store.0));
     let full: Vec<_> = reachable(group, &members).filter(|id| members.votes(*id)).filter(is_full).collect();
     let slots = with_room(group, &members).filter_map(|id| members.ids().slot(id));
@@ -138,7 +138,7 @@ fn limit(group: &DefaultReplica, is_stalled: bool) -> Option<Limit> {
 
 fn reachable(group: &DefaultReplica, members: &Configuration) -> impl Iterator<Item = NodeId> {
     let ids = members.iter().map(|(id, _)| id);
-    ids.filter(|id| *id == group.place.id || group.changes.peers.reached(*id).is_some())
+    ids.filter(|id| *id == group.identity.id || group.changes.peers.reached(*id).is_some())
 }
 
 fn with_room(group: &DefaultReplica, members: &Configuration) -> impl Iterator<Item = NodeId> {

@@ -183,7 +183,7 @@ fn read_identity(directory: &Path, exists: bool, info: &mut DirectoryInfo) -> Re
     let record = NodeRecord::load(Box::new(state), None, &Environment::default())?;
     // `load` has incremented the incarnation, as for a start. Report the stored one.
     info.incarnation = Incarnation::new(record.identity.incarnation.get().saturating_sub(1));
-    (info.identity, info.committed) = (record.place, record.committed);
+    (info.identity, info.committed) = (record.node_identity, record.committed);
     info.names = record.names()?.into_iter().filter_map(|(store, name)| Some((store, name?))).collect();
     let unlisted =
         StartError::step("list the files in `identity`", "check that this user can read that directory");

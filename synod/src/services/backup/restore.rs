@@ -110,16 +110,17 @@ pub(crate) fn run_restore(
     copy_groups(&mut directory, &backup, index, &mut advance)?;
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
-    let place = NodeIdentity { cluster: successor(backup.info.cluster, &directory.environment)?, id: FIRST };
-    directory.set_place(place)?;
+    let identity =
+        NodeIdentity { cluster: successor(backup.info.cluster, &directory.environment)?, id: FIRST };
+    directory.set_node_identity(identity)?;
     directory.record.identity.state.set(RESTORING, &[])?;
-    Ok(Recovered { place, certain: last.index, last, next: index.next() })
+    Ok(Recovered { place: identity, certain: last.index, last, next: index.next() })
 }
 
 /// Stores the address of a restored node at its first start. Returns false if that has to be repeated.
 pub(crate) async fn take_address(group: &DefaultReplica) -> bool {
-    group.members().get(group.place.id).is_none_or(|own| own.address != NO_ADDRESS)
-        || group.changes.relocate(group.place.id, group.store, group.address).await.is_ok()
+    group.members().get(group.identity.id).is_none_or(|own| own.address != NO_ADDRESS)
+        || group.changes.relocate(group.identity.id, group.store, group.address).await.is_ok()
 }
 
 /// The index at which the restored log continues. Fails if the backup shows that the lost cluster may have reached that index.
@@ -187,7 +188,7 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
     let record = NodeRecord::load(state, stores.sentinel(), &environment)?;
     let mut directory = Directory { stores, record, environment };
     if stage.as_deref() != Some(WRITING) {
-        if directory.record.place.is_some() || directory.record.joining()?.is_some() {
+        if directory.record.node_identity.is_some() || directory.record.joining()?.is_some() {
             return Err(BackupError::NotEmpty(path));
         }
         directory.record.identity.state.set(RESTORING, CLAIMED)?;

@@ -93,7 +93,7 @@ impl Hosting {
         let (StartedReplica { lifecycle, options, .. }, default) = (node, DefaultGroup(log));
         let opener = Arc::new(Opener {
             monitor: node.upkeep.monitor.clone(),
-            place: node.group.place,
+            identity: node.group.identity,
             former,
             alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
             max_snapshot_bytes: options.max_snapshot_bytes,
@@ -107,7 +107,7 @@ impl Hosting {
         default.unready.send_replace(Some(readiness::STARTING.to_owned()));
         let host = Arc::new(Host {
             id: label.label.id,
-            place: opener.place,
+            identity: opener.identity,
             default,
             catalog: self.catalog,
             surveyor: self.surveyor,
@@ -162,7 +162,7 @@ impl Hosting {
                 move || recovery::run(&stores, &catalog, &kinds, floor, &inner.monitor, &inner.environment);
             let kept = opener.environment.blocking(recover).await?;
             changes.push(Change::Recover {
-                cluster: opener.place.cluster.0,
+                cluster: opener.identity.cluster.0,
                 host: opened.label.label.id,
                 kept,
             });
@@ -175,9 +175,9 @@ impl Hosting {
 fn factory(node: &StartedReplica, host: &Host, kinds: Kinds, stores: GroupStores) -> Factory {
     let options = &node.options;
     Factory {
-        cluster: host.place.cluster,
+        cluster: host.identity.cluster,
         kinds,
-        metered: stores.metered_log(labels(host.place)),
+        metered: stores.metered_log(labels(host.identity)),
         stores,
         mux: host.mux.clone(),
         consensus: Config {

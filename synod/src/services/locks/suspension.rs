@@ -58,7 +58,7 @@ pub(super) struct Suspension {
 
 impl Suspension {
     pub(super) fn new(log: Arc<SharedLog>, environment: Environment, in_use: CancellationToken) -> Self {
-        let is_over = AtomicBool::new(!is_recovered(log.group.place.cluster));
+        let is_over = AtomicBool::new(!is_recovered(log.group.identity.cluster));
         Self { log, environment, in_use, is_over, changing: Mutex::default() }
     }
 
@@ -141,6 +141,6 @@ impl Suspension {
     }
 
     fn cluster(&self) -> Vec<u8> {
-        self.log.group.place.cluster.0.to_be_bytes().to_vec()
+        self.log.group.identity.cluster.0.to_be_bytes().to_vec()
     }
 }

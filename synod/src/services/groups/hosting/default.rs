@@ -54,7 +54,7 @@ impl DefaultGroup {
     /// Keeps the multiplexer and its transport connected to the members, until the node stops.
     pub(super) async fn connect(&self, peers: &Peers, mux: &Multiplexer) {
         let changed = |members: &Configuration| {
-            let others = || members.iter().filter(|(id, _)| *id != self.place.id);
+            let others = || members.iter().filter(|(id, _)| *id != self.identity.id);
             others().for_each(|(id, member)| peers.expect_store(id, member.store.0));
             // A node that has just joined knows only itself.
             let is_gone = |id: &NodeId| members.is_retired(*id) && !members.incoming().is_empty();

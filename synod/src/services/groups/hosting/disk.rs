@@ -16,7 +16,7 @@ use crate::storage::{GroupStores, Monitor, Threads};
 /// A node that is about to host groups.
 pub(super) struct Opener {
     pub(super) monitor: Monitor,
-    pub(super) place: NodeIdentity,
+    pub(super) identity: NodeIdentity,
     /// The ids that it had before a repair.
     pub(super) former: Vec<NodeId>,
     /// The current catalog, if the node is the only member.
@@ -52,7 +52,7 @@ impl Opener {
 
     /// Whether the catalog comes from the cluster that this one was recovered or restored from.
     pub(super) fn earlier_catalog(&self) -> Option<&Catalog> {
-        self.alone_with.as_ref().filter(|it| it.cluster != self.place.cluster.0 && it.cluster != 0)
+        self.alone_with.as_ref().filter(|it| it.cluster != self.identity.cluster.0 && it.cluster != 0)
     }
 
     fn try_open(&self) -> Result<Opened, StartError> {
@@ -73,7 +73,7 @@ impl Opener {
         })?;
         let current = self.alone_with.as_ref().filter(|_| self.earlier_catalog().is_none());
         let has_replicas =
-            |it: &Catalog| it.host_of(self.place.id.get()).is_some_and(|(_, host)| host.all > 0);
+            |it: &Catalog| it.host_of(self.identity.id.get()).is_some_and(|(_, host)| host.all > 0);
         let (id, generation) = match found {
             Some(label) if label.id == 0 || current.is_some_and(|it| label.is_outdated(it)) => {
                 return damaged("is older than what this node has acknowledged");
@@ -94,7 +94,7 @@ impl Opener {
             // Smaller numbers stand for damaged replicas in a placement.
             None => (self.environment.random().map_err(|_| StartError::Random)? | 1 << 63, 0),
         };
-        let label = Label { id, place: self.place, generation };
+        let label = Label { id, identity: self.identity, generation };
         if found != Some(label) {
             log.write(Some(label.encode()), None)?;
         }
@@ -103,9 +103,9 @@ impl Opener {
 
     /// Whether this is the same node: unchanged, repaired, or recovered into a new cluster, perhaps more than once.
     fn continues(&self, label: &Label) -> bool {
-        let NodeIdentity { cluster, id } = label.place;
-        (cluster == self.place.cluster || self.earlier_catalog().is_some())
-            && (id == self.place.id || self.former.contains(&id))
+        let NodeIdentity { cluster, id } = label.identity;
+        (cluster == self.identity.cluster || self.earlier_catalog().is_some())
+            && (id == self.identity.id || self.former.contains(&id))
     }
 }
 

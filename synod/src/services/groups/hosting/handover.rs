@@ -36,7 +36,7 @@ pub(super) async fn hand_over_all(host: Arc<Host>) {
         join_all(transfers).await;
     };
     if timeout(host.election_timeout, all).await.is_err() {
-        tracing::warn!(node = %host.place.id, "some groups haven't transferred their leadership in time");
+        tracing::warn!(node = %host.identity.id, "some groups haven't transferred their leadership in time");
     }
 }
 
@@ -48,7 +48,7 @@ pub(super) fn successors(host: &Host, catalog: &Catalog, replica: &Replica) -> V
     let with_node = |it: &Assignment| Some((it.member, catalog.node_of(it)?));
     let active = record.replicas.iter().filter(|it| it.state == ReplicaState::Active).filter_map(with_node);
     let mut others: Vec<_> =
-        active.filter(|(_, node)| *node != host.place.id.get() && host.is_connected(*node)).collect();
+        active.filter(|(_, node)| *node != host.identity.id.get() && host.is_connected(*node)).collect();
     let turn = usize::try_from(group).ok().and_then(|group| group.checked_rem(others.len()));
     others.rotate_left(turn.unwrap_or(0));
     others.sort_by_key(|(member, _)| *member != record.leader);

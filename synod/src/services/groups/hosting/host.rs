@@ -28,7 +28,7 @@ pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
 pub(super) struct Host {
     /// The id of the shared log.
     pub(super) id: u64,
-    pub(super) place: NodeIdentity,
+    pub(super) identity: NodeIdentity,
     pub(super) default: DefaultGroup,
     pub(super) catalog: Arc<Mirror>,
     pub(super) surveyor: Arc<Surveyor>,
@@ -71,7 +71,7 @@ impl Host {
     /// For how long a node has been silent. `None` if it is no member.
     pub(super) fn silence(&self, node: u64) -> Option<Duration> {
         let node = NodeId::new(node);
-        if node == self.place.id { Some(Duration::ZERO) } else { self.mux.silent_for(node) }
+        if node == self.identity.id { Some(Duration::ZERO) } else { self.mux.silent_for(node) }
     }
 
     pub(super) fn is_up(&self, node: u64) -> bool {

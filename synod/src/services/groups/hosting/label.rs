@@ -20,7 +20,7 @@ const VERSION: u8 = 1;
 pub(super) struct Label {
     /// Zero once the log is known to be an old copy.
     pub(super) id: u64,
-    pub(super) place: NodeIdentity,
+    pub(super) identity: NodeIdentity,
     /// Grows every few seconds while groups work. The catalog learns each value after it is durable.
     pub(super) generation: u64,
 }
@@ -30,8 +30,8 @@ impl Label {
         let mut out = Writer::default();
         out.u8(VERSION);
         out.u64(self.id);
-        out.u128(self.place.cluster.0);
-        out.u64(self.place.id.get());
+        out.u128(self.identity.cluster.0);
+        out.u64(self.identity.id.get());
         out.u64(self.generation);
         HardState::new(&out.take()).unwrap_or_default()
     }
@@ -42,8 +42,9 @@ impl Label {
         if version != VERSION {
             return Err(WireError::Undefined { field: "the version", value: version.into() });
         }
-        let (id, place) = (from.u64()?, NodeIdentity { cluster: ClusterId(from.u128()?), id: from.node()? });
-        Ok(Self { id, place, generation: from.u64()? })
+        let (id, identity) =
+            (from.u64()?, NodeIdentity { cluster: ClusterId(from.u128()?), id: from.node()? });
+        Ok(Self { id, identity, generation: from.u64()? })
     }
 
     pub(super) fn is_outdated(&self, catalog: &Catalog) -> bool {

@@ -233,7 +233,7 @@ impl ReplicaManager {
         self.start(&catalog, vec![key]).await;
         // The caller may have gone.
         drop(done.send(
-            outcome.map_err(|error| Response::Refused(format!("node {}: {error}", self.host.place.id))),
+            outcome.map_err(|error| Response::Refused(format!("node {}: {error}", self.host.identity.id))),
         ));
     }
 
@@ -252,7 +252,7 @@ impl ReplicaManager {
         let is_new = self.failed.get(&key).is_none_or(|it| it.why != failure.why);
         if let Some(name) = name.filter(|_| is_new && self.assigned.contains(&key)) {
             let (id, why) = (key.group(), &failure.why);
-            tracing::error!(node = %self.host.place.id, "the replica of the group {name:?} with the id {id} has failed: {why}");
+            tracing::error!(node = %self.host.identity.id, "the replica of the group {name:?} with the id {id} has failed: {why}");
             self.factory
                 .inventory
                 .set(key, Some(if failure.is_damage { Item::Damaged } else { Item::Failed }));

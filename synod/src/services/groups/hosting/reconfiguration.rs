@@ -115,7 +115,8 @@ impl Fitness {
     ///
     /// Asks a node at most once per election timeout. A node that answers too slowly counts as fit.
     async fn can_lead(&self, host: &Host, node: u64) -> bool {
-        let target = host.default.changes.target(NodeId::new(node)).filter(|_| node != host.place.id.get());
+        let target =
+            host.default.changes.target(NodeId::new(node)).filter(|_| node != host.identity.id.get());
         let Some(target) = target else { return true };
         if !host.is_connected(node) {
             return false;

@@ -85,15 +85,15 @@ fn missing_kind(host: &Host) -> Option<String> {
 
 /// `None` if the catalog knows this node as it is.
 fn registration(host: &Host) -> Option<Change> {
-    let Host { id, place, options, catalog, .. } = host;
+    let Host { id, identity, options, catalog, .. } = host;
     let (zone, capacity) = (options.zone.clone(), options.max_replicas as u64);
     let offer = Offer {
-        node: place.id.get(),
+        node: identity.id.get(),
         zone,
         capacity,
         kinds: host.kinds.clone(),
         is_full: host.is_disk_full.load(Relaxed),
     };
     let is_known = catalog.read(|it| it.hosts.get(id).is_some_and(|it| it.offer == offer));
-    (!is_known).then_some(Change::Register { cluster: place.cluster.0, host: *id, offer })
+    (!is_known).then_some(Change::Register { cluster: identity.cluster.0, host: *id, offer })
 }

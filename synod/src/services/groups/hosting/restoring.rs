@@ -251,7 +251,7 @@ impl Restorer {
     }
 
     fn failure(&self, why: impl Display) -> Response {
-        Response::Refused(format!("node {}: {why}", self.host.place.id))
+        Response::Refused(format!("node {}: {why}", self.host.identity.id))
     }
 }
 

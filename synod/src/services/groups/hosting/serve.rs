@@ -107,7 +107,7 @@ impl Host {
 
     /// The client retries if this leader can [hand over](super::handover) to a node with room.
     fn refusal_for_full_disk(&self, replica: &Replica) -> Response {
-        let (members, own) = (self.default.members(), self.place.id);
+        let (members, own) = (self.default.members(), self.identity.id);
         let has_room =
             |node| members.get(NodeId::new(node)).is_some_and(|it| !self.default.space.is_full(it.store.0));
         let successors = self.catalog.read(|catalog| successors(self, catalog, replica));
@@ -168,7 +168,7 @@ impl Host {
         let hosted = Hosted(self, replica);
         replica.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|it| hosted.unread(it))?;
         Ok(match replica.leads() {
-            true => reply(Ok(self.place.id.get())),
+            true => reply(Ok(self.identity.id.get())),
             false => hosted.redirect(replica.handle.status().leader),
         })
     }
@@ -195,14 +195,14 @@ impl Host {
                 // A group whose application hangs must not keep the others from their turn.
                 let (hosted, limit) = (Hosted(&self, &replica), self.election_timeout * CUT_OFF_TIMEOUTS);
                 if let Ok(Some(diverged)) = timeout(limit, hosted.compare_states(replica.kind.app)).await {
-                    tracing::error!(node = %self.place.id, group = key.group(), "{diverged}");
+                    tracing::error!(node = %self.identity.id, group = key.group(), "{diverged}");
                     *has_diverged = true;
                 }
                 // Each checksum takes a thread and a copy of the state on every replica.
                 sleep(pause).await;
             }
             let diverged = known.values().filter(|(.., has_diverged)| *has_diverged).count();
-            gauge!(GROUPS_DIVERGED, "node" => self.place.id.get().to_string()).set(diverged as f64);
+            gauge!(GROUPS_DIVERGED, "node" => self.identity.id.get().to_string()).set(diverged as f64);
         }
     }
 
@@ -236,7 +236,7 @@ impl Host {
                 None => return Err(Response::NotDone("this node hasn't heard of the group yet".to_owned())),
             };
             let node = |it: &Assignment| {
-                catalog.node_of(it).filter(|it| *it != self.place.id.get() && self.is_up(*it))
+                catalog.node_of(it).filter(|it| *it != self.identity.id.get() && self.is_up(*it))
             };
             let others: Vec<_> = record.replicas.iter().filter_map(node).collect();
             // The preferred leader usually leads, but it may be cut off from the others.
@@ -247,7 +247,7 @@ impl Host {
     }
 
     fn redirect(&self, node: Option<u64>, otherwise: &str) -> Response {
-        let other = node.map(NodeId::new).filter(|node| *node != self.place.id);
+        let other = node.map(NodeId::new).filter(|node| *node != self.identity.id);
         match other.and_then(|node| self.default.changes.locate(node)) {
             Some((address, Some(name))) => Response::RedirectByName(address, name),
             Some((address, None)) => Response::Redirect(address),

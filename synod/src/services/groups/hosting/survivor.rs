@@ -104,7 +104,7 @@ impl GroupServer {
             Err(_) => replica.compact(true).await.map(drop),
         };
         saved.map_err(|error| {
-            Response::NotDone(format!("node {} can't save its replica: {error}", self.host.place.id))
+            Response::NotDone(format!("node {} can't save its replica: {error}", self.host.identity.id))
         })
     }
 
@@ -114,8 +114,8 @@ impl GroupServer {
         key: Key,
         recover_at: Option<Position>,
     ) -> Result<Option<Position>, Response> {
-        let Host { place, default, router, .. } = &*self.host;
-        if node == place.id {
+        let Host { identity, default, router, .. } = &*self.host;
+        if node == identity.id {
             return self.examine_here(key, recover_at).await;
         }
         let target =

@@ -78,7 +78,7 @@ impl Upkeep {
         let has_worked = factory.any_step.swap(false, Relaxed) || is_damaged;
         self.is_stale |= has_worked;
         self.host.has_worked.fetch_or(has_worked, Relaxed);
-        let node = self.host.place.id.get().to_string();
+        let node = self.host.identity.id.get().to_string();
         // Looking at thousands of idle replicas would cost more than they do.
         let seen = (self.host.catalog.version(), self.host.replicas().len());
         self.is_unsettled |= has_worked || self.seen != seen;
