@@ -75,7 +75,7 @@ impl<A: App> NodeBuilder<A> {
         self
     }
 
-    /// The same routes for a server of your own. They follow the node through its start, and don't keep it running.
+    /// Returns the routes of `http`, for a server of your own. They also answer while the node starts, and don't keep the node running.
     #[cfg(feature = "http")]
     pub fn http_router(&self) -> axum::Router {
         self.monitoring.router()

@@ -77,7 +77,7 @@ impl<V: Service + Send + 'static> Node<V> {
         self.running.group.address
     }
 
-    /// How often this node was started.
+    /// How many times this node has been started.
     pub fn incarnation(&self) -> Incarnation {
         self.running.group.incarnation
     }
@@ -142,7 +142,7 @@ impl<V: Service + Send + 'static> Node<V> {
     /// Promotes a learner, once it has caught up.
     ///
     /// # Errors
-    /// [`OperationError`]. It is temporary while the node lacks too much.
+    /// [`OperationError`]. The error is temporary while the learner is still catching up.
     pub async fn promote(&self, id: u64) -> Result<(), OperationError> {
         self.running.group.changes.promote(NodeId::new(id)).await
     }
@@ -163,7 +163,7 @@ impl<V: Service + Send + 'static> Node<V> {
         self.running.group.changes.replace(NodeId::new(old), NodeId::new(new), Removal::Requested).await
     }
 
-    /// Makes this node the leader, or whichever has the longest log. Does nothing if that node leads already.
+    /// Transfers the leadership to the node `to`, or with `None` to the one with the longest log. Does nothing if that node leads already.
     ///
     /// # Errors
     /// [`OperationError`].

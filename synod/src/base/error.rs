@@ -28,7 +28,7 @@ pub enum StartError {
         "{0} contains no node; a new node needs `bootstrap`, or a cluster to join. If this node has lost its disk, let it join as a new one and replace the old member"
     )]
     Missing(PathBuf),
-    /// This isn't an address, or the name can't be resolved.
+    /// The given text isn't an address, or its host name can't be resolved.
     #[error("{0} is not an address such as 127.0.0.1:7000")]
     Address(String),
     /// The address isn't one that others can connect to.
@@ -45,7 +45,7 @@ pub enum StartError {
         "the directory `identity` or its file `node.state` is missing from the data directory, so it is unknown which node this is; restore it, or replace the member"
     )]
     IdentityLost,
-    /// The snapshot is gone that the log continues from.
+    /// The snapshot that the log continues from is missing or too old.
     #[error(
         "the file `snapshot/snapshot` is missing or too old, so this node has lost data; replace the member with a new one"
     )]
@@ -103,8 +103,8 @@ pub enum StartError {
     /// The advertised address or a peer's isn't `host:port`, or the advertised name can't be resolved.
     #[error(transparent)]
     InvalidAddress(std::io::Error),
-    /// The same node is running at this address, or was when this directory was started before. The directory lacks what that one has promised
-    /// since, so it never starts again.
+    /// This data directory is a copy: the same node is running at this address, or was at an earlier start of the copy. The copy lacks what the
+    /// original has promised since, so it never starts again.
     #[error(
         "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
     )]
@@ -172,12 +172,12 @@ pub(crate) use debug_as_display;
 
 debug_as_display!(StartError);
 
-/// Why a change of the members or the leader isn't done. Part of it may be. All these operations describe a goal, so you can always
-/// repeat them.
+/// Why a change of the members or the leader didn't complete. Part of it may have taken effect. All these operations describe a goal, so you
+/// can always repeat them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OperationError {
-    /// Only the leader can do this. It may have changed during the operation.
+    /// Only the leader can run this operation. The leader may have changed during the operation.
     #[error("this node is not the leader")]
     NotLeader {
         /// The leader, if this node knows it.
@@ -191,7 +191,7 @@ pub enum OperationError {
         "node {0} was removed from the cluster; to return, it must join as a new node with an empty directory"
     )]
     Removed(NodeId),
-    /// A node was asked to take its own place.
+    /// A node was asked to replace itself.
     #[error("node {0} can't take its own place")]
     Itself(NodeId),
     /// Another change or a transfer is in progress, or the next leader hasn't taken over in time. Try again soon.

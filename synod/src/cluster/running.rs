@@ -33,7 +33,7 @@ impl RunningNode {
         })
     }
 
-    /// Without a connection to another voter, a transfer would only wait for its timeout.
+    /// Transfers the leadership if this node leads and is connected to another voter. Without one, a transfer would only wait for its timeout.
     async fn hand_over_default_group(&self) {
         let (group, members) = (&self.group, self.group.members());
         let is_successor =

@@ -33,14 +33,14 @@ use crate::storage::recovery::RecoveryOptions;
 pub(crate) struct NodeSpec {
     pub(crate) storage: Storage,
     pub(crate) options: NodeOptions,
-    /// Takes the place of `options.address` once it is resolved.
+    /// The `host:port` to listen on. Once resolved, it replaces `options.address`.
     pub(crate) listen: Option<String>,
     pub(crate) advertise: Option<String>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) environment: Environment,
     pub(crate) engine: Option<Engine>,
     pub(crate) skipped: Vec<u64>,
-    /// The same for other groups, each with the id of its group.
+    /// The log entries to skip in other groups, as pairs of a group id and an index.
     pub(crate) skipped_in_groups: Vec<(u64, u64)>,
     pub(crate) extras: Extras,
     pub(crate) recovery: RecoveryOptions,
@@ -81,7 +81,7 @@ impl NodeSpec {
 
     pub(crate) fn recover(mut self, app: AnyApp) -> BoxFuture<'static, Result<Recovered, StartError>> {
         Box::pin(async move {
-            // With a name, the node tells the cluster its address at the next start.
+            // A node with a host name needs no check: it tells the cluster its address at the next start.
             if self.prepare().await?.is_none() {
                 self.check_reachable()?;
             }
@@ -189,7 +189,7 @@ impl NodeSpec {
     }
 }
 
-/// The first record that belongs to this host, and whether the name seems to have no other hosts.
+/// Resolves `name`. Returns the first address that this host can bind, or else the first one, and whether the name seems to have no other hosts.
 async fn local_address(network: &dyn Network, name: &str) -> Option<(SocketAddr, bool)> {
     let found = resolve_all(network, name).await.ok()?;
     let is_alone = |own: &SocketAddr| found.iter().all(|it| it == own || it.is_ipv4() != own.is_ipv4());

@@ -23,7 +23,7 @@ pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, has_lists: b
     if priorities.own == 0 && has_lists && timeout(limit, priorities.discovered.notified()).await.is_err() {
         tracing::warn!(%node, "no reachable member matches `leader.nodes` or `leader.zones`, so none is preferred");
     }
-    // The term in which this node leads and since when, and what it had applied at the last poll.
+    // `tenure` is the term in which this node leads, and since when. `expected` is its applied index at the last poll.
     let (mut tenure, mut expected) = (None::<(u64, Instant)>, 0);
     loop {
         let (begun, members) = (priorities.now(), group.members());

@@ -21,7 +21,7 @@ use crate::base::metrics::{
 use crate::storage::record::NodeIdentity;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// For what costs more, and changes slowly.
+/// How often the descriptions of the metrics are registered again. They cost more than a sample, and don't change.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The labels of one node.
@@ -33,7 +33,7 @@ pub(crate) fn labels(identity: NodeIdentity) -> Vec<Label> {
     ]
 }
 
-/// Sets the gauges until it is dropped.
+/// Samples the gauges until this future is dropped.
 pub(super) async fn sample(group: Arc<DefaultReplica>) {
     let mut gauges = Gauges { labels: labels(group.identity), followers: Vec::new() };
     let fast = async {
@@ -62,7 +62,7 @@ pub(crate) fn lag(matched: &BTreeMap<NodeId, LogIndex>) -> BTreeMap<NodeId, u64>
 /// Resets all gauges when it is dropped.
 struct Gauges {
     labels: Vec<Label>,
-    /// Those whose lag has a value.
+    /// The followers whose lag gauge has a value.
     followers: Vec<NodeId>,
 }
 

@@ -15,10 +15,10 @@ use tokio::sync::watch;
 use crate::base::error::StartError;
 use crate::net::rpc::Response;
 
-/// [`upkeep`](super::upkeep) keeps it up to date.
+/// Which members have full disks, and which writes this node refuses as a result. [`upkeep`](super::upkeep) keeps it up to date.
 #[derive(Default)]
 pub(crate) struct Space {
-    /// Whether the state has a limit, so that writes usually take no lock.
+    /// Whether `state` has a limit. This copy lets a write skip the mutex while there is none.
     is_limited: AtomicBool,
     state: Mutex<State>,
     /// Whether the shared log has outgrown its part of the disk, and snapshots are shortening it.

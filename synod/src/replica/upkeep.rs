@@ -25,7 +25,7 @@ use garbage::Retries;
 /// How often a node looks at its free space.
 const TICK: Duration = Duration::from_millis(250);
 
-/// What these tasks share.
+/// What the tasks that maintain the disk share.
 pub(crate) struct Upkeep {
     group: Arc<DefaultReplica>,
     pub(crate) monitor: Monitor,
@@ -38,9 +38,9 @@ pub(crate) struct Upkeep {
 
 /// A log, and the replicas that write to it: the default group alone, or all other groups.
 pub(crate) struct ReplicaSet {
-    /// The files that belong to no single replica. Damage in them concerns all.
+    /// The files that belong to no single replica. Damage in them affects all replicas of the set.
     pub(crate) shared: Option<Arc<dyn Scrub>>,
-    /// Those that run at the moment.
+    /// Returns the replicas that are running at the moment.
     pub(crate) replicas: Box<dyn Fn() -> Vec<Maintained> + Send + Sync>,
     /// Raised by whoever finds damage.
     pub(crate) alarm: Arc<Notify>,
@@ -78,7 +78,7 @@ impl Upkeep {
     /// Scrubs the files of these replicas, replaces damaged ones, and repeats their snapshots after a full disk, until the node stops.
     pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
         let set = Arc::new(set);
-        // A step uses the stores, so the node must not release its directory before that has ended.
+        // A scrub step uses the stores, so the node must wait for it before releasing the data directory.
         lifecycle.spawn_graceful(damage::scrub(
             Arc::clone(self),
             Arc::clone(&set),
@@ -105,13 +105,13 @@ impl Upkeep {
         }
     }
 
-    /// Waits for the next tick. All loops get the same ones, because waking the runtime costs more than their work.
+    /// Waits for the next tick. All loops tick at the same instants, because waking the runtime costs more than their work.
     async fn tick(&self) {
         let past = self.started.elapsed().as_nanos() % TICK.as_nanos();
         sleep(TICK.saturating_sub(Duration::from_nanos(u64::try_from(past).unwrap_or(0)))).await;
     }
 
-    /// Asks the stores something, on a blocking thread.
+    /// Runs `look` with the monitor of the stores, on a blocking thread.
     async fn look<T: Send + 'static>(&self, look: impl FnOnce(&Monitor) -> T + Send + 'static) -> T {
         let monitor = self.monitor.clone();
         self.environment.blocking(move || look(&monitor)).await

@@ -37,7 +37,7 @@ const MAX_NAMED: usize = 5;
 /// How many election timeouts pass between two surveys while all groups are well.
 const SURVEY_TIMEOUTS: u32 = 3;
 
-/// The nodes that have answered. An earlier release has no inventory.
+/// The inventories of the nodes that have answered, by node id. `None` for a node of an earlier release, which has no inventory.
 type Answers = BTreeMap<u64, Option<Inventory>>;
 
 pub(crate) struct Surveyor {
@@ -48,21 +48,21 @@ pub(crate) struct Surveyor {
     catalog: Arc<Mirror>,
     router: Router,
     environment: Environment,
-    /// What the latest survey was made from. It is locked during the next one.
+    /// What the latest survey was made from. The mutex is held during a survey.
     sources: Mutex<Sources>,
     latest: watch::Sender<Option<Arc<Survey>>>,
 }
 
 #[derive(Default)]
 struct Sources {
-    /// Of the catalog and of the members.
+    /// The versions of the catalog and of the default group's configuration.
     versions: Option<(u64, Position)>,
     answers: Answers,
     superseded: BTreeSet<u64>,
 }
 
 impl Surveyor {
-    /// From now on, it guards every removal. `former` are the node's ids before a repair.
+    /// Creates the node's surveyor, which checks every removal of a member from then on. `former` are the node's ids before a repair.
     pub(crate) fn install(node: &StartedReplica, catalog: Arc<Mirror>, former: &[NodeId]) -> Arc<Self> {
         let group = Arc::clone(&node.group);
         let former = former.iter().map(|id| id.get()).collect();
@@ -109,7 +109,7 @@ impl Surveyor {
         self.latest.borrow().clone()
     }
 
-    /// Sees every change of the catalog that was committed before the call. The error is the response for the caller.
+    /// Surveys all groups, with every change of the catalog that was committed before the call. The error is the response for the client.
     pub(crate) async fn survey(&self) -> Result<Arc<Survey>, Response> {
         self.group.catch_up().await?;
         let mut known = self.sources.lock().await;
@@ -121,7 +121,7 @@ impl Surveyor {
             members.iter().flat_map(|(id, _)| changes.predecessors(&members, id)).map(NodeId::get);
         let sources = Sources { versions, answers, superseded: superseded.collect() };
         let before = self.latest();
-        // An idle cluster must not look at each group again.
+        // Reuse the last survey if its sources are unchanged, so that an idle cluster doesn't examine each group again.
         if let Some(before) = before.clone().filter(|_| sources.is_same_as(&known)) {
             return Ok(before);
         }
@@ -164,7 +164,7 @@ impl Surveyor {
         Ok(Response::Done(Bytes::new()))
     }
 
-    /// A replica that moves hands over its leadership, which stalled voters would pass around instead of serving.
+    /// Refuses a drain if only stalled voters of a group would remain. They would pass the leadership around instead of serving.
     pub(crate) async fn can_drain(&self, node: u64, is_removed_next: bool) -> Result<(), Response> {
         let (survey, nodes) = (self.survey().await?, [NodeId::new(node)]);
         if is_removed_next {
@@ -181,7 +181,7 @@ impl Surveyor {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// `None` if the node doesn't answer.
+    /// Asks a node for its inventory. `None` if it doesn't answer, and `Some(None)` if its release has no inventory.
     async fn ask(&self, id: NodeId, known: &Answers) -> Option<Option<Inventory>> {
         if id == self.group.identity.id {
             self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
@@ -209,19 +209,19 @@ impl Guard for Surveyor {
         if removal == Removal::Forced {
             return Ok(permit);
         }
-        // A leader that isn't stalled remains, unless it removes itself.
+        // Check that a voter remains that applies commands. This leader is one, unless it is stalled or removes itself.
         if node == self.group.identity.id || self.group.own_stall().is_some() {
             let members = self.group.members();
             let answers = self.ask_all(&members, &Answers::new()).await;
             let census = Census::new(Catalog::default(), members, answers, BTreeSet::new());
             require_applying_voter(&census, &[node]).map_err(OperationError::Needed)?;
         }
-        // The survey waits for the application, which a cluster without groups needn't.
+        // Skip the survey in a cluster without groups, because a survey waits for the default group's application.
         if self.local.get().host.is_none() && self.catalog.read(|it| it.groups.is_empty()) {
             return Ok(permit);
         }
         let survey = self.survey().await.map_err(|_| OperationError::Busy)?;
-        // A successor asks for the removal of its former self with an operator's request.
+        // Removing a superseded member counts as automatic, although its successor sends the same request as an operator.
         let is_automatic = removal == Removal::Automatic || survey.census.is_superseded(node);
         let doubt = if is_automatic { Doubt::Distrust } else { Doubt::Trust };
         require_unneeded(&survey.census, &[node], doubt).map_err(OperationError::Needed)?;

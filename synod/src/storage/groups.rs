@@ -29,7 +29,7 @@ pub(crate) struct GroupStores {
     pub(crate) databases: Arc<Databases>,
     location: Location,
     pub(crate) volume: Volume,
-    /// Of the shared log. It steps 16 times on the way to [`Volume::shared_log_bytes`].
+    /// The growth of the shared log. It signals a step for each 16th of [`Volume::shared_log_bytes`].
     pub(crate) growth: Arc<Growth>,
 }
 
@@ -40,7 +40,7 @@ enum Backend {
 }
 
 impl Monitor {
-    /// The threads end once the stores are dropped.
+    /// Opens the stores of the groups, and adds their threads to `threads`. These end once the stores are dropped.
     pub(crate) fn open_groups(
         &self,
         max_snapshot_bytes: u64,
@@ -71,7 +71,7 @@ impl Monitor {
         Ok(stores)
     }
 
-    /// Creates no file.
+    /// Whether this node has ever hosted groups. Creates no file.
     pub(crate) fn has_hosted_groups(&self) -> bool {
         match &self.location {
             Location::Directory(directory) => directory.join(LOG).exists(),
@@ -79,14 +79,14 @@ impl Monitor {
         }
     }
 
-    /// The stores must not be open. Key zero names no replica.
+    /// Whether the stores contain any replica, which key zero isn't. They must not be open.
     pub(crate) fn has_replicas(&self) -> Result<bool, StartError> {
         let mut threads = Threads::default();
         let stores = self.open_groups(u64::MAX, &mut threads)?;
         Ok(stores.keys().iter().any(|key| *key != 0))
     }
 
-    /// Gives the files of all groups a second name in the quarantine, and says where.
+    /// Links or copies the files of all groups into the quarantine, and returns the directory with them.
     pub(crate) fn keep_groups(&self) -> io::Result<PathBuf> {
         match &self.location {
             Location::Directory(directory) => quarantine::link(directory, &files(directory)?),
@@ -94,7 +94,7 @@ impl Monitor {
         }
     }
 
-    /// Also removes them, and moves their databases there. If that is interrupted, the rest is a log without its beginning, or snapshots without a log.
+    /// Moves the files and databases of all groups into the quarantine. An interruption leaves a log without its beginning, or snapshots without a log.
     pub(crate) fn set_groups_aside(&self) -> io::Result<PathBuf> {
         let kept = self.keep_groups()?;
         self.location.databases()?.set_groups_aside(&kept)?;
@@ -132,7 +132,7 @@ impl GroupStores {
         MeteredLog::new(labels, directory)
     }
 
-    /// Both are empty for a new key.
+    /// Opens the log and the snapshot store of a replica. Both are empty for a new key.
     pub(crate) fn open(&self, key: u64) -> Result<(Log, Snapshots), StartError> {
         match &self.backend {
             Backend::Files(log, snapshots) => {
@@ -147,7 +147,7 @@ impl GroupStores {
         }
     }
 
-    /// Gives the snapshots of these replicas a second name in the quarantine, so that they outlast [`remove`](Self::remove).
+    /// Links or copies the snapshots of these replicas into the quarantine, so that they outlast [`remove`](Self::remove).
     pub(crate) fn keep_snapshots(&self, keys: &[u64]) {
         if let Location::Directory(directory) = &self.location {
             let file = |key| directory.join(SNAPSHOTS).join(format!("{key:020}.snapshot"));
@@ -155,7 +155,7 @@ impl GroupStores {
         }
     }
 
-    /// Also removes the replica's database. Returns false while the stores are open.
+    /// Removes a replica's log, snapshot and database. Returns false while its stores are open.
     pub(crate) fn remove(&self, key: u64) -> Result<bool, StartError> {
         let is_removed = self.remove_stores(key)?;
         if is_removed {
@@ -196,7 +196,7 @@ impl GroupStores {
         }
     }
 
-    /// For the shared log. In memory, each log has its own.
+    /// The scrubber of the shared log. `None` in memory, where each log has its own.
     pub(crate) fn scrubber(&self) -> Option<Arc<dyn Scrub>> {
         if let Backend::Files(log, _) = &self.backend { Some(Arc::new(log.scrubber())) } else { None }
     }

@@ -54,7 +54,7 @@ impl LogMeter {
     }
 
     pub(super) fn submitting(&mut self, id: WriteId) {
-        // A load leaves the cache line to all cores.
+        // Load before the swap: a write would invalidate the cache line on the other cores.
         let is_timed = &self.log.is_timed;
         let has_turn = !self.pending.is_empty() || !is_timed.load(Relaxed) && !is_timed.swap(true, Relaxed);
         if has_turn && self.pending.len() < MAX_PENDING {
@@ -78,7 +78,7 @@ impl LogMeter {
         );
     }
 
-    /// One sync can cover many writes. The oldest of them counts.
+    /// Records how long a sync took. One sync can cover many writes, and the sample is the time that the oldest has waited.
     pub(super) fn synced(&mut self, through: WriteId) {
         let durable = self.pending.partition_point(|(id, _)| *id <= through);
         let Some((_, submitted)) = self.pending.drain(..durable).next() else { return };

@@ -10,7 +10,7 @@ use synod_wal::Damage;
 use crate::base::os;
 
 const QUARANTINE: &str = "damaged";
-/// A disk that has damaged files so often should be replaced.
+/// The most incidents that the quarantine holds. A disk that damages files so often should be replaced.
 pub(crate) const MAX_INCIDENTS: usize = 16;
 
 /// The numbers of the incidents whose files are still there.
@@ -24,13 +24,13 @@ pub(super) fn segments(directory: &Path) -> io::Result<Vec<PathBuf>> {
     files(&directory.join("log"), |name| name.strip_suffix(".wal").is_some_and(is_number))
 }
 
-/// The regular files with such a name, sorted.
+/// The regular files in `directory` whose names `is_ours` accepts, sorted.
 pub(super) fn files(directory: &Path, is_ours: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
     let ours = names(directory)?.into_iter().filter(|name| is_ours(name));
     Ok(ours.map(|name| directory.join(name)).filter(|path| path.is_file()).collect())
 }
 
-/// Keeps a file that a running node is about to replace. Its content is in memory, so the node goes on if that fails.
+/// Quarantines a file that a running node is about to replace. A failure is only logged, because the node has the content in memory.
 pub(super) fn keep(directory: &Path, damage: &Damage) {
     keep_together(directory, vec![damage.file.clone()]);
 }
@@ -44,13 +44,13 @@ pub(super) fn keep_together(directory: &Path, mut files: Vec<PathBuf>) {
         more => format!("{} (with {more} more)", first.display()),
     };
     let attempt = || match incidents(directory)?.len() {
-        // One accident can damage thousands of snapshots, and a repair at the start needs an incident of its own.
+        // Leave half of the incidents free: one fault can damage thousands of snapshots, and a repair at the start needs its own incident.
         count if count >= MAX_INCIDENTS / 2 && first.starts_with(directory.join("groups-snapshots")) => {
             Err(io::Error::other(format!("`{QUARANTINE}` has no more room for snapshots of groups")))
         }
         _ => link(directory, &files),
     };
-    // Another thread may take the same number.
+    // Retry on a collision, because another thread may take the same incident number.
     let is_collision =
         |it: &io::Result<_>| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
     match (1..MAX_INCIDENTS).map(|_| attempt()).find(|it| !is_collision(it)).unwrap_or_else(attempt) {
@@ -59,7 +59,7 @@ pub(super) fn keep_together(directory: &Path, mut files: Vec<PathBuf>) {
     }
 }
 
-/// Gives files of the data directory a second, durable name in a new incident, and returns that.
+/// Durably hard-links or copies files of the data directory into a new incident, and returns the incident's directory.
 pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
     let (root, earlier) = (directory.join(QUARANTINE), incidents(directory)?);
     if earlier.len() >= MAX_INCIDENTS {
@@ -67,7 +67,7 @@ pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
     }
     let incident = root.join(earlier.into_iter().max().unwrap_or(0).saturating_add(1).to_string());
     create(&root)?;
-    // This fails if it exists, so the removal below can't reach anybody else's files.
+    // This fails if the directory exists, so the removal below can't delete the files of another incident.
     os::create_private_dir(&incident)?;
     sync_parent(&incident)?;
     if let Err(error) = fill(&incident, directory, files) {
@@ -83,7 +83,7 @@ fn fill(incident: &Path, directory: &Path, files: &[PathBuf]) -> io::Result<()> 
         let kept = incident.join(file.strip_prefix(directory).map_err(io::Error::other)?);
         let parent = kept.parent().unwrap_or(incident);
         create(parent)?;
-        // The log or the snapshots may be on another file system.
+        // Fall back to a copy, because the log or the snapshots may be on another file system.
         if fs::hard_link(file, &kept).is_err() {
             fs::copy(file, &kept)?;
             os::sync(&kept)?;
@@ -98,7 +98,7 @@ pub(super) fn remove(files: &[PathBuf]) -> io::Result<()> {
     files.iter().try_for_each(|file| fs::remove_file(file).and_then(|()| sync_parent(file)))
 }
 
-/// Creates no parents, so a data directory that somebody has deleted stays away.
+/// Creates a directory unless it exists. It creates no parents, so that a deleted data directory isn't created again.
 pub(super) fn create(directory: &Path) -> io::Result<()> {
     match os::create_private_dir(directory) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),

@@ -10,10 +10,10 @@ use tokio::sync::Notify;
 
 /// See [`Scrubber`].
 pub(crate) trait Scrub: Send + Sync {
-    /// Returns how many bytes it has verified, or `None` at the end of a pass. This blocks.
+    /// Verifies the next part of the store. Returns how many bytes it has verified, or `None` at the end of a pass. This blocks.
     fn step(&self, max_bytes: usize) -> Result<Option<u64>, WalError>;
 
-    /// What steps and reads have found, until a new snapshot has made it unnecessary.
+    /// The damage that scrub steps and reads have found. It is listed until a new snapshot has made the damaged data unnecessary.
     fn damage(&self) -> Vec<Damage>;
 }
 
@@ -30,7 +30,7 @@ impl Scrub for Scrubber {
 /// What is known about the damage in one store.
 #[derive(Clone, Default)]
 pub(crate) struct Integrity {
-    /// A custom store has none, and neither has one group's part of the shared log.
+    /// `None` for a custom store, and for one group's part of the shared log.
     pub(crate) scrubber: Option<Arc<dyn Scrub>>,
     /// Where the reads of a running replica report damage.
     pub(crate) reports: Option<Arc<Reports>>,
@@ -38,7 +38,7 @@ pub(crate) struct Integrity {
 
 /// Damage that the reads of one replica have met.
 pub(crate) struct Reports {
-    /// Many replicas share it, so that nobody has to poll them.
+    /// Wakes the repair task. Many replicas share this alarm, so that the task needn't poll them.
     pub(crate) alarm: Arc<Notify>,
     /// The highest index at which a failed read of the log has begun, since somebody has last reset this to zero.
     pub(crate) unreadable: AtomicU64,
@@ -49,7 +49,8 @@ impl Integrity {
         self.scrubber.iter().flat_map(|scrubber| scrubber.damage()).collect()
     }
 
-    /// Known damage doesn't end a replica that can go on without the data. `first` is where a read of the log has begun.
+    /// Turns a fatal read error into `Damaged` if damage is known, so that the replica can go on without the data, and reports it.
+    /// `first` is the index at which the read of the log began.
     pub(super) fn soften(&self, error: StoreError, first: LogIndex) -> StoreError {
         let error = match error {
             StoreError::Fatal(why) if !self.damage().is_empty() => StoreError::Damaged(why),

@@ -1,4 +1,4 @@
-//! Times what any protocol does, from the outside.
+//! Counts leader changes and times commits from the events of a protocol, so it works with any protocol.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use crate::storage::meter::MAX_PENDING;
 /// Counts leaders, and times commits.
 pub(crate) struct ProtocolMeter {
     labels: Vec<Label>,
-    /// The last one that was known.
+    /// The last known leader, with its term.
     leader: Option<(Term, NodeId)>,
     /// The last index of each uncommitted batch, and when it was appended.
     pending: VecDeque<(LogIndex, Instant)>,

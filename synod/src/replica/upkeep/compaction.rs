@@ -27,12 +27,12 @@ pub(crate) struct Stored {
     pub(super) group: u64,
     /// How many entries usually stay behind a snapshot.
     keep_entries: u64,
-    /// No entry up to this index stays.
+    /// The next purge removes all entries up to this index, regardless of `keep_entries`.
     purge_through: AtomicU64,
-    /// The highest such index that a snapshot has reached.
+    /// The highest `purge_through` for which a snapshot has been taken.
     purged: AtomicU64,
     latest: Arc<Latest>,
-    /// Set at the first look.
+    /// When the replica measures its state to find garbage. The first call of `Maintained::garbage` creates it.
     schedule: Mutex<Option<Schedule>>,
     pub(super) log: Integrity,
     pub(super) snapshot: Integrity,
@@ -137,7 +137,7 @@ pub(crate) async fn compact_all(replicas: Vec<(Maintained, bool)>, election_time
     futures_util::stream::iter(replicas).for_each_concurrent(MAX_SNAPSHOTS, each).await;
 }
 
-/// Compacts the replicas whose states have at most so many bytes, one at a time.
+/// Compacts each replica whose encoded state fits into the number of bytes that it is paired with, one replica at a time.
 pub(crate) async fn compact_small(
     replicas: Vec<(Maintained, u64)>,
     policy: Policy,

@@ -22,7 +22,7 @@ use crate::base::metrics::{SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::DefaultReplica;
 use crate::storage::scrub::Scrub;
 
-/// What the scrub reads at a time. A shorter read counts as much against the rate, so that thousands of small files cost little.
+/// How many bytes the scrub reads at a time. The rate limit charges a shorter read in full, so thousands of small files cause little load.
 const READ_BYTES: usize = 256 << 10;
 /// The most reads between two pauses. A node that stops waits for them.
 const MAX_READS: u64 = 16;
@@ -32,7 +32,7 @@ const LONGEST_REPAIR_PAUSE: Duration = Duration::from_secs(8);
 /// A leader stops if it can't read an entry to send, and has applied nothing for so many election timeouts.
 const STUCK_TIMEOUTS: u32 = 30;
 
-/// Verifies all files again and again, until the shutdown. The start has just done so.
+/// Verifies all files periodically, until the shutdown. It begins with a pause, because the node has just verified them at its start.
 pub(super) async fn scrub(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>, shutdown: CancellationToken) {
     let (rate, interval) = (upkeep.options.scrub_bytes_per_second, upkeep.options.scrub_interval);
     let reads = (rate / READ_BYTES as u64).clamp(1, MAX_READS);
@@ -94,7 +94,7 @@ pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
             tracing::error!(%node, "{damage}; taking a new snapshot to replace it");
             pause = REPAIR_PAUSE;
         }
-        // A snapshot store keeps its file itself.
+        // Quarantine only the files from `in_logs`: a snapshot store quarantines its damaged file itself.
         for damage in in_logs.iter().filter(is_new) {
             let damage = damage.clone();
             upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
@@ -120,12 +120,12 @@ pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
 struct Findings {
     in_logs: Vec<Damage>,
     in_snapshots: Vec<Damage>,
-    /// The replicas that it concerns, each with whether its snapshot is damaged.
+    /// The replicas that the damage affects, each with whether its own snapshot is damaged.
     affected: Vec<(Maintained, bool)>,
 }
 
 impl ReplicaSet {
-    /// This may wait for the disk.
+    /// Collects the known damage of all stores. This may wait for the disk.
     fn damage(&self) -> Findings {
         let in_logs: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();
         let concerns_all = !in_logs.is_empty();
@@ -142,8 +142,8 @@ impl ReplicaSet {
     }
 }
 
-/// No snapshot includes an entry that isn't applied. If a leader can't read one for its followers, it is never committed, and another leader
-/// would do without it. `stuck` has the applied index of each group at which that has first happened, and the time.
+/// Whether this replica leads, and has made no progress for too long while it can't read an unapplied entry for its followers. No snapshot can
+/// replace an unapplied entry, so only another leader helps. `stuck` has, by group, the applied index at the first failed read, and the time.
 fn is_stuck(
     replica: &Maintained,
     stuck: &mut BTreeMap<u64, (LogIndex, Instant)>,
@@ -161,7 +161,7 @@ fn is_stuck(
     first.1.elapsed() > election_timeout.saturating_mul(STUCK_TIMEOUTS)
 }
 
-/// The application may be busy, so this doesn't wait.
+/// Records the reason, and asks the replica to stop. Its application may be busy, so this doesn't wait.
 fn stop(replica: &Maintained, damage: &Damage) {
     let remedy = if replica.stored.group == 0 {
         "; start this node again, so that it is repaired from its peers"

@@ -18,7 +18,7 @@ use crate::replica::group::DefaultReplica;
 use crate::replica::space::Limit;
 use crate::storage::{Location, Monitor, Volume};
 
-/// The shortest pause between two snapshots that are meant to free space. It is also ten times as long as the last one took.
+/// The shortest pause between two snapshots that are meant to free space. The pause is also at least ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 
 /// Measures the free space, and decides which writes this node refuses.
@@ -90,7 +90,7 @@ pub(super) async fn reclaim(upkeep: &Upkeep, replica: &Maintained) {
         if !upkeep.group.space.is_full(upkeep.group.store.0) || !replica.can_purge() {
             continue;
         }
-        // The log could otherwise take the room that the snapshot needs, and then nothing could ever be purged.
+        // Hold back writes to the log. They could otherwise take the space that the snapshot needs, and then nothing could ever be purged.
         let (begun, hold) = (Instant::now(), upkeep.monitor.hold_log());
         if let Err(error) = replica.compact(true).await {
             tracing::debug!(%error, "cannot free the space of the log");
@@ -104,7 +104,7 @@ pub(super) async fn reclaim(upkeep: &Upkeep, replica: &Maintained) {
 pub(super) async fn repeat_snapshots(upkeep: &Upkeep, set: &ReplicaSet, mut freed: watch::Receiver<()>) {
     let mut pause = RECLAIM_PAUSE;
     while freed.changed().await.is_ok() {
-        // A snapshot that doesn't fit fills the disk itself, and frees it when it fails.
+        // Pause to avoid a tight loop: a snapshot that doesn't fit fills the disk itself, and frees it again when it fails.
         sleep(pause).await;
         let (begun, replicas) = (Instant::now(), (set.replicas)().into_iter());
         let failed = replicas.filter(|it| it.handle.status().snapshot_failure.is_some());
@@ -113,7 +113,7 @@ pub(super) async fn repeat_snapshots(upkeep: &Upkeep, set: &ReplicaSet, mut free
     }
 }
 
-/// Unlike a [probe](crate::replica::probe), this makes nobody store anything.
+/// Asks each peer whether its disk is full. Unlike a [probe](crate::replica::probe), this request makes no node write anything.
 async fn ask_peers(group: &DefaultReplica, router: &Router) {
     join_all(group.others().iter().map(async |target| {
         if let Response::Description(peer) = router.request_to(target, Request::DESCRIBE).await {
@@ -145,7 +145,7 @@ fn with_room(group: &DefaultReplica, members: &Configuration) -> impl Iterator<I
     reachable(group, members).filter(|id| members.get(*id).is_some_and(|it| !group.space.is_full(it.store.0)))
 }
 
-/// They have no value once this is dropped.
+/// The disk gauges of the node with these labels. They become NaN when this is dropped.
 struct Gauges(Vec<metrics::Label>);
 
 impl Gauges {

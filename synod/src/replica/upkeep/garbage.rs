@@ -1,4 +1,4 @@
-//! Decides when a replica takes a snapshot that no amount of writes has made due, because most of its files are garbage.
+//! Decides when a replica takes an extra snapshot because most of its files are garbage, although the log hasn't grown enough for a regular one.
 //!
 //! The driver takes a snapshot once the log has grown by the size of the last one. Deletions are short, so the large snapshot and the long log of
 //! a state that has become small would stay for ever. No application tells us the size of its state. So a replica *measures* it: it
@@ -23,17 +23,17 @@ use crate::replica::erased::AnyService;
 pub(crate) const MIN_BYTES: u64 = 4 << 20;
 /// A replica is idle once it has applied nothing for this long.
 pub(crate) const IDLE_AFTER: Duration = Duration::from_secs(5);
-/// An idle replica waits a second for each so many bytes of its state, which is about ten times as long as it takes to encode them.
+/// An idle replica pauses one second between measurements per this many bytes of its snapshot, about ten times as long as encoding takes.
 const BYTES_PER_SECOND: u64 = 20 << 20;
-/// A busy replica waits so many times as long.
+/// A busy replica pauses at least this many times as long between measurements.
 const BUSY_FACTOR: u32 = 8;
-/// Each measurement in vain doubles the pause, up to this factor. A new snapshot resets it.
+/// Each measurement that leads to no snapshot doubles the pause, up to this factor. A new snapshot resets it.
 const MAX_FACTOR: u32 = 64;
-/// The index of a log takes 24 bytes of memory for each entry. A state of at most `TINY_BYTES` is cheaper to write than so many are to keep.
+/// A log's index takes 24 bytes of memory per entry. For a state of at most `TINY_BYTES`, a snapshot is cheaper than keeping this many entries.
 const TINY_COMMANDS: u64 = 250_000;
 const TINY_BYTES: u64 = 1 << 20;
 
-/// What the user's settings leave to the node.
+/// Which extra snapshots and purges the user's settings allow.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
     /// False if the user has asked for rarer snapshots than by default.
@@ -56,8 +56,8 @@ impl Policy {
         }
     }
 
-    /// The old program may be unable to read a snapshot of the new one. So during an upgrade, an early snapshot could end the chance to roll
-    /// back, and a purge could leave an old follower without a way to catch up.
+    /// Turns extra snapshots off during a rolling upgrade. The old program may be unable to read a snapshot of the new one, so an early snapshot
+    /// could prevent a rollback, and a purge could leave an old follower without a way to catch up.
     pub(crate) fn paused_if(self, is_upgrading: bool) -> Self {
         Self { takes_snapshots: self.takes_snapshots && !is_upgrading, ..self }
     }
@@ -91,7 +91,7 @@ pub(crate) enum Due {
     /// Nothing, unless it applies more entries.
     Never,
     Later,
-    /// Measure the state, and take a snapshot if it has at most so many bytes.
+    /// Measure the state, and take a snapshot if it has at most this many bytes.
     Now(u64),
 }
 
@@ -113,7 +113,7 @@ impl Schedule {
         Self { applied: (0, now), snapshot_index: 0, measured: (0, true), since: now, factor: 1 }
     }
 
-    /// Call it regularly. Files of less than `min_bytes` are left alone.
+    /// Returns what is due at `now`. Call it regularly. Nothing is due while the files have less than `min_bytes`.
     pub(super) fn poll(&mut self, now: Instant, usage: &Usage, policy: Policy, min_bytes: u64) -> Due {
         if usage.applied != self.applied.0 {
             self.applied = (usage.applied, now);
@@ -161,7 +161,8 @@ pub(super) async fn fits(handle: &Handle<AnyService>, max_bytes: u64, environmen
     environment.blocking(move || encodes(frozen, &mut out)).await
 }
 
-/// The panic hook reports a panic of the application. It must not end the caller's task, which also watches the free space.
+/// Whether the state encodes into `out`. A panic of the application is caught, because the caller's task also watches the free space.
+/// The panic hook still reports it.
 fn encodes(frozen: Frozen, out: &mut dyn Write) -> bool {
     catch_unwind(AssertUnwindSafe(|| frozen(out))).is_ok_and(|written| written.is_ok())
 }

@@ -1,4 +1,4 @@
-//! Gives back the disk space of the default group, unasked or for an operator.
+//! Frees the disk space of the default group, automatically or at an operator's request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::garbage::{Due, MIN_BYTES, Policy};
 use crate::base::environment::Environment;
 use crate::storage::Monitor;
 
-/// How often, and how long, a request waits for the segments to go. Under load, they never all do.
+/// How many times, and how long each time, `shrink` waits for purged segments to be deleted. Under load, some segments always remain.
 const PAUSES: (u32, Duration) = (50, Duration::from_millis(20));
 
 /// The default group's replica and its log.
@@ -64,7 +64,7 @@ impl Shrinker {
     }
 
     async fn compact(&self, purges_all: bool) -> Result<SnapshotMeta, SnapshotError> {
-        // Under load, the old segment can go only if it was left before the snapshot. On a full disk, only the purge may make room for that.
+        // Start a new segment before the snapshot: under load, the old one can't be deleted otherwise. A full disk may have room only after the purge.
         let has_left = self.leave_segment().await;
         let snapshot = self.replica.compact(purges_all).await?;
         if !has_left {

@@ -11,17 +11,17 @@ use synod_service::CowMap;
 use super::info::ReplicaState;
 pub(crate) use crate::base::message::catalog_change::{Change, Definition, Key, MemberId, Offer};
 
-/// What a change concerns that affects no group and no placement. It is the default group's id.
+/// What `Catalog::apply` returns for a change that affects no group and no placement. It is the default group's id.
 pub(crate) const NO_GROUP: u64 = 0;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Catalog {
-    /// The cluster that has written this. After a recovery or a restore, that is an earlier one until [`Change::Recover`].
+    /// The id of the cluster that wrote this catalog. After a recovery or a restore, that is an earlier cluster until [`Change::Recover`].
     pub(crate) cluster: u128,
     pub(crate) last_id: u64,
     pub(crate) groups: CowMap<u64, CatalogEntry>,
     pub(crate) names: CowMap<String, u64>,
-    /// By the id of their shared log, which a node loses with its disk.
+    /// The nodes that take replicas, by the id of their shared log. A node that loses its disk also loses that id.
     pub(crate) hosts: BTreeMap<u64, Host>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Catalog {
 pub(crate) struct Host {
     pub(crate) offer: Offer,
     pub(crate) is_draining: bool,
-    /// A shared log with a lower one is an old copy.
+    /// The latest generation that the node has reported. A shared log with a lower generation is an old copy.
     pub(crate) generation: u64,
     /// How many replicas it has, how many of those stay, and how many should lead.
     pub(crate) all: u64,
@@ -41,12 +41,12 @@ pub(crate) struct Host {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct CatalogEntry {
     pub(crate) definition: Definition,
-    /// The members up to this one are the voters of the first configuration.
+    /// The members with ids up to this one are the voters of the group's first configuration.
     pub(crate) founders: MemberId,
     pub(crate) last_member: MemberId,
     /// The member that should lead.
     pub(crate) leader: MemberId,
-    /// By member id.
+    /// The replicas, sorted by member id.
     pub(crate) replicas: Vec<Assignment>,
 }
 
@@ -117,7 +117,7 @@ impl Catalog {
         self.hosts.iter().find(|(_, host)| host.offer.node == node).map(|(id, host)| (*id, host))
     }
 
-    /// Returns the group that it may have changed, or `None` if that can be any.
+    /// Applies a change. Returns the id of the group that may have changed, or `None` if any group may have.
     pub(crate) fn apply(&mut self, change: Change) -> Option<u64> {
         use ReplicaState::{Active, Damaged, Joining};
         match change {

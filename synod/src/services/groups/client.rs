@@ -1,4 +1,4 @@
-//! What users call.
+//! The public client that creates, opens and manages groups.
 
 use std::fmt;
 use std::sync::Arc;
@@ -46,8 +46,8 @@ impl Groups {
         self.ask(CatalogRequest::Create { name: name.to_owned(), spec: spec.into() }).await
     }
 
-    /// A client of a group, with the usual calls, queries and watches. It follows the group when its leader changes or its replicas move. Each call of
-    /// this opens another session, so keep the client and clone it.
+    /// Returns a client of a group, with the usual calls, queries and watches. It follows the group when its leader changes or its replicas move.
+    /// Each call of `open` starts another session, so keep the client and clone it.
     ///
     /// Types have no names on the wire, so nothing checks that `A` is the application of the group's [kind](GroupInfo::kind). A command of another
     /// type is refused only if that application can't read it.
@@ -131,7 +131,7 @@ impl Groups {
     /// Moves all replicas off a node, and waits until it has none. It gets no new ones until [`undrain`](Self::undrain).
     ///
     /// # Errors
-    /// [`GroupError::Unavailable`] says how many are left at the timeout. They keep moving, if other nodes can take them.
+    /// [`GroupError::Unavailable`] says how many replicas are left at the timeout. They keep moving, if other nodes can take them.
     pub async fn drain(&self, node: u64) -> Result<(), GroupError> {
         self.ask(CatalogRequest::Drain { node, is_draining: true }).await
     }

@@ -63,15 +63,15 @@ use manager::{Examination, ReplicaManager};
 use replica::{Factory, failed};
 pub(crate) use requests::GroupServer;
 
-/// How many requests for new groups may wait. Further callers wait for a place.
+/// How many requests for new groups can be queued. Further callers wait until the queue has room.
 const CREATIONS: usize = 1024;
 /// At most this many bytes of entries stay behind a group's snapshot.
 const KEEP_BYTES: u64 = 256 << 10;
-/// The periods of the tasks here are multiples and fractions of an election timeout in this range.
+/// The election timeout is clamped to this range. The periods of the tasks here are multiples and fractions of the result.
 const TIMEOUTS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
-/// The multiplexer is fair to the groups only as long as the queue below it is short. But it must hold the votes of all groups at once.
+/// The size of the transport's queue. The multiplexer is fair to the groups only if it is short, but it must hold the votes of all groups at once.
 const QUEUE_BYTES: usize = 4 << 20;
-/// A node that was dropped closes its shared log a moment after its data directory.
+/// How long a start waits for the lock of the shared log. A dropped node closes that log a moment after it releases its data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node that is about to host groups.
@@ -82,7 +82,7 @@ pub(crate) struct Hosting {
 }
 
 impl Hosting {
-    /// The node must not have answered a request yet, so that a recovered one is still alone. `former` are its ids before a repair.
+    /// Starts hosting. Call it before the node answers a request, so that a recovered node is still alone. `former` are its ids before a repair.
     pub(crate) async fn start(
         self,
         node: &StartedReplica,
@@ -201,7 +201,7 @@ async fn connect(
     epoch: u64,
 ) -> Result<(Multiplexer, JoinSet<()>), StartError> {
     let (options, mut tcp, mut shared) = (&node.options, node.tcp.clone(), synod_mux::Options::default());
-    // The default group's transport finds out whether this directory is a copy.
+    // Report no progress here: the default group's transport already detects whether the data directory is a copy.
     (tcp.progress, tcp.queue_bytes) = (Some(Progress::default()), QUEUE_BYTES);
     tcp.max_frame_bytes = tcp.max_frame_bytes.saturating_add(synod_mux::HEAD_BYTES);
     (shared.heartbeat_interval, shared.timeout) =
@@ -221,7 +221,7 @@ async fn connect(
     Ok((mux, tasks))
 }
 
-/// Runs the replicas until the node stops. Without its shared log or one of the tasks, it must.
+/// Runs the replicas until the node stops. If the shared log fails or one of the tasks panics, this stops the node.
 async fn keep(
     host: &Host,
     (mut manager, mut examinations): (ReplicaManager, mpsc::Receiver<Examination>),
@@ -251,7 +251,7 @@ async fn keep(
     host.surveyor.set_gauges(None);
 }
 
-/// A task may also end by itself while the node stops.
+/// Waits until a task panics, and returns the reason. A task that ends normally is ignored, because that can happen while the node stops.
 async fn panic_of(tasks: &mut JoinSet<()>) -> String {
     while let Some(ended) = tasks.join_next().await {
         if let Err(error) = ended {

@@ -24,15 +24,15 @@ pub struct GroupInfo {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ReplicaInfo {
-    /// The id of its node. `None` if that has lost its disk.
+    /// The id of the replica's node. `None` if that node has lost its disk.
     pub node: Option<u64>,
-    /// Whether it comes, stays or goes.
+    /// Whether the replica is joining, active, damaged or leaving.
     pub state: ReplicaState,
     /// Whether it takes over the leadership whenever it can. [`Groups::leader`](crate::groups::Groups::leader) says who leads now.
     pub is_preferred_leader: bool,
 }
 
-/// Where a replica is in its life.
+/// The stage of a replica's life cycle.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ReplicaState {
@@ -42,7 +42,7 @@ pub enum ReplicaState {
     Active,
     /// Its data is damaged, and it waits for a replacement.
     Damaged,
-    /// It goes once its replacement votes.
+    /// It is removed once its replacement votes.
     Leaving,
 }
 
@@ -56,10 +56,10 @@ pub struct NodeInfo {
     pub zone: String,
     /// Whether the leader of the default group hears from it.
     pub is_up: bool,
-    /// Whether its replicas must go elsewhere.
+    /// Whether the node is being drained: its replicas move to other nodes, and it gets no new ones.
     pub is_draining: bool,
     /// How many replicas it has, including those that are joining or leaving.
     pub replicas: u64,
-    /// How many of them are preferred leaders.
+    /// How many of its replicas are preferred leaders.
     pub leaders: u64,
 }

@@ -22,7 +22,7 @@ struct State {
 }
 
 impl Mirror {
-    /// `changed` is as in [`Mirror::take`].
+    /// Replaces the catalog, and wakes the reader. `changed` is as in [`Mirror::take`].
     pub(crate) fn publish(&self, catalog: Catalog, changed: Option<BTreeSet<u64>>) {
         let mut state = self.lock();
         state.version +=
@@ -39,18 +39,18 @@ impl Mirror {
         read(&self.lock().catalog)
     }
 
-    /// Changes whenever something does that a placement depends on.
+    /// A counter that grows with every change of the catalog that can affect placement.
     pub(crate) fn version(&self) -> u64 {
         self.lock().version
     }
 
-    /// For one reader: the catalog, and the groups that have changed since the last call. `None` stands for all.
+    /// Returns the catalog, and the groups that have changed since the last call, where `None` stands for all. Only one task may call this.
     pub(crate) fn take(&self) -> (Catalog, Option<BTreeSet<u64>>) {
         let mut state = self.lock();
         (state.catalog.clone(), state.changed.replace(BTreeSet::new()))
     }
 
-    /// For the same reader: waits for a change.
+    /// Waits for a change. Only the task that calls `take` may call this.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -7,14 +7,14 @@ use async_trait::async_trait;
 
 use crate::net::rpc::{Request, Response, Rpc, Target};
 
-/// To a replica and on to the leader, and once more in case the leader has just changed.
+/// The most nodes that a request tries: a replica and then the leader, and both once more in case the leader has just changed.
 const MAX_HOPS: usize = 4;
 
 /// One group, as its clients see it.
 pub(super) struct Route {
     cluster: Arc<dyn Rpc>,
     group: u64,
-    /// Who has answered last: what only the leader can, and what any replica can. `None` is this node, or any node for a remote client.
+    /// Where to send requests that need the leader, and those that any replica can answer. `None` is this node, or any node for a remote client.
     leader: Mutex<Option<Target>>,
     replica: Mutex<Option<Target>>,
 }
@@ -40,7 +40,7 @@ impl Rpc for Route {
                 continue;
             }
             if matches!(response, Response::NotDone(_) | Response::InDoubt(_)) {
-                // Other requests may have found a better node meanwhile.
+                // Forget the target only if it is still the one that has failed. Other requests may have found a better node meanwhile.
                 lock(known).take_if(|it| Some(&*it) == target.as_ref());
             }
             return response;

@@ -1,6 +1,6 @@
 //! How a group's leader gets from its configuration to what the catalog says, one safe change at a time.
 //!
-//! Its catalog may be out of date. So it leaves members alone that the catalog doesn't list, and removes only those that are leaving.
+//! The leader's catalog may be out of date. So the leader ignores members that the catalog doesn't list, and removes only those that are leaving.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -24,7 +24,7 @@ pub(crate) struct Goal {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     Change(Change),
-    /// To this member, or to the best one.
+    /// Transfer the leadership to this member, or with `None` to the best one.
     Transfer(Option<NodeId>),
 }
 
@@ -43,9 +43,9 @@ pub(crate) fn voters(
 }
 
 impl Goal {
-    /// `None` if nothing is left to do, or the preferred leader can't take over yet.
+    /// The next step towards the goal. `None` if nothing is left to do, or the preferred leader can't take over yet.
     pub(crate) fn next(&self, members: &Configuration, now: &Situation) -> Option<Step> {
-        // Also one that is leaving already: only an id that was used is retired, so that no other leader can add it later.
+        // Add a new replica even if it is leaving already. Only a used id can be retired, and that keeps other leaders from adding it later.
         if let Some(new) = self.replicas.iter().find(|it| id(it.member) >= members.next_id()) {
             let Member { store, address, .. } = learner(new.member);
             return Some(Step::Change(Change::AddLearner { id: id(new.member), store, address }));
@@ -67,14 +67,14 @@ impl Goal {
         let has_successor = with(true, true).any(|id| is_in(now.live, id));
         match (new, old) {
             (Some(new), Some(old)) if old != now.leader => {
-                // At once, because with one more voter, the loss of a single zone could stop the group.
+                // Swap both voters in one change, because with one more voter, the loss of a single zone could stop the group.
                 let stay = members.ids().ids().iter().copied().filter(|id| members.votes(*id) && *id != old);
                 Some(Step::Change(Change::SetVoters {
                     voters: stay.chain([new]).collect(),
                     leaves_itself: true,
                 }))
             }
-            // Even before its replacement has caught up: that may be on the same node, which can't send to itself.
+            // A leaving leader hands over before its replacement has caught up: the replacement may be on the same node, which can't send to itself.
             (Some(_), Some(_)) if has_successor => Some(Step::Transfer(None)),
             (Some(new), _) => Some(Step::Change(Change::Promote(new))),
             (None, Some(old)) if old == now.leader => Some(Step::Transfer(preferred)),

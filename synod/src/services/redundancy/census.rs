@@ -31,7 +31,7 @@ pub(crate) enum Fate {
     Starting,
     /// Its node doesn't answer.
     Silent,
-    /// It runs again when its node restarts with a corrected program.
+    /// The replica has stopped. It runs again when its node restarts with a corrected program.
     Failed,
     Lost,
 }
@@ -42,9 +42,9 @@ pub(crate) type Voters = Vec<(NodeId, Fate)>;
 /// Whether a replica that hasn't shown its data still counts as a copy.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Doubt {
-    /// An operator decides, and can know that a silent node will return, unless another one has taken its name.
+    /// The replica counts. An operator decides, and can know that a silent node will return, unless another node has taken its name.
     Trust,
-    /// Nobody knows whether a silent node still has its disk.
+    /// The replica doesn't count, because nobody knows whether a silent node still has its disk.
     Distrust,
 }
 
@@ -104,7 +104,7 @@ impl Census {
         record.replicas.iter().filter(|it| is_wanted(it)).map(|it| self.fate(group, it)).collect()
     }
 
-    /// Changes whenever a move gets further.
+    /// A number that changes whenever the group's move makes progress.
     pub(super) fn progress(&self, group: u64, record: &CatalogEntry) -> u64 {
         let own = u64::from(record.last_member);
         self.memberships(group, record)
@@ -114,7 +114,7 @@ impl Census {
     /// The names of the groups that can't do without these nodes.
     pub(super) fn groups_that_need(&self, nodes: &[NodeId], doubt: Doubt) -> Vec<&str> {
         let needs_them = |(id, record): &(&u64, &CatalogEntry)| {
-            // A move that has begun may finish at any moment.
+            // Also check the voters after the move, because a move that has begun may finish at any moment.
             let next = self.fates(**id, record, Assignment::stays);
             self.voters(**id, record).iter().chain([&next]).any(|voters| {
                 self.needs(voters, nodes, doubt)
@@ -157,7 +157,7 @@ impl Census {
         })
     }
 
-    /// Whether these nodes have the last voters that apply commands, next to stalled ones. Those could keep a quorum, but not serve.
+    /// Whether only stalled voters would be left serving without these nodes. Stalled voters can keep a quorum, but apply no commands.
     fn stalls_without(
         &self,
         voters: &Voters,
@@ -191,7 +191,7 @@ impl Census {
         }
     }
 
-    /// Ignores whether the catalog has given the replica up, as a recovery does with intact ones.
+    /// The fate that the replica's node reports, even if the catalog marks the replica as damaged. A recovery marks intact replicas in that way.
     pub(crate) fn reported_fate(&self, group: u64, replica: &Assignment) -> (NodeId, Fate) {
         let Some(node) = self.homes.get(&replica.host) else { return (NodeId::ZERO, Fate::Lost) };
         let fate = match (self.answers.get(node), self.item(group, replica)) {
@@ -216,7 +216,7 @@ impl Census {
         })
     }
 
-    /// A replica that knows its configuration to be committed has fewer sets of voters.
+    /// The newest membership that a replica reports. At the same index, fewer sets of voters win: that replica knows that the entry is committed.
     fn newest_membership(&self, group: u64, record: &CatalogEntry) -> Option<&Membership> {
         let known = self.memberships(group, record).filter(|it| !it.voters.is_empty());
         known.max_by_key(|it| (it.index, Reverse(it.voters.len())))

@@ -8,11 +8,11 @@ use synod_service::CowMap;
 
 use crate::base::message::catalog_change::{Key, MemberId};
 
-/// It travels in CBOR, so later versions can add fields.
+/// The replicas that one node runs, and their states. It travels in CBOR, so later versions can add fields.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Inventory {
-    /// Changes with every other field, and never repeats.
+    /// Changes whenever any other field does, and never repeats.
     pub(crate) version: u64,
     /// The ids that the node had before a repair.
     pub(crate) former: Vec<u64>,
@@ -22,7 +22,7 @@ pub(crate) struct Inventory {
     pub(crate) replicas: CowMap<Key, Item>,
     /// The groups whose replica runs and votes, but can't apply its next command.
     pub(crate) stalled: BTreeSet<u64>,
-    /// The same for the default group.
+    /// Whether the node's replica of the default group is stalled.
     pub(crate) is_default_stalled: bool,
 }
 
@@ -38,11 +38,11 @@ pub(crate) enum Item {
 /// What a running replica knows about its group.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Membership {
-    /// The entry with its latest configuration.
+    /// The index of the log entry with the replica's latest configuration.
     pub(crate) index: u64,
     /// Each of these sets needs a majority. There are several in a joint configuration, and while the latest one may still be rolled back.
     pub(crate) voters: Vec<Vec<MemberId>>,
-    /// Grows while it catches up as a learner.
+    /// A number that grows while the replica catches up as a learner.
     pub(crate) progress: u64,
 }
 
@@ -81,7 +81,7 @@ impl LocalInventory {
         }
     }
 
-    /// Ignores a replica that has been told to stop.
+    /// Updates the membership of a running replica. Does nothing if the replica has been told to stop.
     pub(crate) fn update(&self, key: Key, membership: Membership) {
         self.change(|it| {
             if let Some(Item::Running(known)) = it.replicas.get_mut(&key) {

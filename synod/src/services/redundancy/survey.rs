@@ -1,4 +1,4 @@
-//! The groups that aren't as they should be, at one moment.
+//! A survey: the groups that are under-replicated or moving at one moment.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub struct Redundancy {
     pub groups: usize,
     /// How many of them have fewer running voters than they should have.
     pub under_replicated: usize,
-    /// How many of those have too few to serve.
+    /// How many of the under-replicated groups have too few running voters to serve.
     pub without_quorum: usize,
     /// The under-replicated groups, worst first, and at most 100.
     pub at_risk: Vec<GroupAtRisk>,
@@ -35,9 +35,9 @@ pub struct GroupAtRisk {
     pub name: String,
     /// How many of its voters run.
     pub running: usize,
-    /// How many it should have.
+    /// How many voters it should have.
     pub wanted: usize,
-    /// Whether those that run are a quorum.
+    /// Whether the running voters are a quorum.
     pub has_quorum: bool,
     /// Whether no quorum is left even if all of its nodes return.
     pub is_quorum_lost: bool,

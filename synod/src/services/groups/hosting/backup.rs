@@ -13,7 +13,7 @@ use crate::services::groups::catalog::{Catalog, Change, Key};
 use crate::storage::GroupStores;
 
 impl GroupServer {
-    /// A state is frozen on the group's leader, because all requests of a client find their way there. Its transfer outlives the replica.
+    /// Answers a backup request. The group's leader freezes the state, because clients are redirected there. The transfer outlives the replica.
     pub(crate) async fn backup(
         &self,
         server: &BackupServer,

@@ -26,7 +26,7 @@ const MAX_CHANGES: usize = 256;
 const LEADS_PER_NODE: usize = 64;
 /// Leaders stay assigned to a node that is silent for less than this many election timeouts, as during a restart.
 const DOWN_TIMEOUTS: u32 = 3;
-/// A move that has made no progress for this many election timeouts gives up its place.
+/// A move that has made no progress for this many election timeouts counts as stalled, so that another move can start.
 const STALL_TIMEOUTS: u32 = 30;
 
 /// A request for a new group.
@@ -40,12 +40,12 @@ pub(super) struct Creation {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outlook {
     HasQuorum,
-    /// It has a quorum, but its move doesn't get further.
+    /// The group has a quorum, but its move makes no progress.
     Stalled,
     NoQuorum,
 }
 
-/// One task makes all decisions, so that each sees the loads after the one before.
+/// Creates groups and rebalances replicas. One task makes all decisions, so that each sees the loads that the previous one has left.
 pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>) {
     let (mut ticks, mut batch, mut settled) = (interval(host.election_timeout / 4), Vec::new(), None);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -118,7 +118,7 @@ async fn create(host: &Host, batch: Vec<Creation>) {
     }
 }
 
-/// Returns whether there was anything to do.
+/// Plans moves of replicas and leaders, and commits them to the catalog. Returns whether there was anything to do.
 async fn rebalance(host: &Host) -> bool {
     let _placing = host.surveyor.placing.lock().await;
     let (catalog, outlooks) = (host.catalog.read(Catalog::clone), outlooks(host));
@@ -155,7 +155,7 @@ fn rank(host: &Host, known: &catalog::Host) -> Rank {
 
 fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -> State {
     let (node, is_draining) = (known.offer.node, known.is_draining);
-    // A node counts another's silence from its own start, so its former self would seem to be up.
+    // Check this first: a node measures a peer's silence from its own start, so a repaired node's former id would seem to be up.
     if host.surveyor.latest().is_some_and(|it| it.census.is_abandoned(id)) {
         return State::Lost;
     }
@@ -170,7 +170,7 @@ fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -
     }
 }
 
-/// Placement knows a node by the id of its shared log.
+/// Describes the catalog's hosts for placement, which identifies a node by the id of its shared log.
 pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
     let members = host.default.members();
     let size = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
@@ -185,12 +185,12 @@ pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
     catalog.hosts.iter().map(node).collect()
 }
 
-/// A damaged replica is on no known node, so it counts as lost, and its own node may replace it.
+/// The node of a replica, as placement sees it. A damaged replica gets an unknown id, so it counts as lost, and its own node may replace it.
 fn place_of(replica: &Assignment) -> NodeId {
     NodeId::new(if replica.state == ReplicaState::Damaged { replica.member.into() } else { replica.host })
 }
 
-/// Leaves out the groups without a quorum. They can't change their members, and would only take the place of others.
+/// Describes groups for placement. Those without a quorum are left out: they can't change their members, and would only block other moves.
 pub(super) fn describe_all<'a>(
     groups: impl IntoIterator<Item = (u64, &'a CatalogEntry, Option<Outlook>)>,
     nodes: &[placement::Node],

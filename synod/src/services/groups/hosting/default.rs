@@ -14,7 +14,7 @@ use crate::services::builtin::Command;
 use crate::services::groups::catalog::Change;
 use crate::services::shared_log::SharedLog;
 
-/// Each error is the response for the caller.
+/// This node's replica of the default group. The errors of its methods are responses for the client.
 #[derive(Clone)]
 pub(super) struct DefaultGroup(pub(super) Arc<SharedLog>);
 
@@ -34,16 +34,16 @@ impl DefaultGroup {
 
     /// Returns once the node has finished joining.
     pub(super) async fn joined(&self) {
-        // The group owns the sender.
+        // The wait can't fail, because the group owns the sender.
         drop(self.is_joined.subscribe().wait_for(|is_joined| *is_joined).await);
     }
 
-    /// Returns once this node's catalog has the changes.
+    /// Commits changes to the catalog, and returns once this node has applied them.
     pub(super) async fn change(&self, changes: Vec<Change>) -> Result<(), Response> {
         self.0.propose(&Command::Catalog(changes)).await.map(drop)
     }
 
-    /// For changes that were decided in this term. In a later one, another leader may have decided otherwise meanwhile.
+    /// Like `change`, but fails unless this node still leads in `term`. In a later term, another leader may have decided otherwise meanwhile.
     pub(super) async fn change_in(&self, term: u64, changes: Vec<Change>) -> Result<(), Response> {
         if self.require_leader()? != term {
             return Err(Response::NotDone("the leader has changed".to_owned()));
@@ -56,7 +56,7 @@ impl DefaultGroup {
         let changed = |members: &Configuration| {
             let others = || members.iter().filter(|(id, _)| *id != self.identity.id);
             others().for_each(|(id, member)| peers.expect_store(id, member.store.0));
-            // A node that has just joined knows only itself.
+            // Remove no peers while there are no voters: a node that has just joined knows only itself.
             let is_gone = |id: &NodeId| members.is_retired(*id) && !members.incoming().is_empty();
             peers.list().into_keys().filter(is_gone).for_each(|id| peers.remove(id));
             mux.set_peers(Vec::from_iter(others().map(|(id, _)| id)));

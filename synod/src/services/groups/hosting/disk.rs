@@ -13,11 +13,11 @@ use crate::services::groups::catalog::Catalog;
 use crate::storage::record::NodeIdentity;
 use crate::storage::{GroupStores, Monitor, Threads};
 
-/// A node that is about to host groups.
+/// Opens the stores of the groups when a node starts, and checks that they belong to this node.
 pub(super) struct Opener {
     pub(super) monitor: Monitor,
     pub(super) identity: NodeIdentity,
-    /// The ids that it had before a repair.
+    /// The ids that the node had before a repair.
     pub(super) former: Vec<NodeId>,
     /// The current catalog, if the node is the only member.
     pub(super) alone_with: Option<Catalog>,
@@ -32,7 +32,7 @@ pub(super) struct Opened {
 }
 
 impl Opener {
-    /// Sets aside what is damaged or belongs to another node, unless this node is the only member.
+    /// Opens the stores. If they are damaged or another node's, it quarantines them and starts empty, unless this node is the only member.
     pub(super) fn open(&self) -> Result<Opened, StartError> {
         match self.try_open() {
             Err(error) if is_damage(&error) && self.alone_with.is_none() => {
@@ -50,7 +50,7 @@ impl Opener {
         }
     }
 
-    /// Whether the catalog comes from the cluster that this one was recovered or restored from.
+    /// Returns the catalog if it comes from the cluster that this one was recovered or restored from.
     pub(super) fn earlier_catalog(&self) -> Option<&Catalog> {
         self.alone_with.as_ref().filter(|it| it.cluster != self.identity.cluster.0 && it.cluster != 0)
     }
@@ -80,7 +80,7 @@ impl Opener {
             }
             Some(label) if self.continues(&label) => (label.id, label.generation),
             Some(_) => return damaged("belongs to another node"),
-            // A restore leaves only snapshots.
+            // After a restore, a missing label is no damage: a restore writes only snapshots.
             None if self.earlier_catalog().is_none()
                 && (has_content || current.is_some_and(has_replicas)) =>
             {
@@ -91,7 +91,7 @@ impl Opener {
                     "has lost its log; without the directory `groups-snapshots`, the recovery keeps no group",
                 );
             }
-            // Smaller numbers stand for damaged replicas in a placement.
+            // Set the top bit, because placement uses small ids for damaged replicas.
             None => (self.environment.random().map_err(|_| StartError::Random)? | 1 << 63, 0),
         };
         let label = Label { id, identity: self.identity, generation };

@@ -24,7 +24,7 @@ use crate::storage::record::NodeIdentity;
 
 pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
 
-/// It keeps no store open, because clients can outlive the node.
+/// The state that a node's group tasks share. It keeps no store open, because clients that hold it can outlive the node.
 pub(super) struct Host {
     /// The id of the shared log.
     pub(super) id: u64,
@@ -42,10 +42,10 @@ pub(super) struct Host {
     pub(super) replicas: RwLock<Replicas>,
     /// The replicas that lead although the catalog prefers another one, as of the last look at all replicas.
     pub(super) misplaced: Mutex<Vec<Key>>,
-    /// What the requests in progress cost.
+    /// The bytes that the requests in progress count against `max_bytes_in_flight`.
     pub(super) bytes_in_flight: AtomicUsize,
     pub(super) is_disk_full: AtomicBool,
-    /// Whether a replica may have written since the label was.
+    /// Whether a replica may have written to the shared log since the label's generation was last advanced.
     pub(super) has_worked: AtomicBool,
     /// Counts redirects, so that they go to each replica in turn.
     pub(super) redirects: AtomicUsize,
@@ -95,7 +95,8 @@ impl Host {
         (1..=members.ids().len()).rfind(|replicas| is_majority(required, *replicas)).unwrap_or(0)
     }
 
-    /// During a rolling upgrade, some nodes can't run the group yet. One without any kinds must not lead a cluster that has groups.
+    /// Fails if a node can't run this kind yet, as during a rolling upgrade. Before the first group, every member must also have registered,
+    /// because a node without any kinds must not lead a cluster that has groups.
     pub(super) fn check_nodes(&self, kind: &String) -> Result<(), Response> {
         let members = self.default.members();
         let lacking = self.catalog.read(|catalog| {
@@ -136,7 +137,7 @@ impl Host {
         for change in &changes {
             let Change::Register { host, offer, .. } = change else { continue };
             self.default.catch_up().await?;
-            // A repaired node has a new id, and its groups continue once the old one can't run any more.
+            // A repaired node has a new id, but its old shared log. Accept it only once the old id is retired and can't run the replicas any more.
             let before = self.catalog.read(|it| it.hosts.get(host).map(|it| it.offer.node));
             let members = self.default.members();
             if members.is_retired(NodeId::new(offer.node)) {

@@ -24,7 +24,7 @@ pub(super) const WATCH_BYTES: usize = 256 << 10;
 
 pub(crate) type Kinds = BTreeMap<String, Arc<Kind>>;
 
-/// Takes the directory for a database, and the indexes of the entries to skip.
+/// Creates the state of a replica and its feed, from the directory for a database and the indexes of the entries to skip.
 type New = dyn Fn(&Path, Vec<u64>) -> Result<(AnyService, Feed), StoreError> + Send + Sync;
 
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub(crate) struct Kind {
 impl Kind {
     pub(crate) fn of<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Self {
         let new = move |directory: &Path, skipped: Vec<u64>| {
-            // A group has no locks. These admit a fenced command only with a permit from the default group.
+            // A group has no locks. Its empty built-in services admit a fenced command only with a permit from the default group.
             let replica = Replica::open_in(new(), directory)?.with_any_extension(Builtins::empty(None))?;
             let feed = replica.feed();
             feed.trim(WATCH_BYTES);
@@ -47,7 +47,7 @@ impl Kind {
         Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>() }
     }
 
-    /// The state of a replica, and where its watches get their changes. It is new, unless it has a database.
+    /// Opens the state of a replica, and the feed for its watches. The state is new, unless it is kept in a database.
     pub(super) fn open(
         &self,
         databases: &Arc<Databases>,
@@ -58,7 +58,7 @@ impl Kind {
         contain(|| begin(replica.claim(Owner::of_group(cluster, key), expected)?))
     }
 
-    /// A new state, for entries that may never be committed. Its database is removed with it.
+    /// Creates a temporary state, for entries that may never be committed. Its database is removed when the state is dropped.
     pub(super) fn scratch(&self, databases: &Arc<Databases>, key: Key) -> Result<AnyService, StartError> {
         let replica = self.create(key, databases.scratch(key))?;
         contain(|| begin(replica.into_empty()?)).map(|(service, _)| service)
@@ -69,7 +69,7 @@ impl Kind {
             self.skipped.iter().filter(|(id, _)| *id == key.group()).map(|(_, index)| *index).collect();
         let replica =
             Unchecked::open(self.app, slot, |directory| contain(|| (self.new)(directory, skipped)))?;
-        // The node could neither tell the databases of the groups apart, nor remove them.
+        // Refuse a database outside the given directory. The node could neither tell the databases of the groups apart, nor remove them.
         if replica.is_elsewhere() {
             return Err(StoreError::Misuse(
                 "the database of a group must be in the directory from `State::open_in`",
@@ -88,7 +88,7 @@ fn begin((mut service, feed): (AnyService, Feed)) -> Result<(AnyService, Feed), 
     Ok((service, feed))
 }
 
-/// The node serves other groups, so a panic must not stop it.
+/// Turns a panic in `create` into an error. The node serves other groups, so the panic must not stop it.
 fn contain<T, E: From<StoreError>>(create: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(create)).unwrap_or_else(|_| {
         Err(StoreError::Misuse("the function that creates the application has panicked").into())

@@ -1,6 +1,6 @@
 //! Whose shared log this is, and how recent. The label is the hard state of the log with key zero.
 //!
-//! The catalog assigns replicas to the label's random id. A node that has lost the log has lost the id, so it never takes the place of a replica whose
+//! The catalog assigns replicas to the label's random id. A node that has lost the log has lost the id, so it never runs a replica whose
 //! promises it has forgotten. An old copy of the log does have the id, but a lower generation than the catalog.
 
 use std::future::poll_fn;

@@ -27,7 +27,7 @@ pub(super) struct Shown {
     /// The member that leads, or zero.
     pub(super) leader: AtomicU64,
     pub(super) is_asleep: AtomicBool,
-    /// Set by every step, and cleared by the node.
+    /// Set by every step of this replica, and cleared by the node.
     pub(super) has_worked: AtomicBool,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Steered<L: Machine> {
     pub(super) shown: Arc<Shown>,
     /// Set by every step of any replica, and cleared by the node.
     pub(super) any_step: Arc<AtomicBool>,
-    /// The same for every durable write.
+    /// Set by every durable write of any replica.
     pub(super) any_write: Arc<AtomicBool>,
     pub(super) stored: Arc<Stored>,
     pub(super) reporter: Reporter,
@@ -88,7 +88,7 @@ impl<L: ReplicatedLog<History>> Steered<L> {
             return Err(refused(Refusal::Busy));
         }
         if self.inner.is_asleep() {
-            // Nobody was asked lately. The goal names no leader whose node is down.
+            // A sleeping leader has contacted no member lately, so count all as live. The goal never names a leader whose node is down.
             now.live = NodeSet::first(members.ids().len());
         }
         match goal.next(members, &now) {
@@ -110,7 +110,7 @@ impl<L: ReplicatedLog<History>> Steered<L> {
     }
 }
 
-/// A load leaves the cache line to all cores.
+/// Sets a flag that many threads share. Loading it first avoids a write, which would invalidate the cache line on the other cores.
 fn raise(flag: &AtomicBool) {
     if !flag.load(Relaxed) {
         flag.store(true, Relaxed);

@@ -26,7 +26,7 @@ use crate::services::redundancy::inventory::{Item, Membership};
 
 /// How many replicas are opened at a time.
 const BATCH: usize = 128;
-/// How many replicas that couldn't open their database are tried again at each tick. An attempt may wait for a lock.
+/// How many replicas that couldn't open their database are retried per tick. The number is small, because an attempt may wait for a lock.
 const RETRIES: usize = 4;
 
 /// Asks the manager where the log of a replica ends, unless it is damaged. If that is at `recover_at`, the replica becomes the only voter.
@@ -51,13 +51,13 @@ pub(super) struct ReplicaManager {
     newly_damaged: Vec<u64>,
     /// Stores that belong to no replica any more.
     unused: BTreeSet<Key>,
-    /// Each waits until its replica has stopped.
+    /// The pending examinations. Each waits until its replica has stopped.
     examined: BTreeMap<Key, Examination>,
 }
 
 impl ReplicaManager {
     pub(super) fn new(host: Arc<Host>, factory: Arc<Factory>, moving: Moving) -> Self {
-        // Later, the stores may include a replica that is being restored, which the catalog doesn't list yet.
+        // List the stores only here. Later, they may include a replica that is being restored, which must not be erased as unassigned.
         let assigned = factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let (failed, unused, examined) = Default::default();
         let upkeep = Upkeep::new(Arc::clone(&host));
@@ -76,7 +76,7 @@ impl ReplicaManager {
         }
     }
 
-    /// The node must be [registered](super::registration::register). Returns the reason if the shared log fails.
+    /// Follows the catalog until the shared log or a driver's task fails, and returns why. The node must be [registered](super::registration::register).
     pub(super) async fn run(&mut self, examinations: &mut mpsc::Receiver<Examination>) -> String {
         let mut ticks = interval(self.host.election_timeout);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -128,7 +128,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns the replicas to start.
+    /// Updates this node's replicas of a group, and stops those that the catalog has dropped. Returns the replicas to start.
     fn follow_group(&mut self, catalog: &Catalog, group: u64) -> Vec<Key> {
         let record = catalog.groups.get(&group);
         let own = record.into_iter().flat_map(|it| &it.replicas).filter(|it| it.host == self.host.id);
@@ -180,7 +180,7 @@ impl ReplicaManager {
                     self.update(&replica, catalog, record);
                     self.host.replicas_mut().insert(key, Arc::new(replica));
                     self.factory.inventory.set(key, Some(Item::Running(Membership::default())));
-                    // The driver's own messages name only the member.
+                    // Add the group's id to the driver's log lines, which name only the member.
                     let driver = driver.instrument(tracing::error_span!("group", id = key.group()));
                     self.tasks.spawn(driver.map(move |ended| (key, ended)));
                 }
@@ -189,7 +189,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Takes the failed replicas in turn.
+    /// Tries to start a few of the replicas whose failure may be temporary, in round-robin order.
     async fn retry(&mut self) {
         let catalog = self.host.catalog.read(Catalog::clone);
         let is_listed =
@@ -204,7 +204,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Drops the examination if another one is in progress, so that its caller tries again.
+    /// Stops a replica to examine it. If it is being examined already, the new request is dropped, so that its caller tries again.
     async fn stop_for(&mut self, examination: Examination) {
         let key = examination.key;
         if self.assigned.contains(&key) && !self.examined.contains_key(&key) {
@@ -218,7 +218,7 @@ impl ReplicaManager {
         }
     }
 
-    /// The replica must have stopped. It runs again afterwards.
+    /// Examines a replica that has stopped, starts it again, and answers the request.
     async fn examine(&mut self, key: Key) {
         let (catalog, factory) = (self.host.catalog.read(Catalog::clone), Arc::clone(&self.factory));
         let record =
@@ -237,7 +237,7 @@ impl ReplicaManager {
         ));
     }
 
-    /// Damaged replicas are replaced without an operator.
+    /// Publishes the first failure that needs an operator. Damage doesn't count, because damaged replicas are replaced automatically.
     fn show_failure(&self) {
         let first = self.failed.iter().find(|(_, it)| !it.is_damage);
         let text = first.map(|(key, it)| {
@@ -289,7 +289,7 @@ impl ReplicaManager {
         }
     }
 
-    /// A store stays in use until its driver has ended.
+    /// Erases the unused stores. A store whose driver hasn't ended yet is still open, and is tried again at the next tick.
     async fn erase(&mut self) {
         if self.unused.is_empty() {
             return;

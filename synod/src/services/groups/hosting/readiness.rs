@@ -1,4 +1,4 @@
-//! Decides when a node that has started holds its share of the groups. From then on, only a stall of its own makes it unready.
+//! Decides when a started node is ready: once it holds its share of the groups. After that, only a stalled replica of its own makes it unready.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -22,12 +22,12 @@ const REBUILDING: &str = "rebuilding";
 
 pub(super) const STARTING: &str = "the node hasn't started its replicas of the groups yet";
 
-/// Makes sure that a restart doesn't end the wait for the repairs.
+/// Records durably that the node waits for its groups to be repaired, so that a restart doesn't end the wait.
 pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), String> {
     record.with(|record| record.set(REBUILDING, Some(&true))).await.map_err(|error| error.to_string())
 }
 
-/// The node must be registered. This returns only an error.
+/// Keeps the node's readiness up to date, and returns only on an error. The node must be registered.
 pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallible, String> {
     await_share(host, record).await?;
     loop {
@@ -36,7 +36,8 @@ pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallibl
     }
 }
 
-/// A group that is stalled on all of its nodes doesn't count. No other node could serve it, and a load balancer would drop the healthy groups too.
+/// Describes a stalled replica of this node. A group that is stalled on all of its nodes doesn't count: no other node could serve it, and a
+/// load balancer would drop the healthy groups too.
 async fn own_stall(host: &Host) -> Option<String> {
     let stalled = Some(host.surveyor.local.get().stalled).filter(|it| !it.is_empty())?;
     let survey = host.surveyor.survey().await.ok();
@@ -47,7 +48,7 @@ async fn own_stall(host: &Host) -> Option<String> {
 async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
     let stored = record.with(|record| record.identity.get::<bool>(REBUILDING)).await;
     let is_rebuilding = stored.map_err(|error| error.to_string())?.is_some();
-    // Until then, it may not know its former self, and takes only the replicas of a learner.
+    // Wait for the join first. Until then, the node may not know which member it replaces, and is assigned replicas only as a learner.
     host.default.joined().await;
     loop {
         if let Ok(survey) = host.surveyor.survey().await {
@@ -64,7 +65,8 @@ async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
     Ok(())
 }
 
-/// A replica answers a read once it has restored its snapshot. By then, it also knows whether this program can use its database.
+/// Waits until each replica has restored its snapshot, and records the stalled ones. A replica answers a read only after the restore, and
+/// knows by then whether this program can use its database.
 async fn await_restores(host: &Host) {
     let replicas = Vec::from_iter(host.replicas().values().cloned());
     let mut stalled = BTreeSet::new();
@@ -76,7 +78,7 @@ async fn await_restores(host: &Host) {
     host.surveyor.local.set_stalled(stalled);
 }
 
-/// Why the node isn't ready. One that has kept its disk waits only for its own replicas.
+/// Why the node isn't ready. A node that has kept its disk waits only for its own replicas.
 fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String> {
     let (census, catalog) = (&survey.census, &survey.census.catalog);
     let mut nodes = controller::nodes(host, catalog);

@@ -17,9 +17,9 @@ use crate::services::groups::steps::{Goal, id};
 
 /// How many groups a node reconfigures at a time.
 const MAX_RUNNING: usize = 64;
-/// How many ticks an election timeout has. Moving groups are tried at each, and all others at the last.
+/// Ticks per election timeout. Moving groups are tried at every tick, and misplaced leaders once per election timeout.
 const TICKS: u32 = 8;
-/// After how many election timeouts an attempt is given up, and a transfer that has failed is tried again. It stops writes for up to one.
+/// After how many election timeouts an attempt is given up, and a failed transfer is retried. A transfer blocks writes for up to one timeout.
 const RETRY_TIMEOUTS: u32 = 8;
 
 /// The groups that are moving, according to the catalog.
@@ -29,7 +29,7 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
     let mut ticks = interval(host.election_timeout / TICKS);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let fitness = Fitness::default();
-    // When each replica that is running or has failed may be tried again.
+    // `waiting` says when each replica may be tried again whose attempt is running or has failed.
     let (mut running, mut waiting) = (FuturesUnordered::new(), BTreeMap::<Key, Instant>::new());
     let (mut due, mut tick, limit) = (BTreeSet::new(), 0, host.election_timeout * RETRY_TIMEOUTS);
     loop {
@@ -71,7 +71,7 @@ async fn reconfigure(host: &Host, fitness: &Fitness, replica: &Replica) -> bool 
             let record = catalog.groups.get(&group)?;
             record.replica(record.leader).and_then(|it| catalog.node_of(it)).filter(|node| host.is_up(*node))
         });
-        // The catalog may be out of date, or come from a release that knows no priorities.
+        // Check the priorities again: the catalog may be out of date, or come from a release that knows no priorities.
         let is_permitted = |node: &u64| host.default.changes.priorities.policy().permits(NodeId::new(*node));
         let can_lead = match preferred.filter(is_permitted) {
             Some(node) => fitness.can_lead(host, node).await,
@@ -88,7 +88,7 @@ async fn reconfigure(host: &Host, fitness: &Fitness, replica: &Replica) -> bool 
         let members = match replica.control.step(goal.clone()).await {
             Ok(News::Changed) => continue,
             Ok(News::Members { configuration, .. }) => configuration,
-            // Only a transfer takes its time to fail.
+            // A slow failure was a leadership transfer, which must not be retried at once. All other steps fail quickly.
             Err(_) => return begun.elapsed() < host.election_timeout,
             Ok(_) => return true,
         };
@@ -106,12 +106,12 @@ async fn reconfigure(host: &Host, fitness: &Fitness, replica: &Replica) -> bool 
     true
 }
 
-/// Which nodes can take a leadership, and when they were asked.
+/// Caches whether each node can take over a leadership, and when it was asked.
 #[derive(Default)]
 struct Fitness(tokio::sync::Mutex<BTreeMap<u64, (bool, Instant)>>);
 
 impl Fitness {
-    /// A node with a stalled replica or a full disk would hand the leadership back at once, and so would one that is stopping.
+    /// Whether a node can take over a leadership. One that is stopping, or has a stalled replica or a full disk, would hand it back at once.
     ///
     /// Asks a node at most once per election timeout. A node that answers too slowly counts as fit.
     async fn can_lead(&self, host: &Host, node: u64) -> bool {

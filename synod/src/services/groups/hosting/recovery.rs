@@ -1,4 +1,5 @@
-//! Makes each replica on the disk of a recovered or restored node the only member of its group, or a single survivor. All functions block, and can be repeated.
+//! Recovers groups by making one replica the only member: all groups of a recovered or restored node, or one group that has lost its quorum.
+//! All functions block, and can be repeated.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -15,7 +16,8 @@ use crate::services::groups::steps;
 use crate::storage::recovery::{Replay, apply_all};
 use crate::storage::{GroupStores, Monitor};
 
-/// A recovered group continues at the clock's time, so that it repeats no index that only its lost replicas had. If its log is ahead of the clock, it skips this many instead.
+/// A recovered group continues at an index derived from the wall clock, so that it reuses no index that only its lost replicas had.
+/// If its log is ahead of the clock, it skips this many indexes instead.
 const MAX_LAG: u64 = 1 << 36;
 
 /// Returns the replicas that continue, with everything in their logs. `floor` is the default group's index, which includes any clock offset.
@@ -73,12 +75,12 @@ pub(super) fn examine(
             let lag = if last.index.get() < wall_time() { 1 } else { MAX_LAG };
             return recover_replica(stores, key, record, kinds, last.index.plus(lag)).map(|()| last);
         }
-        // The other survivors are given up for this one, so all of it must be readable.
+        // Recovery may discard the other survivors in favor of this replica, so check that all of its data is readable.
         let (log, snapshots) = stores.open(key.0)?;
         let mut application = find(kinds, &record.definition.kind)?.scratch(&stores.databases, key)?;
         apply_all(&log, &snapshots, &mut application).map(|_| last)
     };
-    // This node serves other groups, so a panic must not stop it.
+    // Catch a panic of the application, because this node also serves other groups.
     let examined = catch_unwind(AssertUnwindSafe(|| last(stores, key).and_then(read))).unwrap_or_else(|_| {
         Err(failed("the application has panicked on the group's data; the node's log says where"))
     });

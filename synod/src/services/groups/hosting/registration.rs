@@ -11,13 +11,13 @@ use crate::base::retry::Retry;
 use crate::services::groups::catalog::{Catalog, Change, Offer};
 use crate::storage::record::SharedRecord;
 
-/// After how many election timeouts the generation grows. A copy that is younger may go unnoticed.
+/// How many election timeouts pass between two generations of the label. A stale copy of the log that is more recent may go unnoticed.
 const GENERATION_TIMEOUTS: u32 = 5;
 /// After this many attempts, the pause is an election timeout.
 const QUICK_ATTEMPTS: u32 = 100;
 
-/// After a restart, the catalog goes through its past again. A replica from there may have been erased since, and would vote without
-/// knowing what it has promised. So nothing starts before a linearizable read.
+/// Registers this node in the catalog, after a linearizable read. No replica may start earlier: a restarted node replays old versions of the
+/// catalog, whose replicas may have been erased since, and would vote without knowing what they have promised.
 pub(super) async fn register(
     host: &Host,
     stored: &mut StoredLabel,
@@ -30,7 +30,7 @@ pub(super) async fn register(
                 stored.replace(Label { id: 0, ..stored.label }).await.map_err(|error| error.to_string())?;
                 return Err(OUTDATED.to_owned());
             }
-            // It would look healthy, and get replicas that it can't run.
+            // Refuse to start without this kind. Otherwise placement would assign replicas that this node can't run.
             if let Some(kind) = missing_kind(host) {
                 return Err(format!(
                     "the cluster has groups of the kind {kind:?}; add it with `NodeBuilder::group_kind`"
@@ -70,7 +70,7 @@ pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
         let is_behind =
             host.catalog.read(|it| it.hosts.get(&id).is_some_and(|it| it.generation < generation));
         let advance = is_behind.then_some(Change::Advance { host: id, generation });
-        // The disk may have filled, or a late message from before a restart may have replaced the entry.
+        // Register again if needed: the disk may have filled, or a late message from before a restart may have replaced the entry.
         let changes: Vec<_> = registration(host).into_iter().chain(advance).collect();
         if !changes.is_empty() && timeout(host.election_timeout, host.report(changes)).await.is_err() {
             tracing::debug!("the catalog doesn't answer");
@@ -83,7 +83,7 @@ fn missing_kind(host: &Host) -> Option<String> {
     catalog.groups.values().map(|it| &it.definition.kind).find(|kind| !host.kinds.contains(kind)).cloned()
 }
 
-/// `None` if the catalog knows this node as it is.
+/// The change that registers this node, or `None` if its entry in the catalog is up to date.
 fn registration(host: &Host) -> Option<Change> {
     let Host { id, identity, options, catalog, .. } = host;
     let (zone, capacity) = (options.zone.clone(), options.max_replicas as u64);

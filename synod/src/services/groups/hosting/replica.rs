@@ -47,7 +47,7 @@ pub(super) struct Replica {
     /// What the catalog says: whether it is active, and whether it should lead.
     pub(super) is_active: AtomicBool,
     pub(super) is_preferred: AtomicBool,
-    /// What its requests in progress cost.
+    /// The bytes that this replica's requests in progress count against `max_bytes_in_flight`.
     pub(super) bytes_in_flight: AtomicUsize,
 }
 
@@ -78,9 +78,9 @@ impl<L: ReplicatedLog<History>> Steer for Control<Steered<L>> {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) why: String,
-    /// Whether a new replica would do better. That isn't so if the fault is in the program.
+    /// Whether the replica's data is damaged, so that a new replica would help. False if the fault is in the program.
     pub(super) is_damage: bool,
-    /// Whether it couldn't open its database, which may have been busy. It is worth trying again.
+    /// Whether the failure may be temporary, such as a busy database, so that the start is worth retrying.
     pub(super) may_pass: bool,
 }
 
@@ -134,7 +134,7 @@ pub(super) struct Factory {
     pub(super) mux: Multiplexer,
     pub(super) consensus: Config,
     pub(super) driver: synod_node::Options,
-    /// For applications, and for snapshot stores.
+    /// The thread pools: one for applications, and one for snapshot stores.
     pub(super) workers: (Workers, Workers),
     pub(super) environment: Environment,
     pub(super) any_step: Arc<AtomicBool>,
@@ -145,7 +145,7 @@ pub(super) struct Factory {
 }
 
 impl Factory {
-    /// This blocks.
+    /// Opens the stores of a replica, and builds its driver. This blocks.
     pub(super) fn open(&self, key: Key, record: &CatalogEntry) -> Result<(Replica, Running), StartError> {
         match record.definition.protocol.parse().map_err(failed)? {
             Protocol::Raft => self.drive::<synod_raft::Raft<History>>(key, record),
@@ -173,7 +173,7 @@ impl Factory {
             false => History::joining(steps::id(member), steps::learner(member)),
         };
         let port = self.mux.open(key.group(), steps::id(member)).map_err(failed)?;
-        // Without a pre-vote, a replica that restarts would depose the leader.
+        // The preferred leader campaigns at once, but only with pre-vote. Otherwise a replica that restarts would depose the leader.
         let is_eager = record.leader == member && self.consensus.pre_vote;
         let seed = self.environment.random().map_err(|_| StartError::Random)?;
         let config = Config { id: steps::id(member), auto_campaign: true, seed, ..self.consensus.clone() };

@@ -25,7 +25,7 @@ use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo};
 /// How many groups one reply lists.
 const PAGE: usize = 1000;
 
-/// The requests that concern groups. Each error is the response for the caller.
+/// Answers the requests that concern groups. The errors of its methods are responses for the client.
 pub(crate) struct GroupServer {
     pub(super) host: Arc<Host>,
     pub(super) creations: mpsc::Sender<Creation>,
@@ -66,7 +66,7 @@ impl GroupServer {
                 Ok(len) => {
                     (report.groups, report.group_bytes) = (report.groups + 1, report.group_bytes + len);
                 }
-                // It has moved away, or its group was deleted.
+                // The replica has moved away, or its group was deleted.
                 Err(SnapshotError::Stopped) => {}
                 Err(error) => failures.push((group, error)),
             }
@@ -117,7 +117,7 @@ impl GroupServer {
         async move { while !host.catalog.read(|it| it.hosts.contains_key(&host.id)) && retry.pause().await {} }
     }
 
-    /// A node that runs gives away its replicas before it is removed. Those of one that is down are replaced afterwards.
+    /// Drains a running node before it is removed. The replicas of a node that is down are replaced after the removal.
     pub(crate) async fn before_removal(&self, node: u64) -> Result<(), Response> {
         self.host.default.require_leader()?;
         self.host.default.catch_up().await?;

@@ -38,7 +38,7 @@ pub(super) struct Step {
     pub(super) done: oneshot::Sender<Response>,
 }
 
-/// Each error is the response for the caller.
+/// Runs the steps of a restore. The errors of its methods are responses for the client.
 struct Restorer {
     host: Arc<Host>,
     factory: Arc<Factory>,
@@ -49,7 +49,7 @@ struct Restorer {
 
 struct Upload {
     key: Key,
-    /// As it will be with its first replica.
+    /// The group's catalog entry, as it will be once the first replica is added.
     record: CatalogEntry,
     snapshot: SnapshotMeta,
     /// `None` once the replica is prepared. The catalog may list it from then on.
@@ -127,7 +127,7 @@ impl Restorer {
         Ok((id, MAX_CHUNK_BYTES.min(self.factory.driver.max_frame_bytes / 2)))
     }
 
-    /// Whether this node can run one more replica of this kind.
+    /// Fails unless this node can run one more replica of this kind.
     fn check_room(&self, kind: &String) -> Result<(), Response> {
         let host = &self.host;
         if !host.kinds.contains(kind) {
@@ -144,7 +144,7 @@ impl Restorer {
         }
     }
 
-    /// Never deletes a copy of a group's data.
+    /// Creates the group without replicas. An existing group with that name is replaced only if no copy of its data is left.
     async fn create(&mut self, definition: Definition) -> Result<(u64, CatalogEntry), Response> {
         let (host, name) = (&self.host, definition.name.clone());
         let term = host.default.require_leader()?;
@@ -198,7 +198,7 @@ impl Restorer {
         Ok(())
     }
 
-    /// Does work that blocks. An error ends the upload.
+    /// Runs `work` on the upload of this group, on a blocking thread. An error ends the upload.
     async fn with_upload(
         &mut self,
         id: u64,
@@ -227,7 +227,7 @@ impl Restorer {
             match self.is_awaited(key.group()) {
                 None => self.erase(key, None).await,
                 Some(true) => self.abandoned.push(key),
-                // It is the keeper's now.
+                // The catalog lists the replica, so the replica manager owns its stores.
                 Some(false) => {}
             }
         }
@@ -236,7 +236,7 @@ impl Restorer {
     async fn erase(&mut self, key: Key, upload: Option<Upload>) {
         let stores = self.factory.stores.clone();
         let erase = move || {
-            // Closing its store may block.
+            // Drop the upload on this thread, because closing its store may block.
             drop(upload);
             stores.remove(key.0)
         };

@@ -23,9 +23,9 @@ use crate::replica::versions::Needs;
 use crate::services::builtin::Command;
 use crate::services::groups::catalog::{Assignment, Key};
 
-/// What a request in progress costs besides its bytes.
+/// How many bytes a request in progress counts against the limit, in addition to its length.
 const REQUEST_BYTES: usize = 1024;
-/// Which part of the node's limit one group gets.
+/// One group may use the node's `max_bytes_in_flight` divided by this number.
 const SHARES: usize = 8;
 /// After a change, one check computes checksums, and the next one compares them.
 const CHECKS: u8 = 2;
@@ -72,14 +72,14 @@ impl Host {
         answered.unwrap_or_else(|failure| failure)
     }
 
-    /// A follower gets the command too. That wakes it, so it finds out if its leader has gone.
+    /// Proposes a command. A follower's replica gets the command too: that wakes it, so it finds out if its leader has gone.
     async fn call(
         &self,
         replica: &Replica,
         owner: Option<String>,
         request: Bytes,
     ) -> Result<Response, Response> {
-        // A replica that can't read an entry stalls.
+        // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
         (replica.kind.app.validate)(&request)
             .map_err(|why| self.unknown_command(replica.key.group(), why))?;
         if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
@@ -100,12 +100,12 @@ impl Host {
             if let Some(response) = Box::pin(self.call_while_held(replica, fence, unfenced)).await? {
                 return Ok(response);
             }
-            // A group has no locks, so every replica refuses a fence in its log, unless the session shows that this is a retry.
+            // The lock is lost. Propose anyway: every replica refuses a fence in its log, unless the session shows that this is a retry.
         }
         Ok(Hosted(self, replica).call(owner, request).await)
     }
 
-    /// The client retries if this leader can [hand over](super::handover) to a node with room.
+    /// The response to a write while this leader's disk is full. The client retries if the leader can [hand over](super::handover) to a node with room.
     fn refusal_for_full_disk(&self, replica: &Replica) -> Response {
         let (members, own) = (self.default.members(), self.identity.id);
         let has_room =
@@ -126,7 +126,7 @@ impl Host {
         fence: Bytes,
         request: Bytes,
     ) -> Result<Option<Response>, Response> {
-        // The client must not follow a redirect to the default group's leader.
+        // Turn every failure into `NotDone`, because the client must not follow a redirect to the default group's leader.
         let unchecked = |why| Response::NotDone(format!("the default group can't confirm the lock: {why}"));
         for _ in 0..FENCE_ATTEMPTS {
             let Some(permit) = self.default.0.permit(fence.clone()).await.map_err(unchecked)? else {
@@ -144,7 +144,7 @@ impl Host {
         Err(Response::NotDone("commands under newer locks keep overtaking this one".to_owned()))
     }
 
-    /// The nodes include those whose replicas join or leave. A deleted group has none.
+    /// The kind of a group, and the nodes of its replicas, including those that join or leave. A deleted group has no nodes.
     fn kind_and_nodes(&self, group: u64) -> (String, Vec<u64>) {
         let found = self.catalog.read(|catalog| {
             let record = catalog.groups.get(&group)?;
@@ -173,9 +173,9 @@ impl Host {
         })
     }
 
-    /// Lets the groups whose states have changed since the last round compare them, spread over the round. Idle groups sleep on.
+    /// Periodically compares the replicas' states in each group that has changed, spread over the period. Idle groups aren't woken.
     pub(super) async fn compare_states(self: Arc<Self>, every: Duration) {
-        // For each replica: its applied index unless it changes again, the checks that remain, and whether it has diverged.
+        // For each replica: the applied index to expect if no command arrives, the checks that remain, and whether it has diverged.
         let mut known = BTreeMap::<Key, (u64, u8, bool)>::new();
         loop {
             sleep(every).await;
@@ -198,7 +198,7 @@ impl Host {
                     tracing::error!(node = %self.identity.id, group = key.group(), "{diverged}");
                     *has_diverged = true;
                 }
-                // Each checksum takes a thread and a copy of the state on every replica.
+                // Pause between groups, because each checksum takes a thread and a copy of the state on every replica.
                 sleep(pause).await;
             }
             let diverged = known.values().filter(|(.., has_diverged)| *has_diverged).count();
@@ -206,7 +206,7 @@ impl Host {
         }
     }
 
-    /// The client may have opened the group with another application.
+    /// Refuses a command that can't be decoded. The text names the group's kind, because the client may have opened it with another application.
     fn unknown_command(&self, group: u64, why: String) -> Response {
         let kind = self.catalog.read(|it| Some(it.groups.get(&group)?.definition.kind.clone()));
         Response::Refused(match kind {
@@ -215,7 +215,7 @@ impl Host {
         })
     }
 
-    /// This node has no replica that can answer.
+    /// Redirects a request for which this node has no replica, or says why no node can answer it.
     fn elsewhere(&self, group: u64) -> Response {
         let turn = self.redirects.fetch_add(1, Relaxed);
         let found = self.catalog.read(|catalog| {
@@ -239,7 +239,7 @@ impl Host {
                 catalog.node_of(it).filter(|it| *it != self.identity.id.get() && self.is_up(*it))
             };
             let others: Vec<_> = record.replicas.iter().filter_map(node).collect();
-            // The preferred leader usually leads, but it may be cut off from the others.
+            // Send only every second request to the preferred leader. It usually leads, but it may be cut off from the others.
             let preferred = record.replica(record.leader).and_then(node).filter(|_| turn % 2 == 0);
             Ok(preferred.or_else(|| others.get((turn / 2).checked_rem(others.len())?).copied()))
         });
@@ -255,7 +255,7 @@ impl Host {
         }
     }
 
-    /// A group without requests always gets one in, so the others can't starve it.
+    /// Counts a request against the limits, or refuses it. A group's only request may exceed them, so that other groups can't starve that group.
     fn admit<'a>(&'a self, replica: &'a Replica, len: usize) -> Result<Admitted<'a>, Response> {
         let (cost, limit) = (len + REQUEST_BYTES, self.options.max_bytes_in_flight);
         let own = replica.bytes_in_flight.fetch_add(cost, Relaxed);

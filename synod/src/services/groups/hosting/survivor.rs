@@ -31,7 +31,7 @@ impl GroupServer {
         let with = |wanted| fates.iter().find(|(_, fate)| *fate == wanted).map(|(node, _)| node);
         match (condition, with(Fate::Silent), with(Fate::Starting)) {
             (Condition::Available, ..) => return Ok(()),
-            // It may have more writes than the others, or form a quorum that this node doesn't see.
+            // A silent replica may have more writes than the others, or be part of a quorum that this node doesn't see.
             (_, Some(node), _) => {
                 return Err(refused(format!(
                     "node {node} has a replica, and is down; start it, or force its removal"
@@ -81,7 +81,7 @@ impl GroupServer {
         key: Key,
         recover_at: Option<Position>,
     ) -> Result<Option<Position>, Response> {
-        // The recovery retires all member ids that the catalog has given out.
+        // Catch up with the catalog first, because the recovery retires all member ids that the catalog has given out.
         self.host.default.catch_up().await.map_err(|why| Response::NotDone(why.to_string()))?;
         if recover_at.is_none() {
             self.save_state(key).await?;
@@ -92,13 +92,13 @@ impl GroupServer {
         outcome.await.map_err(|_| stopped())?
     }
 
-    /// An examination stops the replica, whose memory may have the only intact copy of its state.
+    /// Takes a snapshot before an examination stops the replica, whose memory may have the only intact copy of its state.
     async fn save_state(&self, key: Key) -> Result<(), Response> {
         let Some(replica) = self.host.replicas().get(&key).map(|it| it.maintained()) else { return Ok(()) };
         if replica.handle.status().applied_index == LogIndex::ZERO {
             return Ok(());
         }
-        // At an unchanged index, the first attempt only finds out that the stored snapshot is damaged.
+        // Try twice: at an unchanged index, the first attempt only finds out that the stored snapshot is damaged.
         let saved = match replica.compact(true).await {
             Ok(_) => Ok(()),
             Err(_) => replica.compact(true).await.map(drop),

@@ -20,9 +20,9 @@ use crate::replica::upkeep::garbage::{Due, IDLE_AFTER, MIN_BYTES, Policy};
 use crate::services::groups::catalog::Key;
 use crate::storage::GroupStores;
 
-/// Changes that nobody watches are trimmed at every so many ticks.
+/// The feeds of changes that nobody watches are trimmed once in this many ticks.
 const SLOW_TICKS: u32 = 10;
-/// By how much the limit of the log shrinks while the disk is full.
+/// While the disk is full, `max_log_bytes` is divided by this number.
 const FULL_DIVISOR: u64 = 16;
 /// However many replicas share [`MIN_BYTES`], one with less than this takes no snapshot to free it.
 const MIN_REPLICA_BYTES: u64 = 16 << 10;
@@ -79,7 +79,7 @@ impl Upkeep {
         self.is_stale |= has_worked;
         self.host.has_worked.fetch_or(has_worked, Relaxed);
         let node = self.host.identity.id.get().to_string();
-        // Looking at thousands of idle replicas would cost more than they do.
+        // Skip most scans while nothing changes: scanning thousands of idle replicas would cost more than running them.
         let seen = (self.host.catalog.version(), self.host.replicas().len());
         self.is_unsettled |= has_worked || self.seen != seen;
         if std::mem::replace(&mut self.seen, seen) != seen
@@ -107,7 +107,7 @@ impl Upkeep {
                 self.compaction.spawn(compact_all(longest, self.host.election_timeout));
             }
         }
-        // In memory, logs have no segments.
+        // Follow the growth only on disk. Logs in memory have no segments, and report no written bytes.
         if self.growth.is_empty() && factory.stores.written_bytes() > 0 {
             let (host, stores) = (Arc::clone(&self.host), factory.stores.clone());
             self.growth.spawn(follow_growth(host, stores, factory.consensus.keep_bytes));
@@ -190,7 +190,7 @@ impl Upkeep {
     }
 }
 
-/// Limits the logs between two ticks, which on a small disk are too far apart. If snapshots can't keep up, writes wait for them.
+/// Enforces `max_log_bytes` as the shared log grows, because ticks are too rare for a small disk. If snapshots can't keep up, writes wait for them.
 async fn follow_growth(host: Arc<Host>, stores: GroupStores, keep_bytes: u64) {
     let is_crowded = &host.default.space.is_crowded;
     let is_too_long = || stores.written_bytes() > stores.volume.shared_log_bytes();
@@ -215,8 +215,8 @@ async fn follow_growth(host: Arc<Host>, stores: GroupStores, keep_bytes: u64) {
     }
 }
 
-/// If the logs exceed the limit: the replicas with the longest ones, until the others have half of the limit, each with whether it should purge
-/// all. `keep_bytes` of entries usually stay behind a snapshot.
+/// Chooses the replicas to compact if the logs exceed `limit`: those with the longest logs, until the rest take at most half of the limit.
+/// Each comes with whether it should purge its whole log. Otherwise, up to `keep_bytes` of entries stay behind its snapshot.
 fn longest(
     host: &Host,
     mut sizes: Vec<(u64, u64)>,
@@ -231,7 +231,7 @@ fn longest(
     let mut longest = Vec::new();
     while let Some((key, bytes)) = sizes.pop().filter(|_| total > limit / 2) {
         total -= bytes;
-        // Followers that are a little behind shouldn't need the snapshot, unless it would free too little then.
+        // Keep the last entries for followers that are a little behind, unless the snapshot would then free too little.
         let purges_all = limit == 0 || bytes <= keep_bytes.saturating_mul(2);
         longest.extend(host.replicas().get(&Key(key)).map(|replica| (replica.maintained(), purges_all)));
     }
