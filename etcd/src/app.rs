@@ -14,13 +14,13 @@ use crate::store::{Command, Reply, Store};
 /// An application that has a [`Store`] among its fields, and passes the store's commands on to it. The [crate's documentation](crate) has an
 /// example. Its [`App::queries`] must call [`add_queries`].
 pub trait Embed: App<Command: Send + Sync, Reply: Send> + Sized {
-    /// The field.
+    /// Returns the application's store.
     fn store(&self) -> &Store;
 
-    /// The command for which the application calls [`Store::apply`].
+    /// Wraps a command of the store in a command of the application, for which the application calls [`Store::apply`].
     fn command(command: Command) -> Self::Command;
 
-    /// What [`Store::apply`] has returned, or `None` for any other reply.
+    /// Unwraps the reply that [`Store::apply`] has returned. Returns `None` for any other reply of the application.
     fn reply(reply: Self::Reply) -> Option<Reply>;
 }
 

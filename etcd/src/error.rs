@@ -11,7 +11,7 @@ macro_rules! refusals {
     };
 }
 
-// Those of etcd.
+// etcd's errors.
 refusals! {
     EMPTY_KEY: InvalidArgument "etcdserver: key is not provided",
     KEY_NOT_FOUND: InvalidArgument "etcdserver: key not found",
@@ -41,7 +41,7 @@ refusals! {
     MISSING_LEADER_KEY: Unknown "\"leader\" field must be provided",
 }
 
-// Our own.
+// Errors that only synod-etcd has.
 refusals! {
     UNKNOWN_ENUM: InvalidArgument "synod-etcd: the request has an unknown enum value",
     TOO_DEEP: InvalidArgument "synod-etcd: transactions may be nested 32 levels deep",

@@ -41,9 +41,9 @@ pub struct Endpoint {
 pub struct Imported {
     /// The revision of both clusters.
     pub revision: i64,
-    /// The versions of keys, and their deletions.
+    /// How many versions of keys were copied, including deletions.
     pub versions: u64,
-    /// The leases. Each starts its full TTL again.
+    /// How many leases were copied. Each starts its full TTL again.
     pub leases: u64,
 }
 
@@ -59,7 +59,7 @@ pub enum ImportError {
         /// Its error, or that of the connection.
         cause: String,
     },
-    /// The target would lack later writes.
+    /// The source was written to or compacted during the import, so the target could lack later writes.
     #[error("the source is still in use: {0}; stop its clients, and import again")]
     InUse(String),
 }
@@ -182,7 +182,8 @@ impl<'a> EtcdEndpoint<'a> {
         self.in_time(self.client.streaming("/etcdserverpb.Watch/Watch", requests)).await
     }
 
-    /// The compacted revision may have no events left: older releases of etcd drop its deletions, and a restore skips revisions.
+    /// The next response of the watch. With `may_be_empty`, silence gives `None`, because the compacted revision may have no events left:
+    /// older releases of etcd drop its deletions, and a restore skips revisions.
     async fn next(
         &self,
         changes: &mut Streaming<WatchResponse>,
@@ -259,7 +260,8 @@ impl<'a> Copy<'a> {
         }
     }
 
-    /// Returns the revision of the last event. After `start`, only the end of a lease may change the source, and that deletes.
+    /// Copies the events of a response, and returns the revision of the last one. A put after `start` is an error, because the source must have
+    /// no writers. Deletions are accepted, because leases may still expire.
     async fn events(&mut self, response: WatchResponse, start: i64) -> Result<Option<i64>, ImportError> {
         let mut last = None;
         for kv in response.events.into_iter().filter_map(|it| it.kv) {

@@ -39,7 +39,7 @@ pub(crate) async fn sweep(replica: &Replica, through: i64) -> Result<(), Status>
 }
 
 async fn expire_leases(replica: &Replica) -> Infallible {
-    // Deadlines from an earlier term missed no keep-alive, but clients couldn't send any while there was no leader.
+    // Always begin a new epoch. Deadlines from an earlier term would be too early, because clients couldn't renew without a leader.
     let mut has_epoch = false;
     loop {
         let step = async {

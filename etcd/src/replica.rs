@@ -52,14 +52,14 @@ pub(crate) struct Replica {
     pub(crate) status: watch::Receiver<synod::Status>,
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
-    /// The last log index whose reply this node has passed on. A follower can have that before it applies the entry.
+    /// The last log index whose reply this node has sent to a client. A follower can get a reply before it applies the entry.
     acknowledged: AtomicU64,
     pending: Semaphore,
 }
 
 impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
     fn call(&self, command: Command) -> BoxFuture<'_, Result<Option<Reply>, CallError>> {
-        // With a clone of its own, a call doesn't wait for those that others have abandoned.
+        // Each call clones the client, so that it doesn't wait for calls that other requests have abandoned.
         Box::pin(async move { self.1.clone().call(&A::command(command)).await.map(A::reply) })
     }
 
@@ -132,7 +132,7 @@ impl Replica {
         }
     }
 
-    /// No command is applied while `reader` runs, so it must be quick. For more, return a clone of the state.
+    /// Runs `reader` on the store. No command is applied meanwhile, so it must be quick. For longer work, return a clone of the state.
     pub(crate) async fn read<R: Send + 'static>(
         &self,
         consistency: Consistency,
@@ -150,7 +150,8 @@ impl Replica {
         }
     }
 
-    /// The consistency for a read that etcd serves locally. Clients expect such a read to see their own writes through the same member.
+    /// Prepares a read that etcd serves locally, and returns its consistency. Clients expect to see their own writes through the same member,
+    /// so this first waits briefly until those are applied.
     pub(crate) async fn local(&self) -> Consistency {
         let acknowledged = self.acknowledged.load(Ordering::Relaxed);
         if self.status.borrow().applied_index.get() < acknowledged {

@@ -110,7 +110,7 @@ async fn try_to_announce(replica: &Replica) -> Result<(), Status> {
     let member = Member { id: replica.member_id, name, peer_urls, client_urls, is_learner: false };
     replica.call(Announce { cluster: replica.cluster_id, member: Some(member) }).await?;
     replica.read(Consistency::Linearizable, |_| ()).await?;
-    // An application that has forgotten `add_queries` would otherwise lose all its leases later.
+    // Fail early if the application has forgotten `add_queries`. Otherwise keep-alives would fail later, and all leases would expire.
     replica.probe_queries().await
 }
 

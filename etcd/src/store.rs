@@ -35,7 +35,7 @@ pub struct Store {
     pub(crate) state: State,
     /// Not replicated. Invariant: `Some` only on the node that has begun `state.epoch`, and then it has exactly the leases of `state`.
     deadlines: Mutex<Option<Deadlines>>,
-    /// Not replicated either.
+    /// Where the watch hub gets the next change. Not replicated.
     subscription: Mutex<Weak<Subscription>>,
 }
 
@@ -77,7 +77,7 @@ impl Store {
         View { index: self.state.index, history: self.state.keys.history.clone() }
     }
 
-    /// Replaces the last subscription. A restored snapshot ends it too.
+    /// Replaces the current subscription. Restoring a snapshot also ends a subscription.
     pub(crate) fn subscribe(&self, subscription: Weak<Subscription>) {
         *self.subscription.lock().unwrap_or_else(PoisonError::into_inner) = subscription;
     }
@@ -113,7 +113,7 @@ impl Store {
         }
     }
 
-    /// `None` unless this node measures the leases.
+    /// The command that expires the leases that are due. `None` unless this node measures the leases.
     pub(crate) fn due_leases(&self) -> Option<Expire> {
         let deadlines = self.deadlines();
         let due = deadlines.as_ref()?.due(Instant::now()).take(MAX_EXPIRIES);
@@ -197,7 +197,7 @@ impl Serialize for Command {
     }
 }
 
-/// A command of a later version must not be readable, so that the replica stalls instead of diverging.
+/// Refuses a command with unknown fields, which comes from a later version, so that the replica stalls instead of diverging.
 impl<'de> Deserialize<'de> for Command {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bytes = Bytes::deserialize(deserializer)?;

@@ -25,7 +25,7 @@ use crate::wire::watch::{Event, Filter, WatchAction, WatchCreateRequest, WatchRe
 
 /// The id in a response that concerns no watcher, or all of them.
 const NO_WATCHER: i64 = -1;
-/// A watcher keeps its key and the end of its range in memory.
+/// The longest key or range end of a watcher. There is a limit because a watcher keeps both in memory.
 const MAX_KEY_BYTES: usize = 16 << 10;
 /// Not every client cancels a watcher that a compaction has ended, so a stream remembers only this many.
 const MAX_COMPACTED_IDS: usize = 1024;
@@ -65,7 +65,7 @@ pub(crate) fn serve(
                 return Ok(Some((response, (this, requests, ticks))));
             }
             if std::mem::take(&mut this.owes_turn) {
-                // At the first one, tonic passes on the responses that it has gathered, and is polled again at once.
+                // Yield twice: at the first yield, tonic only sends the responses that it has gathered, and is polled again at once.
                 yield_now().await;
                 yield_now().await;
             }
@@ -173,7 +173,7 @@ impl WatchStream {
         self.ready.push_back(WatchResponse { canceled: true, ..self.response(id, revision.max(known)) });
     }
 
-    /// The response has no revision, from which a client might resume.
+    /// Cancels a watcher whose events are compacted. The response's header has no revision, so that the client doesn't resume from it.
     fn cancel_compacted(&mut self, id: i64, compact_revision: i64) {
         let Some(revision) = self.remove(id) else { return };
         if self.compacted.len() == MAX_COMPACTED_IDS {
@@ -260,7 +260,8 @@ impl WatchStream {
         }
     }
 
-    /// A client resumes all its watchers after this revision. So as in etcd, there is no answer if one of them starts later.
+    /// Answers a request for progress once no watcher is behind. A client resumes all its watchers after the revision in the answer.
+    /// So as in etcd, there is no answer if one of them starts later.
     fn answer_progress(&mut self) {
         if !self.owes_progress {
             return;

@@ -30,15 +30,15 @@ impl Api {
         Ok(MemberListResponse { header: self.replica.header(0), members: members.collect() })
     }
 
-    /// It passes the safety checks of `synodctl can-stop` and `synodctl members remove`.
+    /// Removes a member if the safety checks of `synodctl can-stop` and `synodctl members remove` allow it.
     pub(crate) async fn member_remove(
         self: Arc<Self>,
         MemberId { id }: MemberId,
     ) -> Result<MemberListResponse, Status> {
         self.votes(id).await?.ok_or(MEMBER_NOT_FOUND)?;
         let before = Arc::clone(&self).member_list(MemberListRequest::default()).await?;
-        // The removal itself would wait for a silent voter to return, but etcd's clients expect a refusal.
-        // One of two voters can never stop, but can be removed.
+        // Ask `can_stop` first: the removal itself would wait for a silent voter to return, but etcd's clients expect a refusal.
+        // Skip that check with two voters, because one of two can never stop, but can be removed.
         if before.members.iter().filter(|it| !it.is_learner).count() > 2 {
             self.admin().can_stop(&[id]).await.map_err(|error| match error {
                 AdminError::Refused(why) => Status::failed_precondition(format!(
@@ -48,7 +48,7 @@ impl Api {
             })?;
         }
         self.admin().remove(id).await.map_err(admin_failed)?;
-        // This node may be the one that is gone.
+        // Answer from the earlier list, because this node may be the one that was removed.
         Ok(MemberListResponse {
             members: before.members.into_iter().filter(|it| it.id != id).collect(),
             ..before
@@ -75,12 +75,12 @@ impl Api {
         Ok(self.done(0))
     }
 
-    /// `Admin` repeats for a minute what isn't possible yet. etcdctl waits five seconds, and would never show the reason.
+    /// An `Admin` with a short timeout. By default it retries for a minute, but etcdctl waits five seconds, and would never show the reason.
     fn admin(&self) -> Admin {
         self.replica.admin.clone().with_timeout(self.replica.options.request_timeout / 2)
     }
 
-    /// `None` if there is no such member.
+    /// Whether a member votes, or `None` if there is no such member.
     async fn votes(&self, id: u64) -> Result<Option<bool>, Status> {
         self.replica.read(Consistency::Linearizable, |_| ()).await?;
         let members = self.replica.members();

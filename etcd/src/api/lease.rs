@@ -43,7 +43,7 @@ impl Api {
         Ok(self.done(self.replica.call(request).await?.revision))
     }
 
-    /// The TTL of a lease that doesn't exist is zero here.
+    /// Renews a lease for each request. The response has a TTL of zero if the lease doesn't exist.
     pub(crate) fn lease_keep_alive(self: Arc<Self>, requests: Messages<LeaseId>) -> Messages<LeaseResponse> {
         let renew =
             move |LeaseId { id }| Arc::clone(&self).ask(TimeToLive { id, renew: true, with_keys: false });

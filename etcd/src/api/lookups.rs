@@ -22,7 +22,7 @@ const MAX_PENDING: usize = 1 << 14;
 pub(super) type Answer = (Option<Response>, i64);
 
 pub(super) struct Lookups {
-    /// Invariant: unless it is empty, a task is about to take it.
+    /// The lookups that wait for the next read. Invariant: unless the batch is empty, a task is about to take it.
     batch: Mutex<Vec<(Request, Caller)>>,
     pending: Arc<Semaphore>,
 }
@@ -47,7 +47,7 @@ impl Lookups {
         let (reply, answer) = oneshot::channel();
         let mut batch = self.batch();
         if batch.is_empty() {
-            // In a task of its own, because this caller may go away.
+            // Answer the batch in a task of its own, because this caller may be cancelled.
             tokio::spawn(Arc::clone(self).answer_batch(Arc::clone(replica)));
         }
         batch.push((request, Caller { reply, _room: room }));

@@ -67,7 +67,7 @@ impl Api {
         Ok(AlarmResponse { header: self.replica.header(state.keys.history.revision), alarms })
     }
 
-    /// For callers that may not change them.
+    /// Like `alarm`, for callers whose role may only list the alarms.
     pub(crate) async fn list_alarms(self: Arc<Self>, request: AlarmRequest) -> Result<AlarmResponse, Status> {
         if request.action != AlarmAction::Get as i32 {
             return Err(PERMISSION_DENIED.into());
@@ -108,7 +108,7 @@ impl Api {
         self.replica.read(consistency, |it| it.state.clone()).await
     }
 
-    /// Those that an operator has raised, and this member's own while the state exceeds its quota.
+    /// The active alarms: those that an operator has raised, and this member's own while the state exceeds its quota.
     fn alarms(&self, state: &State) -> Vec<AlarmMember> {
         let own = self.replica.member_id;
         let is_full = state.bytes() >= self.replica.options.quota_bytes && !state.alarms.contains_key(&own);

@@ -25,7 +25,7 @@ use crate::wire::recipes::{
 };
 use crate::wire::watch::WatchCreateRequest;
 
-/// That of the lease for a caller that brings none.
+/// The TTL in seconds of the lease that is granted to a caller who passes none.
 const DEFAULT_TTL: i64 = 60;
 
 /// Takes a contender out of the queue if its caller gives up.
@@ -91,14 +91,14 @@ impl Api {
         stream::once(request).try_flatten().boxed()
     }
 
-    /// Queues up, or continues in the place that this lease already has, and waits to be the first.
+    /// Joins the queue, or keeps the position that this lease already has, and waits until it is the first.
     async fn acquire(
         self: Arc<Self>,
         mut name: Bytes,
         lease: i64,
         value: Bytes,
     ) -> Result<(Option<Header>, LeaderKey), Status> {
-        // The copy lets go of the connection's buffer, because the wait can be long.
+        // Copy the name, so that a long wait doesn't keep the connection's buffer alive.
         name = Bytes::copy_from_slice(&name);
         let lease = match lease {
             0 => Arc::clone(&self).lease_grant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 }).await?.id,
@@ -150,7 +150,7 @@ impl Api {
         self.txn(TxnRequest { compare, success: vec![operation], failure: Vec::new() }).await
     }
 
-    /// The revision of each change of these keys after a response.
+    /// Streams the revision of each change of these keys that follows the revision in `after`.
     fn changes(self: Arc<Self>, key: Bytes, range_end: Bytes, after: Option<&Header>) -> Messages<i64> {
         let start_revision = after.map_or(0, |it| it.revision + 1);
         let create = WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
@@ -164,7 +164,7 @@ impl Api {
 }
 
 impl Drop for Waiting {
-    /// A contender that has become the first keeps its key, because a retry of its caller may already hold the lock.
+    /// Deletes the contender's key, unless it has become the first: then a retry of its caller may already hold the lock.
     fn drop(&mut self) {
         let (Some(own), Ok(runtime)) = (self.1.take(), tokio::runtime::Handle::try_current()) else { return };
         let (api, (key, end)) = (Arc::clone(&self.0), directory(&own.name));

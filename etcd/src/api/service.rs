@@ -26,7 +26,7 @@ pub(crate) struct Api {
     pub(crate) hub: Arc<Hub>,
     pub(crate) health: watch::Sender<Health>,
     pub(super) lookups: Arc<Lookups>,
-    /// Long reads take turns, so that they leave tokio's blocking threads to the node.
+    /// Limits how many long reads run at once, so that they leave tokio's blocking threads to the node.
     scans: Arc<Semaphore>,
 }
 
@@ -62,7 +62,7 @@ impl Api {
             loop {
                 let read =
                     timeout(limit, replica.read(Consistency::Recent(limit / 6), |it| it.state.bytes())).await;
-                // A node refuses reads while it finishes its open requests. "No leader" would make clients give up their watches.
+                // A stopping node refuses reads. Don't report that as "no leader", which would make clients give up their watches.
                 if matches!(&read, Ok(Err(error)) if error.message() == STOPPED.1) {
                     return;
                 }

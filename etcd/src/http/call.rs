@@ -90,7 +90,8 @@ impl Call {
         }))
     }
 
-    /// Over HTTP/2, a response before the end of the request resets the stream, and curl 7.88 then shows the reset instead of the response.
+    /// Sends an error. For JSON, it first reads the rest of the request: over HTTP/2, an earlier response resets the stream, and curl 7.88 then
+    /// shows the reset instead of the response.
     pub(super) fn refuse(self, error: Status) -> Responding {
         Box::pin(async move {
             if self.encoding == Encoding::Json {

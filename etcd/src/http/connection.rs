@@ -17,7 +17,7 @@ use synod::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::task::unconstrained;
 
-/// A full buffer is written at once, and holds up the writer as the socket would.
+/// The size of the write buffer. A full buffer is written at once, with the same backpressure as the socket.
 const BUFFER_BYTES: usize = 32 << 10;
 
 /// A stream that is flushed only by [`drive`].
@@ -33,7 +33,7 @@ struct Shared {
 #[derive(Clone)]
 pub(super) struct Executor(mpsc::Sender<BoxFuture<'static, ()>>);
 
-/// Runs the connection that `start` makes of the socket and the executor. hyper ends one with a shutdown, which writes the rest.
+/// Runs the connection that `start` builds from the socket and the executor. hyper ends a connection with a shutdown, which flushes the buffer.
 pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
     stream: Box<dyn Stream>,
     start: impl FnOnce(Socket, Executor) -> C,
@@ -48,9 +48,9 @@ pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
             return Poll::Ready(result);
         }
         requests.extend(accepted.try_iter());
-        // Once tokio's budget is used up, each further request would be polled in vain.
+        // Poll without tokio's cooperative budget. Once that is used up, each further request would be polled in vain.
         while let Poll::Ready(Some(())) = unconstrained(requests.next()).poll_unpin(cx) {}
-        // This encodes their responses.
+        // Poll the connection again, to encode the responses of the requests that have just finished.
         if let Poll::Ready(result) = connection.as_mut().poll(cx) {
             return Poll::Ready(result);
         }

@@ -91,7 +91,7 @@ fn http_status(code: Code) -> StatusCode {
 }
 
 impl Objects {
-    /// What follows the last whole object is returned too, so that the parser says what is wrong with it.
+    /// Returns the next object. An incomplete one at the end of the body is returned too, so that the parser says what is wrong with it.
     async fn next(&mut self) -> Result<Option<BytesMut>, Status> {
         while !self.scan() {
             if self.buffer.len() > self.max_bytes {

@@ -39,7 +39,7 @@ impl<T: Message> Encoder for Protobuf<T> {
     type Error = Status;
 
     fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // prost writes numbers byte by byte, which is inlined only for a `Vec`.
+        // Encode into a `Vec` first: prost writes numbers byte by byte, which is inlined only for a `Vec`.
         buffer.put_slice(&message.encode_to_vec());
         Ok(())
     }
@@ -84,7 +84,7 @@ pub(super) fn requests<Q: Message + Default + 'static>(
     body: Body,
     max_bytes: usize,
 ) -> impl Stream<Item = Result<Q, Status>> {
-    // etcd's clients take the code `OutOfRange` for an error about revisions.
+    // Replace tonic's `OutOfRange` for a message that is too long, because etcd's clients take that code for an error about revisions.
     Streaming::new_request(Protobuf::new(), body, None, Some(max_bytes)).map_err(move |error| {
         match error.code() {
             Code::OutOfRange => {

@@ -25,12 +25,12 @@ use crate::api::service::Health;
 const SILENCE: Duration = Duration::from_secs(60);
 /// How long connections may take to close once the node has stopped.
 const GRACE: Duration = Duration::from_secs(1);
-/// Further requests on the same connection wait in the client.
+/// The most concurrent requests on one HTTP/2 connection. Further requests wait in the client.
 const MAX_STREAMS: u32 = 1 << 16;
 /// How many bytes a client may send on one stream before we read them.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// The same for a connection. h2 also charges each unread frame up to 256 bytes, and closes the connection if those exceed half of this
-/// window. So it must allow for a whole stream window of the shortest messages, which have five bytes, each in a frame of its own.
+/// The flow-control window of a connection. h2 also charges each unread frame up to 256 bytes, and closes the connection if those exceed half
+/// of this window. So it must allow for a whole stream window of the shortest messages, which have five bytes, each in a frame of its own.
 const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 /// How often the TLS files are checked without a handshake.
 const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ async fn connection(
     shutdown: Watcher,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
-    // HTTP/1 has no pings, so a quiet watch would keep the connection of a vanished client for ever.
+    // Use TCP keep-alive. HTTP/1 has no pings, so a quiet watch would otherwise keep the connection of a vanished client for ever.
     SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
     let (stream, role) = timeout(SILENCE, handshake(socket, tls)).await??;
     requests(routes, stream, role, shutdown).await
@@ -153,7 +153,7 @@ async fn monitor(tls: Tls) {
     }
 }
 
-/// A client without TLS may do everything.
+/// Runs the TLS handshake, if there is TLS, and returns the client's role. A client without TLS may do everything.
 async fn handshake(socket: TcpStream, tls: Option<Tls>) -> io::Result<(Box<dyn Stream>, Role)> {
     let Some(tls) = tls else { return Ok((Box::new(socket), Role::Admin)) };
     let (stream, credentials) = tls.accept(Box::new(socket)).await?;

@@ -51,7 +51,7 @@ impl Routes {
             requires_leader: head.headers.get(leader_header).is_some_and(|it| it == "true"),
             body,
         };
-        // A browser lends its network position and its certificate to every page, and names the page's origin in every POST.
+        // Refuse web pages. A browser lends its network position and its certificate to every page, and sends `Origin` with every POST.
         if head.headers.contains_key(header::ORIGIN) {
             return call
                 .refuse(Status::permission_denied("synod-etcd: requests from web pages are not allowed"));

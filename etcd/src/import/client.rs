@@ -52,7 +52,7 @@ impl Client {
     /// Uses a connection that is already open.
     ///
     /// # Errors
-    /// If it fails.
+    /// If the HTTP/2 handshake fails.
     pub async fn over(stream: Box<dyn synod::Stream>, origin: Uri) -> io::Result<Self> {
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
@@ -80,7 +80,7 @@ impl Client {
     /// Like [`unary`](Self::unary), for streams. Every request requires a leader.
     ///
     /// # Errors
-    /// The same.
+    /// Like `unary`.
     pub async fn streaming<Q: Message + 'static, R: Message + Default + 'static>(
         &self,
         method: &str,
@@ -103,7 +103,8 @@ impl Client {
         }
     }
 
-    /// A request that was never sent doesn't know why. That happens if the server refuses our certificate, which in TLS 1.3 follows the handshake.
+    /// Describes why a request has failed. If it was never sent, only the connection knows the cause. That happens if the server refuses our
+    /// certificate, which in TLS 1.3 follows the handshake.
     async fn explain(&self, error: &hyper::Error) -> String {
         if error.is_canceled() && self.sender.is_closed() {
             if let Ok(cause) = self.failure.clone().wait_for(Option::is_some).await {

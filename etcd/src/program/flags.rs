@@ -124,7 +124,7 @@ impl Flags {
         Ok(options)
     }
 
-    /// The one that this member advertises, if any flag names it.
+    /// The peer URL that this member advertises, if any flag names it.
     pub(crate) fn peer_url(&self) -> Option<&Url> {
         let listed = self.initial_cluster.iter().find(|(name, _)| *name == self.name).map(|(_, url)| url);
         self.initial_advertise_peer_urls.as_ref().or(listed)
@@ -167,7 +167,8 @@ pub(crate) fn explain_unsupported() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Kubernetes sets variables such as `ETCD_SERVICE_HOST` and `ETCD_PORT` for a Service, and images set `ETCD_VERSION`.
+/// Fails if an unknown `ETCD_` variable is set. It ignores those that Kubernetes sets for a Service, such as `ETCD_SERVICE_HOST` and
+/// `ETCD_PORT`, and the `ETCD_VERSION` of container images.
 pub(crate) fn refuse_unknown_variables() -> anyhow::Result<()> {
     let command = Flags::augment_args(clap::Command::new("synod-etcd"));
     for (variable, value) in std::env::vars_os() {

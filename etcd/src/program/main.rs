@@ -16,7 +16,7 @@ use synod_etcd::Endpoint;
 
 use crate::flags::Flags;
 
-/// A batch allocates and frees more blocks of one size than glibc caches per thread.
+/// The program uses mimalloc, because a batch allocates and frees more blocks of one size than glibc caches per thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -80,7 +80,8 @@ fn parse() -> Cli {
     Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
 }
 
-/// Raises the soft limit for open files, as Go programs do. Huge pages would make each 2 MiB of the heap resident with its first byte.
+/// Raises the soft limit for open files, as Go programs do. Also disables transparent huge pages, which would make each 2 MiB of the heap
+/// resident with its first byte.
 #[cfg(unix)]
 fn prepare_process() -> std::io::Result<()> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -95,7 +96,7 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
         match task {
             None => {
                 let signals = Signals::catch().context("signals cannot be caught")?;
-                // On a worker, so that no request has to wake the main thread.
+                // Serve on a worker thread, so that no request has to wake the main thread.
                 tokio::spawn(node::serve(flags, signals)).await?
             }
             Some(Task::Recover(flags)) => node::recover(&flags).await,

@@ -39,7 +39,7 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
     let Some(node) = signals.until_stop(start).await.transpose()? else { return Ok(()) };
     let serve = async {
         let server = match Server::start(&node, options).await {
-            // The signal handler has the reason, if there is one.
+            // `signals.run` below reports why the node has stopped, if it has failed.
             Err(synod_etcd::StartError::Stopped) => return Ok(()),
             server => server?,
         };
@@ -106,7 +106,7 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     Ok(config)
 }
 
-/// Also derives the server's timeouts from the election timeout, as etcd does.
+/// Creates the node's builder. Also derives the server's timeouts in `options` from the election timeout, as etcd does.
 fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Result<NodeBuilder<Etcd>> {
     let mut builder = config.builder(Etcd::default())?;
     if let Some(tls) = flags.tls.for_peers()? {
@@ -142,7 +142,7 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
     Ok(builder)
 }
 
-/// Takes the client ports early, so that a mistake shows at once. They refuse connections until the node serves, so that clients try another.
+/// Binds the client ports early, so that a mistake shows at once. They refuse connections until the node serves, so clients try another member.
 fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec<(TcpSocket, Option<Tls>)>> {
     let tls = flags.tls.for_clients()?;
     if let Some(tls) = &tls {

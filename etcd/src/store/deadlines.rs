@@ -41,7 +41,7 @@ impl Deadlines {
         }
     }
 
-    /// Whole seconds, or `None` if the lease is due. Its expiry may be on its way then, so it must not be renewed.
+    /// The remaining TTL in whole seconds, or `None` if the lease is due. Its expiry may be proposed already, so it must not be renewed.
     pub(crate) fn remaining(&self, lease: &Lease, now: Instant) -> Option<i64> {
         match self.by_lease.get(&lease.id) {
             Some(deadline) if *deadline <= now => None,

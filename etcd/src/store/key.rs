@@ -8,8 +8,8 @@ use bytes::Bytes;
 /// With its length and the enum's tag, a short key takes no more room than a long one.
 pub(super) const SHORT_BYTES: usize = 38;
 
-/// A search compares many keys, and following a pointer to each is a cache miss. So short keys lie in the tree's nodes. It is ordered as
-/// its bytes are.
+/// A key in the index, ordered like its bytes. Short keys are stored inline in the tree's nodes, because a search compares many keys, and
+/// following a pointer to each is a cache miss.
 #[derive(Clone)]
 pub(super) enum Key {
     Short(u8, [u8; SHORT_BYTES]),

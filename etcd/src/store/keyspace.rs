@@ -3,8 +3,8 @@
 //! Each key points to its latest record, and each record to the one before it. So a current read never touches old versions, and a read
 //! in the past follows as many links as the key has changed since.
 //!
-//! A compaction only moves a mark. The leader then frees the old records with *sweep* commands of a bounded size, so that it never holds up
-//! writes, and all replicas still agree on the size of the state.
+//! A compaction only advances the compacted revision. The leader then frees the old records with *sweep* commands of a bounded size, so that
+//! it never holds up writes, and all replicas still agree on the size of the state.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) struct Keyspace {
     attached: CowMap<(i64, Bytes), ()>,
     /// Invariant: the sum of the records' costs.
     pub(super) bytes: u64,
-    /// That of the last record that was added.
+    /// The sequence number of the last record that was added.
     pub(super) sequence: u64,
     /// Where the sweep up to `history.swept` continues, unless it has finished.
     pub(super) sweeping: Option<Position>,
@@ -69,7 +69,7 @@ impl Keyspace {
     /// Adds a key's next version, or its deletion. It copies the bytes, because those of a request keep the whole request alive.
     pub(super) fn append(&mut self, mut kv: KeyValue) {
         let before = self.latest.get(&*kv.key);
-        // To share a key takes a counter, which is as large as a short key.
+        // Only long keys are shared between versions. Sharing allocates a reference count, which is as large as a short key.
         let shared = before.filter(|_| kv.key.len() > SHORT_BYTES).map(|it| it.kv.key.clone());
         kv.key = shared.unwrap_or_else(|| Bytes::copy_from_slice(&kv.key));
         kv.value = Bytes::copy_from_slice(&kv.value);

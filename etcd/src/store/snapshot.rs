@@ -81,7 +81,7 @@ impl State {
         write(&mut out, &mut buffer, &head)?;
         self.leases.values().try_for_each(|lease| write(&mut out, &mut buffer, lease))?;
         for record in history.records.values() {
-            // The fields of a `StoredRecord`. A clone of the key and the value would add a counter to each, for as long as they live.
+            // Encode the fields of a `StoredRecord` directly. Cloning the key and the value would permanently add a reference count to each.
             buffer.clear();
             prost::encoding::message::encode(1, &record.kv, &mut buffer);
             prost::encoding::uint64::encode(2, &record.sequence, &mut buffer);
@@ -115,7 +115,7 @@ impl State {
         let (keys, mut last) = (&mut state.keys, (0, 0));
         for _ in 0..head.records {
             let StoredRecord { kv, sequence } = read(&mut input, &mut buffer)?;
-            // Otherwise the versions of a key could form a cycle.
+            // Require ascending positions. Otherwise the versions of a key could form a cycle.
             if (kv.mod_revision, sequence) <= last || sequence > head.sequence {
                 return Err(invalid("its records are out of order"));
             }

@@ -15,7 +15,7 @@ use crate::wire::cluster::{AlarmAction, Member};
 use crate::wire::kv::{KeyValue, Request, ResponseOp};
 use crate::wire::log::{Announce, Expire, Import, Kind, Lease};
 
-/// No import or restore can bring the revision near an overflow.
+/// The highest revision that an import or a restore can set, which keeps the revision far from an overflow.
 const MAX_REVISION: i64 = 1 << 62;
 
 /// A clone takes constant time.
@@ -42,7 +42,7 @@ impl State {
         self.keys.bytes + (self.leases.len() + self.members.len()) as u64 * OVERHEAD_BYTES
     }
 
-    /// Nobody may see a part of an import.
+    /// Fails during an unfinished import, because no client may see a part of one.
     pub(crate) fn require_complete(&self) -> Result<(), Refusal> {
         if self.import == 0 { Ok(()) } else { Err(IMPORTING) }
     }
@@ -124,9 +124,9 @@ impl State {
         Ok(())
     }
 
-    /// A restore or a recovery makes a new cluster, which may lack writes that clients have seen. So their revisions must never be used again,
-    /// and watches must fail instead of continuing in another history. Its log continues above every index of all earlier clusters, and a
-    /// revision takes at least one entry, so the index is such a revision.
+    /// Records a member. After a restore or a recovery, it also raises the revision to the log index and compacts there. The new cluster may lack
+    /// writes that clients have seen, so their revisions must never be reused, and watches must fail instead of continuing in another history.
+    /// The index is high enough: the log continues above every index of all earlier clusters, and a revision takes at least one entry.
     fn announce(&mut self, Announce { cluster, member }: &Announce) {
         if self.cluster != *cluster && self.cluster != 0 {
             self.members = CowMap::new();
@@ -138,7 +138,7 @@ impl State {
         }
         self.cluster = *cluster;
         let Some(member) = member else { return };
-        // A node that has lost its data returns with a new id.
+        // Drop an entry with the same name and URLs: a node that has lost its data returns with a new id.
         let former =
             self.members.values().find(|it| it.name == member.name && it.client_urls == member.client_urls);
         if let Some(former) = former.map(|it| it.id) {
@@ -147,7 +147,7 @@ impl State {
         self.members.insert(member.id, Arc::new(member.clone()));
     }
 
-    /// The state may be half changed after an error.
+    /// Applies one step of an import. The state may be half changed after an error, so the caller uses a clone.
     fn import(&mut self, step: &Import) -> Result<(), Refusal> {
         match step.session {
             0 if self.import == 0 && (self.keys.history.revision > 1 || !self.leases.is_empty()) => {
@@ -179,12 +179,12 @@ impl State {
     }
 }
 
-/// The other commands work while the quota or the disk is exhausted.
+/// Whether a command is refused while the quota or the disk is exhausted.
 pub(super) fn needs_space(change: &Kind) -> bool {
     match change {
         Kind::Write(operation) => operation.kind.as_ref().is_some_and(Request::may_put),
         Kind::Grant(_) => true,
-        // The first step discards an import that has filled the quota.
+        // The first step is always allowed, because it discards an earlier import that may have filled the quota.
         Kind::Import(step) => step.session != 0,
         _ => false,
     }

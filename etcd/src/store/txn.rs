@@ -30,7 +30,7 @@ enum Step<'a> {
 
 struct Execution<'a> {
     keys: &'a mut Keyspace,
-    /// That of all changes, if there are any.
+    /// The revision that all changes of the request get, if there are any.
     revision: i64,
     response_bytes_left: usize,
 }
@@ -44,7 +44,7 @@ pub(super) fn execute(
     let plan = Step::choose(keys, request)?;
     let operations = plan.operations();
     check(keys, leases, &operations, matches!(request, Request::Txn(_)))?;
-    // A single operation fails before it changes anything. It needs no clone, which would make each write copy its path in the maps.
+    // Clone for a rollback only with several operations. A single one fails before it changes anything, and a clone makes writes copy tree nodes.
     let before = (operations.len() > 1).then(|| keys.clone());
     let revision = keys.history.revision + 1;
     let result = Execution { keys, revision, response_bytes_left: max_response_bytes }.run(&plan);
@@ -132,7 +132,7 @@ impl Execution<'_> {
         let prev_kv = old.filter(|_| request.prev_kv).cloned();
         self.spend(prev_kv.as_slice())?;
         if request.ignore_value {
-            // Otherwise a short request could copy gigabytes.
+            // Count the kept value against the limit. Otherwise a short request could copy gigabytes.
             self.spend(std::slice::from_ref(&kv))?;
         }
         self.keys.append(kv);
@@ -151,7 +151,7 @@ impl Execution<'_> {
     }
 
     fn spend(&mut self, kvs: &[KeyValue]) -> Result<(), Refusal> {
-        // Each has a tag and a length of up to five bytes.
+        // Each key-value pair also takes a one-byte tag and a length of up to five bytes.
         let bytes = kvs.iter().map(|kv| kv.encoded_len() + 6).sum();
         self.response_bytes_left = self.response_bytes_left.checked_sub(bytes).ok_or(RESPONSE_TOO_LARGE)?;
         Ok(())

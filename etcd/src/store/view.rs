@@ -14,8 +14,8 @@ pub(crate) struct View {
 
 /// Gets a view right from the command that changes the history, which saves a read of the node, with two hand-overs between threads.
 ///
-/// It is only a shortcut. A view makes the next command copy its path in the history, so each one must be asked for, and changes in between are
-/// not reported.
+/// It is only a shortcut. A view makes the next command copy its path in the history's tree, so the subscriber must ask for each view.
+/// Changes are not reported while no request is pending.
 #[derive(Default)]
 pub(crate) struct Subscription(Mutex<Option<oneshot::Sender<View>>>);
 

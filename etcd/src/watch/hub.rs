@@ -20,7 +20,7 @@ use crate::store::history::History;
 use crate::store::range::KeyRange;
 use crate::store::view::{Subscription, View};
 
-/// After more changes at once, all watchers look for themselves, so that the hub's lock is never held for long.
+/// With this many changes at once, the hub marks all watchers as behind instead of matching keys, so that its lock is never held for long.
 const MAX_MATCHED_CHANGES: usize = 1 << 14;
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -50,7 +50,7 @@ pub(super) struct Watchers {
 struct Inbox {
     /// For each watcher that is behind, a revision before which it has missed nothing.
     behind: BTreeMap<i64, i64>,
-    /// Notified when the first one falls behind. A stream that leaves some behind notifies itself.
+    /// Notified when the stream's first watcher falls behind. A stream that leaves some watchers behind notifies itself.
     wake: Arc<Notify>,
 }
 
@@ -72,7 +72,7 @@ impl Hub {
             match replica.read(Consistency::Stale, subscribe).await {
                 Ok(view) => self.lock().advance(view),
                 Err(_) if status.borrow().stopped => return,
-                // Too many reads wait, or the replica has stalled. The entry may be the last one for a long time.
+                // Too many reads wait, or the replica has stalled. Retry on a timer, because no further entry may arrive for a long time.
                 Err(_) => {
                     sleep(RETRY).await;
                     continue;
@@ -105,7 +105,7 @@ impl Hub {
         true
     }
 
-    /// Call it after adding a watcher, whose view may be older than the last one that the hub has dropped.
+    /// Makes the hub read a fresh view. Call it after adding a watcher, whose view may be older than the last one that the hub has dropped.
     pub(super) fn refresh(&self) {
         self.added.notify_one();
     }

@@ -13,7 +13,7 @@ const BATCH_RECORDS: usize = 4096;
 
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
-    /// It has got all its events before this revision.
+    /// The watcher has got all its events before this revision.
     pub(super) next: i64,
     /// The compacted revision at its creation. Earlier values are never shown, even if they are still in memory.
     pub(super) floor: i64,
@@ -23,7 +23,7 @@ pub(super) struct Watcher {
 
 impl Watcher {
     pub(super) fn new(mut request: WatchCreateRequest) -> Self {
-        // An empty key means the smallest one. The copies let go of the connection's buffer.
+        // An empty key means the smallest one. The keys are copied, so that they don't keep the connection's buffer alive.
         request.key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
         request.range_end = Bytes::copy_from_slice(&request.range_end);
         Self { next: request.start_revision, floor: 0, is_quiet: true, request }

@@ -64,7 +64,7 @@ messages! {
     DeleteRangeRequest { key: Bytes = 1, range_end: Bytes = 2, prev_kv: bool = 3, }
     DeleteRangeResponse { header: Option<Header> = 1, deleted: i64 = 2, prev_kvs: Vec<KeyValue> = 3, }
 
-    /// The fields 4 to 8 are a `oneof` in etcd, which also takes a missing operand for zero.
+    /// Fields 4 to 8 are a `oneof` in etcd. Plain fields work too, because etcd also treats a missing operand as zero.
     Compare {
         result: enum CompareResult = 1,
         target: enum CompareTarget = 2,

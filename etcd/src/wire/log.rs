@@ -41,7 +41,7 @@ messages! {
 
     Announce { cluster: u64 = 1, member: Option<Member> = 2, }
 
-    /// One step of an import. The first has no `session`, and its log index becomes that. Only the last has a `revision`.
+    /// One step of an import. The first step has no `session`; its log index becomes the session of the others. Only the last has a `revision`.
     Import {
         session: u64 = 1,
         versions: Vec<KeyValue> = 2,
