@@ -78,6 +78,22 @@ async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_leader_says_so_if_the_nodes_with_room_are_stalled() {
+    let cluster = start(3, Protocol::Raft, &[1, 2]).await;
+    let groups = cluster.node(0).groups();
+    groups.create("a", GroupSpec::new("sum")).await.unwrap();
+    let client: Client<Sum> = groups.open("a").await.unwrap();
+    assert_eq!(client.call(&FATAL).await, Ok(13));
+    cluster.storage(0).set_full(true);
+    pass(Duration::from_secs(2)).await;
+    let refused = client.call(&1).await;
+    assert!(matches!(refused, Err(CallError::DiskFull(_))), "{refused:?}");
+    cluster.storage(0).set_full(false);
+    pass(Duration::from_secs(3)).await;
+    assert_eq!(client.call(&1).await, Ok(14));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
     for protocol in PROTOCOLS {
         let mut cluster = start(3, *protocol, &[0]).await;

@@ -120,6 +120,7 @@ impl Hosting {
             kinds: self.kinds.keys().cloned().collect(),
             replicas: Default::default(),
             misplaced: Default::default(),
+            not_handed_over: Default::default(),
             bytes_in_flight: 0.into(),
             is_disk_full: false.into(),
             has_worked: false.into(),

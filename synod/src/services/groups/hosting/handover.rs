@@ -3,8 +3,9 @@
 //! The catalog isn't changed, so this needs no quorum of the default group. It may still name this node as the preferred leader, which is why
 //! [`reconfiguration`](super::reconfiguration) asks a node before it transfers a leadership there.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use futures_util::future::join_all;
 use synod_transport::ids::NodeId;
@@ -23,9 +24,9 @@ use crate::services::groups::steps::Goal;
 /// All transfers begin at once, because this node refuses the writes of a group until its transfer is done. The failure of a node causes as many
 /// elections at once.
 pub(super) async fn hand_over_all(host: Arc<Host>) {
+    let led: Vec<_> = host.replicas().values().filter(|it| it.leads()).cloned().collect();
     let all = async {
         let catalog = host.catalog.read(Catalog::clone);
-        let led: Vec<_> = host.replicas().values().filter(|it| it.leads()).cloned().collect();
         let candidates: Vec<_> = led.iter().map(|replica| successors(&host, &catalog, replica)).collect();
         let nodes = candidates.iter().flatten().map(|(_, node)| *node).collect();
         let healthy = healthy_nodes(&host, nodes).await;
@@ -38,10 +39,12 @@ pub(super) async fn hand_over_all(host: Arc<Host>) {
     if timeout(host.election_timeout, all).await.is_err() {
         tracing::warn!(node = %host.identity.id, "some groups haven't transferred their leadership in time");
     }
+    let remaining = led.iter().filter(|it| it.leads()).map(|it| it.key).collect();
+    *host.not_handed_over.lock().unwrap_or_else(PoisonError::into_inner) = remaining;
 }
 
-/// The active replicas of the same group on other nodes that are up, each with its node. The preferred leader comes first. The order of the
-/// others depends on the group, so that the leaderships spread over the nodes.
+/// The active replicas of the same group on other nodes that are up, each with its node, best first: nodes that aren't draining, then the
+/// catalog's preferred leader, then by priority. Among equals, the order depends on the group, so that the leaderships spread over the nodes.
 pub(super) fn successors(host: &Host, catalog: &Catalog, replica: &Replica) -> Vec<(MemberId, u64)> {
     let group = replica.key.group();
     let Some(record) = catalog.groups.get(&group) else { return Vec::new() };
@@ -51,7 +54,12 @@ pub(super) fn successors(host: &Host, catalog: &Catalog, replica: &Replica) -> V
         active.filter(|(_, node)| *node != host.identity.id.get() && host.is_connected(*node)).collect();
     let turn = usize::try_from(group).ok().and_then(|group| group.checked_rem(others.len()));
     others.rotate_left(turn.unwrap_or(0));
-    others.sort_by_key(|(member, _)| *member != record.leader);
+    others.sort_by_key(|&(member, node)| {
+        let is_draining = catalog.host_of(node).is_some_and(|(_, it)| it.is_draining);
+        let candidate =
+            host.default.changes.priorities.policy().candidates().find(|(id, _)| id.get() == node);
+        (is_draining, member != record.leader, Reverse(candidate.map_or(0, |(_, priority)| priority)))
+    });
     others
 }
 

@@ -1,6 +1,6 @@
 //! What the tasks of a node share: its replicas, its view of the catalog, and the default group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -42,6 +42,8 @@ pub(super) struct Host {
     pub(super) replicas: RwLock<Replicas>,
     /// The replicas that lead although the catalog prefers another one, as of the last look at all replicas.
     pub(super) misplaced: Mutex<Vec<Key>>,
+    /// While the disk is full: the replicas that still led after the latest attempt to hand them over.
+    pub(super) not_handed_over: Mutex<BTreeSet<Key>>,
     /// The bytes that the requests in progress count against `max_bytes_in_flight`.
     pub(super) bytes_in_flight: AtomicUsize,
     pub(super) is_disk_full: AtomicBool,

@@ -82,13 +82,13 @@ impl ReplicaManager {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.follow_catalog().await;
-            self.quarantine().await;
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {
                     if let Some(error) = self.factory.stores.failure() {
                         return format!("the shared log of the groups has failed: {error}");
                     }
+                    self.quarantine().await;
                     self.erase().await;
                     self.retry().await;
                     self.upkeep.tick(&self.factory, self.failed.len());
@@ -256,16 +256,17 @@ impl ReplicaManager {
             self.factory
                 .inventory
                 .set(key, Some(if failure.is_damage { Item::Damaged } else { Item::Failed }));
-            // If the catalog knows of the damage, the snapshot was kept before a restart.
+            // If the replica is already being replaced, its snapshot was kept before a restart.
             let state = self.host.catalog.read(|it| Some(it.groups.get(&id)?.replica(key.member())?.state));
-            if failure.is_damage && state != Some(ReplicaState::Damaged) {
+            if failure.is_damage && !matches!(state, Some(ReplicaState::Damaged | ReplicaState::Leaving)) {
                 self.newly_damaged.push(key.0);
             }
             self.failed.insert(key, failure);
         }
     }
 
-    /// Keeps the snapshots of damaged replicas, before these are reported, replaced and erased.
+    /// Keeps the snapshots of damaged replicas, before these are replaced and erased. It runs once per tick, so that the replicas
+    /// that one accident has stopped share an incident.
     async fn quarantine(&mut self) {
         let keys = std::mem::take(&mut self.newly_damaged);
         // If the whole log has failed, the node stops, and erases nothing.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -105,13 +106,16 @@ impl Host {
         Ok(Hosted(self, replica).call(owner, request).await)
     }
 
-    /// The response to a write while this leader's disk is full. The client retries if the leader can [hand over](super::handover) to a node with room.
+    /// The response to a write while this leader's disk is full. The client retries if the leader can [hand over](super::handover) to a node with room,
+    /// unless the latest attempt has failed.
     fn refusal_for_full_disk(&self, replica: &Replica) -> Response {
         let (members, own) = (self.default.members(), self.identity.id);
         let has_room =
             |node| members.get(NodeId::new(node)).is_some_and(|it| !self.default.space.is_full(it.store.0));
         let successors = self.catalog.read(|catalog| successors(self, catalog, replica));
-        match successors.into_iter().any(|(_, node)| has_room(node)) {
+        let has_failed =
+            self.not_handed_over.lock().unwrap_or_else(PoisonError::into_inner).contains(&replica.key);
+        match !has_failed && successors.into_iter().any(|(_, node)| has_room(node)) {
             true => {
                 Response::NotDone(format!("the disk of the leader, node {own}, is full, and it hands over"))
             }

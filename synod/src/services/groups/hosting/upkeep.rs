@@ -96,6 +96,8 @@ impl Upkeep {
         while self.handover.try_join_next().is_some() {}
         if is_full && self.handover.is_empty() {
             self.handover.spawn(hand_over_all(Arc::clone(&self.host)));
+        } else if !is_full {
+            self.host.not_handed_over.lock().unwrap_or_else(PoisonError::into_inner).clear();
         }
         while self.compaction.try_join_next().is_some() {}
         if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_full) {
