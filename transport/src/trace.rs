@@ -18,7 +18,7 @@ mod recorder;
 mod value;
 
 #[cfg(feature = "trace")]
-pub use groups::{Group, Place, groups, place};
+pub use groups::{LineGroup, StepPart, groups, step_part};
 #[cfg(feature = "trace")]
 pub use line::Line;
 #[cfg(feature = "trace")]
@@ -30,3 +30,6 @@ pub use value::{Fields, Value, named};
 #[doc(hidden)]
 #[allow(deprecated, reason = "still exported")]
 pub use crate::compat::message;
+#[cfg(feature = "trace")]
+#[doc(hidden)]
+pub use groups::{LineGroup as Group, StepPart as Place, step_part as place};

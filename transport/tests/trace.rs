@@ -13,7 +13,7 @@ use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message, R
 use synod_transport::net::Class;
 use synod_transport::store::{Append, Body, HardState, MemLogStore, Write};
 use synod_transport::time::Instant;
-use synod_transport::trace::{Group, Line, Ndjson, Recorder, TraceEvent, Value, groups, read};
+use synod_transport::trace::{Line, LineGroup, Ndjson, Recorder, TraceEvent, Value, groups, read};
 use synod_transport::wire::{Reader, WireError, Writer};
 
 thread_local! {
@@ -214,11 +214,11 @@ fn a_trace_is_read_back_as_complete_steps() {
     let back: Vec<Line> = read(TRACE.trim().as_bytes()).map(Result::unwrap).collect();
     let again: Vec<String> = back.iter().map(|line| serde_json::to_string(line).unwrap()).collect();
     assert_eq!(again, TRACE.trim().lines().collect::<Vec<_>>());
-    let groups: Vec<Group> = groups(read(TRACE.trim().as_bytes())).map(Result::unwrap).collect();
-    let alone = groups.iter().filter(|group| matches!(group, Group::Alone(_))).count();
+    let groups: Vec<LineGroup> = groups(read(TRACE.trim().as_bytes())).map(Result::unwrap).collect();
+    let alone = groups.iter().filter(|group| matches!(group, LineGroup::Alone(_))).count();
     assert_eq!((groups.len(), alone), (9, 2), "seven steps, InitState and an unreadable frame");
     for group in &groups {
-        if let Group::Step { input, effects, end } = group {
+        if let LineGroup::Step { input, effects, end } = group {
             assert!(end.state.is_some() && end.event == "Ready", "{input:?}");
             assert!(effects.iter().all(|line| line.state.is_none() && line.at == input.at));
         }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use proptest::prelude::*;
 use synod_raft_check::refine::{Module, validate_simulation};
 use synod_raft_check::script::{Problem, ScriptError, record, trace};
-use synod_transport::trace::{Group, Line, Value, groups, read};
+use synod_transport::trace::{Line, LineGroup, Value, groups, read};
 
 /// The scripts in `raft/tests/scripts`, by name.
 fn scripts() -> BTreeMap<String, String> {
@@ -62,13 +62,13 @@ fn every_script_has_a_complete_and_repeatable_trace() {
         let (mut steps, mut clock) = (0, 0);
         for group in groups(read(&*bytes)) {
             match group.unwrap_or_else(|error| panic!("{name}: {error}")) {
-                Group::Step { input, effects, end } => {
+                LineGroup::Step { input, effects, end } => {
                     assert_eq!(end.event, "Ready");
                     assert!(effects.iter().chain([&end]).all(|line| line.at == input.at));
                     assert!(input.at > clock || input.event == "Wake", "{name}: two steps at {clock}");
                     (steps, clock) = (steps + 1, input.at);
                 }
-                Group::Alone(line) => {
+                LineGroup::Alone(line) => {
                     assert!(line.at >= clock, "{name}: time goes backwards at {line:?}");
                     clock = line.at;
                 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use synod_raft_check::{simulate, simulate_traced};
 use synod_sim::{Outcome, SharedBuffer};
-use synod_transport::trace::{Group, Line, Value, groups, read};
+use synod_transport::trace::{Line, LineGroup, Value, groups, read};
 
 fn traced(seed: u64) -> (Outcome, Vec<u8>) {
     let out = SharedBuffer::default();
@@ -86,13 +86,13 @@ fn the_recorded_writes_lead_to_the_recorded_states_and_every_event_occurs() {
         let mut nodes: BTreeMap<u64, Replica> = BTreeMap::new();
         for group in groups(read(&*traced(seed).1)) {
             let (lines, end) = match group.unwrap() {
-                Group::Alone(line) if line.event == "InitState" => {
+                LineGroup::Alone(line) if line.event == "InitState" => {
                     let restored = Replica::restored(line.state.as_ref().expect("a state"));
                     nodes.insert(line.node, restored);
                     (vec![line], None)
                 }
-                Group::Alone(line) => (vec![line], None),
-                Group::Step { input, effects, end } => {
+                LineGroup::Alone(line) => (vec![line], None),
+                LineGroup::Step { input, effects, end } => {
                     let lines = [vec![input], effects].concat();
                     (lines, Some(end))
                 }

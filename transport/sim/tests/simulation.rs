@@ -9,7 +9,7 @@ use synod_sim::options::{DriverFault, Fault, Options, Rate};
 use synod_sim::simulation::{Factory, Simulation};
 use synod_sim::{Outcome, SharedBuffer, invariants, run_seed, run_traced};
 use synod_transport::net::Class;
-use synod_transport::trace::{Group, Line, Value, groups, read};
+use synod_transport::trace::{Line, LineGroup, Value, groups, read};
 
 fn factory(nodes: u64, wrong: Wrong) -> Factory<Toy> {
     Box::new(move |id, incarnation, _seed, log| Ok(Toy::new(id, nodes, incarnation, log, wrong)))
@@ -301,7 +301,7 @@ fn nodes_take_complete_steps_between_start_and_crash_and_open_seals_in_order() {
         let mut nodes: BTreeMap<u64, Running> = BTreeMap::new();
         for group in groups(read(&*bytes)) {
             match group.unwrap() {
-                Group::Alone(line) => match &*line.event {
+                LineGroup::Alone(line) => match &*line.event {
                     "Start" => {
                         starts += 1;
                         assert!(nodes.insert(line.node, Running::default()).is_none(), "{line:?}: it was up");
@@ -314,7 +314,7 @@ fn nodes_take_complete_steps_between_start_and_crash_and_open_seals_in_order() {
                     }
                     _ => {}
                 },
-                Group::Step { input, effects, end } => {
+                LineGroup::Step { input, effects, end } => {
                     let incarnation = nodes.get_mut(&input.node).expect("only running nodes take steps");
                     assert!(incarnation.state.is_some(), "no InitState before {input:?}");
                     opened += incarnation.follow(&input, &effects);

@@ -11,15 +11,15 @@ use crate::ids::LogIndex;
 pub(super) const STEP: u64 = 64 << 10;
 
 /// An index, and the length of the log up to there. Lengths count from an arbitrary point.
-type Mark = (LogIndex, u64);
+type SizeMark = (LogIndex, u64);
 
 /// The length of a log at some of its indexes. Invariant: marks increase in both fields, and `end` is not before the last one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(super) struct Sizes {
-    marks: VecDeque<Mark>,
+    marks: VecDeque<SizeMark>,
     /// The last mark, or zeros.
-    newest: Mark,
-    end: Mark,
+    newest: SizeMark,
+    end: SizeMark,
 }
 
 impl Sizes {
@@ -39,7 +39,7 @@ impl Sizes {
     }
 
     #[cold]
-    fn mark(&mut self, before: Mark) {
+    fn mark(&mut self, before: SizeMark) {
         // Without a mark before the last entries, their length would spread to earlier ones.
         if self.marks.back().is_none_or(|mark| *mark < before) {
             self.marks.push_back(before);
@@ -96,7 +96,7 @@ impl Sizes {
     }
 
     /// The last mark for which this is true, and the next one.
-    fn around(&self, is_before: impl Fn(&Mark) -> bool) -> (Mark, Mark) {
+    fn around(&self, is_before: impl Fn(&SizeMark) -> bool) -> (SizeMark, SizeMark) {
         let count = self.marks.partition_point(is_before);
         let below = count.checked_sub(1).and_then(|at| self.marks.get(at));
         let above = self.marks.get(count).unwrap_or(&self.end);

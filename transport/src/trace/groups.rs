@@ -4,7 +4,7 @@ use super::{Line, ReadError};
 
 /// Lines that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Group {
+pub enum LineGroup {
     /// A step of one node. Its lines follow each other without lines of other nodes in between.
     Step {
         /// The input.
@@ -20,7 +20,7 @@ pub enum Group {
 
 /// Where in a step an event occurs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum StepPart {
     /// It is an input and begins a step.
     Opens,
     /// It is an effect.
@@ -32,16 +32,18 @@ pub enum Place {
 }
 
 /// Returns where in a step an event with this name occurs. One event is ambiguous: `Crash` begins a step in a trace of the
-/// explorer, but stands alone in all others. This function returns [`Place::Alone`] for it.
-pub fn place(event: &str) -> Place {
+/// explorer, but stands alone in all others. This function returns [`StepPart::Alone`] for it.
+pub fn step_part(event: &str) -> StepPart {
     match event {
         "Wake" | "Propose" | "Read" | "Persisted" | "Snapshot" | "Command" | "Timeout" | "Interval"
-        | "Persist" => Place::Opens,
-        "Write" | "Seal" | "Commit" | "Replicate" | "Refuse" | "ReadReady" | "News" | "Lost" => Place::Within,
-        "Ready" | "Failed" => Place::Closes,
-        _ if event.starts_with("Receive") => Place::Opens,
-        _ if event.starts_with("Send") || event.starts_with("Become") => Place::Within,
-        _ => Place::Alone,
+        | "Persist" => StepPart::Opens,
+        "Write" | "Seal" | "Commit" | "Replicate" | "Refuse" | "ReadReady" | "News" | "Lost" => {
+            StepPart::Within
+        }
+        "Ready" | "Failed" => StepPart::Closes,
+        _ if event.starts_with("Receive") => StepPart::Opens,
+        _ if event.starts_with("Send") || event.starts_with("Become") => StepPart::Within,
+        _ => StepPart::Alone,
     }
 }
 
@@ -49,7 +51,7 @@ pub fn place(event: &str) -> Place {
 /// [`ReadError::Cut`]. If lines don't form a step, it is [`ReadError::Malformed`].
 pub fn groups(
     lines: impl IntoIterator<Item = Result<Line, ReadError>>,
-) -> impl Iterator<Item = Result<Group, ReadError>> {
+) -> impl Iterator<Item = Result<LineGroup, ReadError>> {
     let mut lines = lines.into_iter();
     let (mut number, mut over) = (0, false);
     core::iter::from_fn(move || {
@@ -65,18 +67,18 @@ pub fn groups(
 fn next_group(
     lines: &mut impl Iterator<Item = Result<Line, ReadError>>,
     number: &mut u64,
-) -> Result<Option<Group>, ReadError> {
+) -> Result<Option<LineGroup>, ReadError> {
     let mut next = || {
         let line = lines.next().transpose()?;
         *number += u64::from(line.is_some());
         Ok((*number, line))
     };
     let (at, Some(first)) = next()? else { return Ok(None) };
-    let alone = place(&first.event) == Place::Alone || first.event == "Failed";
+    let alone = step_part(&first.event) == StepPart::Alone || first.event == "Failed";
     if alone {
-        return Ok(Some(Group::Alone(first)));
+        return Ok(Some(LineGroup::Alone(first)));
     }
-    if place(&first.event) != Place::Opens {
+    if step_part(&first.event) != StepPart::Opens {
         return Err(ReadError::Malformed { line: at, problem: format!("{} outside of a step", first.event) });
     }
     let (input, mut effects) = (first, Vec::new());
@@ -86,9 +88,9 @@ fn next_group(
             (at, None) => return Err(ReadError::Cut { line: at + 1 }),
         };
         let same = line.node == input.node;
-        match place(&line.event) {
-            Place::Within if same => effects.push(line),
-            Place::Closes if same => return Ok(Some(Group::Step { input, effects, end: line })),
+        match step_part(&line.event) {
+            StepPart::Within if same => effects.push(line),
+            StepPart::Closes if same => return Ok(Some(LineGroup::Step { input, effects, end: line })),
             _ => {
                 let problem = format!(
                     "{} of node {} within the step of node {} that {} began",
@@ -115,8 +117,8 @@ mod tests {
     /// Steps as `input+effects>end`.
     fn shown(text: &str) -> String {
         let shown = groups(lines(text)).map(|group| match group {
-            Ok(Group::Alone(line)) => line.event,
-            Ok(Group::Step { input, effects, end }) => {
+            Ok(LineGroup::Alone(line)) => line.event,
+            Ok(LineGroup::Step { input, effects, end }) => {
                 format!("{}+{}>{}", input.event, effects.len(), end.event)
             }
             Err(error) => format!("({error})"),

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
-use synod_transport::trace::{Line, Place, ReadError, Value, place, read};
+use synod_transport::trace::{Line, ReadError, StepPart, Value, read, step_part};
 
 use crate::clients::{self, client_of};
 use crate::flights::{Found, Order, flights};
@@ -133,8 +133,8 @@ pub(crate) fn assemble(parts: Parts, name: &str) -> Result<Run, PictureError> {
 /// Whether a step of a node has no end.
 fn is_cut(step: &Step) -> bool {
     let (first, last) = (step.lines.first(), step.lines.last());
-    first.is_some_and(|line| place(&line.event) == Place::Opens)
-        && last.is_some_and(|line| place(&line.event) != Place::Closes)
+    first.is_some_and(|line| step_part(&line.event) == StepPart::Opens)
+        && last.is_some_and(|line| step_part(&line.event) != StepPart::Closes)
 }
 
 /// Everyone who occurs in the trace.

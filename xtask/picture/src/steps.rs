@@ -2,7 +2,7 @@
 //!
 //! Unlike `synod_transport::trace::groups`, this also accepts incomplete steps, because half a picture is better than none.
 
-use synod_transport::trace::{Line, Place, place};
+use synod_transport::trace::{Line, StepPart, step_part};
 
 use crate::run::Kind;
 
@@ -22,7 +22,7 @@ pub(crate) fn kind_of(first: Option<&Line>) -> Kind {
 
 /// Whether a step begins with this line.
 fn opens(line: &Line, kind: Kind) -> bool {
-    place(&line.event) == Place::Opens || (kind == Kind::Explored && line.event == "Crash")
+    step_part(&line.event) == StepPart::Opens || (kind == Kind::Explored && line.event == "Crash")
 }
 
 /// Groups lines in their order.
@@ -31,8 +31,8 @@ pub(crate) fn steps(lines: impl IntoIterator<Item = Line>, kind: Kind) -> Vec<Li
     let mut open = false;
     for line in lines {
         let same = steps.last().and_then(|step| step.last()).is_some_and(|last| last.node == line.node);
-        let closes = place(&line.event) == Place::Closes;
-        if open && same && (closes || place(&line.event) == Place::Within) {
+        let closes = step_part(&line.event) == StepPart::Closes;
+        if open && same && (closes || step_part(&line.event) == StepPart::Within) {
             if let Some(step) = steps.last_mut() {
                 step.push(line);
             }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_raft_check::refine::RunError;
 use synod_transport::ids::{LogIndex, Position, Term};
 use synod_transport::replication::TermLog;
-use synod_transport::trace::{Group, Line, Value};
+use synod_transport::trace::{Line, LineGroup, Value};
 
 use super::behavior::Behavior;
 use super::log::len;
@@ -29,14 +29,14 @@ pub fn is_multi_paxos(line: &Line) -> bool {
     line.state.as_ref().is_some_and(|state| state.get("ballot").is_some() && state.get("log").is_some())
 }
 
-pub(super) fn validate(module: &Module, groups: &[Group]) -> Result<Counts, RunError> {
+pub(super) fn validate(module: &Module, groups: &[LineGroup]) -> Result<Counts, RunError> {
     let members = members(groups)?;
     let behavior = Behavior::new(StepChecker::new(module, members.clone())?);
     let mut run = Run { behavior, members, nodes: BTreeMap::new(), survivors: survivors(groups)? };
     for group in groups {
         match group {
-            Group::Alone(line) => run.event(line)?,
-            Group::Step { input, effects, end } => run.step(input, effects, end)?,
+            LineGroup::Alone(line) => run.event(line)?,
+            LineGroup::Step { input, effects, end } => run.step(input, effects, end)?,
         }
     }
     for node in run.nodes.values_mut() {
@@ -46,10 +46,10 @@ pub(super) fn validate(module: &Module, groups: &[Group]) -> Result<Counts, RunE
 }
 
 /// The members of the first node that starts. The trace must be that of a simulation, and contain them all.
-fn members(groups: &[Group]) -> Result<Vec<u64>, RunError> {
+fn members(groups: &[LineGroup]) -> Result<Vec<u64>, RunError> {
     let events = |name| {
         groups.iter().filter_map(move |group| match group {
-            Group::Alone(line) if line.event == name => Some(line),
+            LineGroup::Alone(line) if line.event == name => Some(line),
             _ => None,
         })
     };
@@ -65,16 +65,16 @@ fn members(groups: &[Group]) -> Result<Vec<u64>, RunError> {
 }
 
 /// For each node and each of its crashes: the number of the last write that survives.
-fn survivors(groups: &[Group]) -> Result<BTreeMap<u64, VecDeque<u64>>, RunError> {
+fn survivors(groups: &[LineGroup]) -> Result<BTreeMap<u64, VecDeque<u64>>, RunError> {
     let (mut written, mut survivors) = (BTreeMap::new(), BTreeMap::<_, VecDeque<_>>::new());
     for group in groups {
         match group {
-            Group::Alone(line) if line.event == "Crash" => {
+            LineGroup::Alone(line) if line.event == "Crash" => {
                 let lost = number(line, "unsynced")?.saturating_sub(number(line, "survived")?);
                 let last: u64 = written.remove(&line.node).unwrap_or(0);
                 survivors.entry(line.node).or_default().push_back(last.saturating_sub(lost));
             }
-            Group::Step { effects, end, .. } if end.event == "Ready" => {
+            LineGroup::Step { effects, end, .. } if end.event == "Ready" => {
                 for line in effects.iter().filter(|line| line.event == "Write") {
                     written.insert(line.node, number(line, "id")?);
                 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use synod_sim::SharedBuffer;
-use synod_transport::trace::{Group, Line, Value as Seen, groups, read};
+use synod_transport::trace::{Line, LineGroup, Value as Seen, groups, read};
 
 use super::electorate::Electorate;
 use super::error::{RunError, TraceError, unfit};
@@ -63,18 +63,18 @@ impl<'m> Run<'m> {
     }
 
     /// Checks the next group of lines.
-    fn follow(&mut self, group: &Group) -> Result<(), RunError> {
+    fn follow(&mut self, group: &LineGroup) -> Result<(), RunError> {
         match group {
-            Group::Alone(line) if line.event == "InitState" => self.start(line),
-            Group::Alone(line) if line.event == "Crash" => {
+            LineGroup::Alone(line) if line.event == "InitState" => self.start(line),
+            LineGroup::Alone(line) if line.event == "Crash" => {
                 let survived = line.get("survived").and_then(Seen::as_number).unwrap_or(0);
                 if let Some(server) = self.servers.get_mut(&line.node) {
                     server.survived = survived;
                 }
                 Ok(())
             }
-            Group::Alone(_) => Ok(()),
-            Group::Step { input, effects, end } => self.step(input, effects, end),
+            LineGroup::Alone(_) => Ok(()),
+            LineGroup::Step { input, effects, end } => self.step(input, effects, end),
         }
     }
 

@@ -117,7 +117,7 @@ pub(super) enum Found {
 
 /// An element of the list of calls and returns.
 #[derive(Clone, Copy)]
-struct Place {
+struct Link {
     next: u32,
     previous: u32,
     call: u32,
@@ -171,7 +171,7 @@ pub(super) struct Problem {
     calls: Vec<Call>,
     classes: Vec<Class>,
     /// A ring whose first element is its head.
-    places: Vec<Place>,
+    places: Vec<Link>,
     marks: Vec<u128>,
     /// The placed operations: their marks combined, and their order.
     placed: u128,
@@ -201,10 +201,10 @@ impl Problem {
         moments.sort_unstable();
         let ring = u32::try_from(moments.len() + 1).unwrap_or(u32::MAX);
         let mut places = Vec::with_capacity(moments.len() + 1);
-        places.push(Place { next: 1 % ring, previous: ring - 1, call: 0, partner: 0, is_return: false });
+        places.push(Link { next: 1 % ring, previous: ring - 1, call: 0, partner: 0, is_return: false });
         let mut called = vec![0u32; calls.len()];
         for (at, (_, is_return, call)) in (1u32..).zip(moments) {
-            places.push(Place { next: (at + 1) % ring, previous: at - 1, call, partner: 0, is_return });
+            places.push(Link { next: (at + 1) % ring, previous: at - 1, call, partner: 0, is_return });
             let Some(mine) = called.get_mut(call as usize) else { continue };
             if is_return {
                 if let Some(place) = places.get_mut(*mine as usize) {
@@ -409,7 +409,7 @@ impl Problem {
     }
 
     /// The call at this position, if it can take effect now, which means that it comes before the next return.
-    fn standing(&self, at: u32) -> Option<Place> {
+    fn standing(&self, at: u32) -> Option<Link> {
         self.places.get(at as usize).copied().filter(|place| at != 0 && !place.is_return)
     }
 
@@ -418,7 +418,7 @@ impl Problem {
     }
 
     /// The element after a call that was just taken out together with its return.
-    fn behind_lifted(&self, place: Place) -> u32 {
+    fn behind_lifted(&self, place: Link) -> u32 {
         if place.next == place.partner { self.next(place.partner) } else { place.next }
     }
 
@@ -457,7 +457,7 @@ impl Problem {
     }
 
     fn unlink(&mut self, at: u32) {
-        let Some(Place { next, previous, .. }) = self.places.get(at as usize).copied() else { return };
+        let Some(Link { next, previous, .. }) = self.places.get(at as usize).copied() else { return };
         if let Some(place) = self.places.get_mut(previous as usize) {
             place.next = next;
         }
@@ -467,7 +467,7 @@ impl Problem {
     }
 
     fn link(&mut self, at: u32) {
-        let Some(Place { next, previous, .. }) = self.places.get(at as usize).copied() else { return };
+        let Some(Link { next, previous, .. }) = self.places.get(at as usize).copied() else { return };
         if let Some(place) = self.places.get_mut(previous as usize) {
             place.next = at;
         }

@@ -14,20 +14,20 @@ use crate::{Change, WalError};
 
 /// A record's place and kind.
 #[derive(Clone, Debug)]
-struct Place {
+struct RecordSpan {
     file: PathBuf,
     from: usize,
     to: usize,
     kind: Kind,
 }
 
-fn records(disk: &Disk) -> Vec<Place> {
+fn records(disk: &Disk) -> Vec<RecordSpan> {
     let mut found = Vec::new();
     let dir = Path::new(super::support::DIR);
     recover::scan(disk, dir, &mut |record| {
         let file = dir.join(crate::device::segment_name(record.segment.sequence));
         let (from, kind) = (record.offset, record.head.kind);
-        found.push(Place { file, from, to: from + record.head.len, kind });
+        found.push(RecordSpan { file, from, to: from + record.head.len, kind });
     })
     .unwrap();
     found

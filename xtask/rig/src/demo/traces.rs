@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use synod_transport::trace::{Group, Line, Value, groups, read};
+use synod_transport::trace::{Line, LineGroup, Value, groups, read};
 
 /// The trace of the clients, next to those of the nodes.
 pub(super) const CLIENTS: &str = "clients.ndjson";
@@ -98,8 +98,8 @@ fn read_one(file: &Path) -> anyhow::Result<Held> {
     let mut held = Held::default();
     for group in groups(read(BufReader::new(File::open(file)?))) {
         match group {
-            Ok(Group::Alone(_)) => held.lines += 1,
-            Ok(Group::Step { effects, end, .. }) => {
+            Ok(LineGroup::Alone(_)) => held.lines += 1,
+            Ok(LineGroup::Step { effects, end, .. }) => {
                 ensure!(end.event == "Ready", "a node failed: {end:?}");
                 held.lines += 2 + effects.len();
                 held.steps += 1;
