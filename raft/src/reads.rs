@@ -65,7 +65,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         self.replica.log.term_at(self.replica.commit) == Some(self.term())
     }
 
-    /// Whether no other node can have been elected yet.
+    /// Whether this leader holds a lease, so that no other node can have been elected.
     fn has_lease(&self) -> bool {
         let (State::Leader(leader), Some(drift)) = (&self.state, self.config.lease_drift_ppm) else {
             return false;
@@ -73,7 +73,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         if leader.gave_up_lease || leader.transfer.is_some() || !self.has_committed_own_entry() {
             return false;
         }
-        // This clock may be too slow, and those of the others too fast.
+        // Shorten the lease by twice the drift: this clock may be slow while those of the followers are fast.
         let timeout = self.config.election_timeout;
         let length = timeout.saturating_sub(timeout.saturating_mul(2 * drift) / 1_000_000);
         let answered = leader.followers.answered(|round| self.now.since(Instant::from_nanos(round)) < length);

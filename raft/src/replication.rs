@@ -81,8 +81,8 @@ impl<H: ConfigurationHistory> Raft<H> {
             if self.config.check_quorum {
                 leader.start_round(true, self.now);
             } else {
-                // Loss detection must tell these heartbeats from earlier ones. A counter would give an exploration endless states, so the number
-                // is the time since the clock's first interval, which is as far as an exploration gets.
+                // Loss detection needs increasing round numbers, but a counter would give the model checker endless states. So the number is
+                // the time minus one heartbeat interval. That stays zero in the model checker, whose clock never passes the first interval.
                 let time = self.now.since(Instant::ZERO.plus(self.config.heartbeat_interval));
                 leader.round = leader.round.max(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
             }
@@ -91,7 +91,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             self.repeat_lost(effects);
             self.continue_change(effects);
             self.replicate(effects);
-            // The members that a round of reads waits for may have been removed, so no answer would end it.
+            // If this node alone is a quorum, confirm reads here: the members that their round waits for may have been removed.
             if self.is_quorum_with_self(NodeSet::EMPTY) {
                 self.confirm_reads(effects);
             }
@@ -232,7 +232,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             self.arrival = Arrival::default();
         }
         let heard_at = match sent {
-            // With a lease, the answer to this heartbeat is a promise, which begins now.
+            // With a lease, the timeout counts from now, because the answer to this heartbeat promises not to vote for that long.
             Some(sent) if self.config.check_quorum && self.config.lease_drift_ppm.is_none() => {
                 self.arrival.heard(self.now, sent)
             }

@@ -73,7 +73,7 @@ pub struct Host<M: Machine, S> {
     attached: Vec<Entry>,
     decoded: Vec<Entry>,
     writer: Writer,
-    /// Whether the writer has got its buffer.
+    /// Whether the buffer of `writer` is allocated.
     has_buffer: bool,
     applied: LogIndex,
     failed: Option<HostError>,
@@ -342,7 +342,7 @@ impl<M: Machine, S: LogStore> Host<M, S> {
         self.sealed.len()
     }
 
-    /// Frees the memory that is only kept for reuse. It is allocated again when needed, so call this after a pause.
+    /// Frees the buffers that are only kept for reuse. They are allocated again when needed, so call this only when the host has been idle.
     pub fn shrink_to_fit(&mut self) {
         let Effects { send, sealed, cells, events, .. } = &mut self.effects;
         [send, &mut self.outbox, &mut self.chunks].into_iter().for_each(Vec::shrink_to_fit);

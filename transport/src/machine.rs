@@ -388,7 +388,7 @@ pub trait Machine {
     /// that safety doesn't depend on. An [`Input::Wake`] follows at once.
     fn peer_down(&mut self, _now: Instant, _peer: NodeId) {}
 
-    /// The command that hands the leadership to another member, if there is one. A driver gives it while its service is
+    /// The command that transfers the leadership to another member, if the protocol has one. A driver issues it while its service is
     /// [stalled](crate::store::StoreError::Stalled).
     fn resignation(&self) -> Option<Self::Command> {
         None
@@ -406,7 +406,7 @@ pub trait Machine {
     ) -> Result<(), Fatal>;
 
     /// Like [`step`](Self::step) with the `(tag, count, bytes)` of an [`Input::Propose`], but the machine may leave its messages to
-    /// [`send_proposed`](Self::send_proposed), so that consecutive proposals share them. Returns whether it has.
+    /// [`send_proposed`](Self::send_proposed), so that consecutive proposals share them. Returns whether messages were deferred.
     ///
     /// # Errors
     /// As [`step`](Self::step).
@@ -419,7 +419,7 @@ pub trait Machine {
         self.step(now, Input::Propose { tag, count, bytes }, effects).map(|()| false)
     }
 
-    /// Adds the messages that [`step_proposal`](Self::step_proposal) has left to [`Effects::send`], and has no other effect. They go to other nodes.
+    /// Adds the messages deferred by [`step_proposal`](Self::step_proposal) to [`Effects::send`], and has no other effect. All must go to other nodes.
     /// The driver calls this before any other input, and before it sends messages.
     fn send_proposed(&mut self, _effects: &mut Effects<Self::Message, Self::News>) {}
 }

@@ -122,12 +122,12 @@ pub trait ReplicatedLog<H: ConfigurationHistory>:
     fn set_keep_entries(&mut self, _count: u64) {}
 
     /// Whether no read, transfer or change waits for anything, so that a driver may withhold [`Input::Wake`](crate::machine::Input::Wake) until it calls
-    /// [`restart_timers`](Self::restart_timers). By default, it may never.
+    /// [`restart_timers`](Self::restart_timers). The default is `false`: the driver must always wake the node.
     fn is_idle(&self) -> bool {
         false
     }
 
-    /// Restarts the heartbeat, check-quorum and election timers, because the members had agreed to be silent. A follower counts its leader as just heard. A
+    /// Restarts the heartbeat, check-quorum and election timers after the driver has withheld wake-ups. A follower counts its leader as just heard. A
     /// leader presumes the members in `live` to be up when it judges a change or picks a successor. This never extends a leader's lease. A step must follow.
     fn restart_timers(&mut self, _now: Instant, _live: NodeSet) {}
 
@@ -162,7 +162,7 @@ pub fn restore<H: ConfigurationHistory>(
         history.appended(*at, decoded.map_err(|_| RestoreError::Configuration)?);
     }
     history.purged(stored.base.index);
-    // Only a leader acts on what this returns.
+    // Ignore the result: only a leader continues a membership change, and a restored node is a follower.
     let _ = history.committed(stored.base.index);
     let log = TermLog::from_summary(stored).ok_or(RestoreError::TermsFall)?;
     if log.last().index.get() >= MAX_INDEX {

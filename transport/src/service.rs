@@ -78,7 +78,7 @@ pub trait Service {
 pub struct Timing {
     /// Turns a stamp into a command.
     pub encode: fn(Stamp) -> Bytes,
-    /// Whether a command may read the time. Others never cause the first stamp, which an earlier release can't read.
+    /// Whether a command may read the time. Only such commands trigger the first stamp, because an earlier release can't read stamps.
     pub reads_time: fn(&[u8]) -> bool,
     /// The entry with the last stamp that was applied.
     pub last: LogIndex,

@@ -244,13 +244,13 @@ impl<T> Sealed<T> {
         &self.content
     }
 
-    /// Moves the only value of `sealed` to `out` if the receipt covers it. Returns whether it has.
+    /// If `sealed` has exactly one value and the receipt covers it, moves that value to `out`. Returns whether it was moved.
     #[inline(always)]
     #[cfg(feature = "host")]
     pub(crate) fn open_only(sealed: &mut Vec<Self>, receipt: &Receipt, out: &mut Vec<T>) -> bool {
         let is_covered = matches!(sealed.as_slice(), [only] if only.after <= receipt.through);
         if is_covered {
-            // Through an `Option` or a `Result`, the compiler would take the value apart and put it together again.
+            // Move the value directly. Through an `Option` or a `Result`, the compiler would take it apart and put it together again.
             out.push(sealed.remove(0).content);
         }
         is_covered
@@ -326,7 +326,7 @@ pub struct StoredRun {
     pub term: Term,
     /// The number of entries; never zero.
     pub count: u32,
-    /// The length of all payloads. A longer run of about this many bytes is listed in parts, so that a protocol knows how
+    /// The length of all payloads. Entries of one term are split into runs of about 64 KiB, so that a protocol knows how
     /// large each part of the log is.
     pub bytes: u32,
 }

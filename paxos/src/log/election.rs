@@ -13,7 +13,7 @@ use synod_transport::store::Body as Stored;
 use super::message::{Kind, Message};
 use super::state::{EffectsOf, Leader, MultiPaxos, Preparing, Source, State};
 
-/// For how many election timeouts after its leader's last heartbeat a node ignores candidates that are far behind it. It campaigns itself by then.
+/// For this many election timeouts after the last heartbeat, a node ignores polls of candidates that lag far behind. By then it has campaigned itself.
 const HEAD_START: u32 = 3;
 
 impl<H: ConfigurationHistory> MultiPaxos<H> {
@@ -46,7 +46,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.count_poll(effects)
     }
 
-    /// Without the poll and check-quorum, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
+    /// Campaigns early because the leader was reported down. The report may be wrong, so this needs pre-vote and check-quorum, and a lease stays in force.
     pub(super) fn on_leader_down(&mut self) {
         if !self.config.pre_vote || !self.config.check_quorum || !matches!(self.state, State::Follower) {
             return;
@@ -57,7 +57,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
     }
 
-    /// The candidate's log ends with `end`. Earlier releases don't say so.
+    /// Answers a poll (pre-vote) if this node would promise. `end` is the candidate's last entry, or zero from earlier releases, which don't send it.
     pub(super) fn on_poll(&mut self, from: NodeId, number: u64, end: Position, effects: &mut EffectsOf<H>) {
         let is_better =
             self.failover.prefers_self(self.now, self.replica.log.last(), (end, from), &self.config)
@@ -70,7 +70,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
     }
 
-    /// Any node can lead, but nothing is decided while it fetches what it lacks. On a slow link, that can take minutes.
+    /// Whether to ignore a candidate whose log ends far behind this one. Nothing is decided while it catches up, which can take minutes on a slow link.
     fn has_head_start(&self, end: Position) -> bool {
         let is_far_ahead = end.index < self.replica.log.base().index
             || self.replica.log.bytes_since(end.index) > self.config.max_batch_bytes;
@@ -81,7 +81,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             && self.heard_at.is_some_and(|heard_at| self.now < heard_at.plus(time))
     }
 
-    /// A promise for one of this node's ballots has arrived.
+    /// Records a promise that arrives after its election has ended, so that later elections allow for slow disks.
     pub(super) fn note_late_promise(&mut self, ballot: Ballot) {
         if ballot != self.promised || !matches!(self.state, State::Preparing(_)) {
             self.disks.vote_was_late(&self.config);
@@ -244,7 +244,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
     }
 
-    /// Begins with an entry that does nothing. Once it is decided, so is everything before it.
+    /// Becomes the leader and appends a no-op entry. Once that entry is decided, so is everything before it.
     fn lead(&mut self, effects: &mut EffectsOf<H>) {
         let State::Preparing(preparing) = mem::replace(&mut self.state, State::Follower) else { return };
         self.leader = Some(self.config.id);
@@ -289,7 +289,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.heard_at.is_some_and(|heard_at| self.now < heard_at.plus(self.config.election_timeout))
     }
 
-    /// A node that has lost its disk has forgotten its promises. It promises nothing until it knows who the members are.
+    /// Whether this node knows any voters. Until then it promises nothing, because it may have lost its disk and with it its earlier promises.
     pub(super) fn knows_members(&self) -> bool {
         !self.replica.history.quorum().voters().is_empty()
     }

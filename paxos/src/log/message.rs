@@ -19,9 +19,9 @@ use synod_transport::wire::{Reader, WireError, Writer};
 pub enum Kind {
     /// Would the receiver promise a ballot now? `number` identifies the question, and the sender's log ends `at` this entry.
     Poll,
-    /// Yes, the sender would. Otherwise, it doesn't answer.
+    /// Answers a poll: the sender would promise. A node that wouldn't sends no answer.
     Polled,
-    /// Phase 1a: asks for a promise. `number` is the ballot of a leader that has agreed, or zero.
+    /// Phase 1a: asks for a promise. `number` is the ballot of the leader that asked the sender to take over, or zero.
     Prepare,
     /// Phase 1b: a promise. The sender's log ends `at` this entry.
     Promise,
@@ -70,7 +70,7 @@ impl Kind {
 /// One message. `C` is the type of configurations.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Message<C = Infallible> {
-    /// What it is about.
+    /// The kind of message, which defines the meaning of `at` and of the number.
     pub kind: Kind,
     /// What the sender has promised. If it leads or wants to, this is its own ballot.
     pub ballot: Ballot,

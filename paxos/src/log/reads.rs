@@ -4,9 +4,9 @@
 //! node knows what it must apply before it reads: everything up to the end of the newest log. Quorums of configurations that are two changes apart
 //! need not overlap, so it asks again whenever its configuration changes.
 //!
-//! The leader has everything that was decided, unless another node has replaced it. So it only has to make sure that enough nodes still follow it. As many
-//! as for a decision are enough: a new leader would need a promise from one of them. With a lease, the leader doesn't even ask, because they have promised
-//! to wait before they follow another one. Its answers stay valid when it changes the configuration: it only does so once the previous change is decided,
+//! The leader has every decided entry unless it was replaced, so it only checks that a phase 2 quorum still follows it: a new leader would need a
+//! promise from one of those nodes. With a lease, it skips the check, because they have promised to wait before they follow another leader.
+//! The answers to the leader stay valid when it changes the configuration: it only does so once the previous change is decided,
 //! and any new leader then needs a quorum that overlaps with the new ones. `spec/LogMembers.tla` checks both rules.
 
 use synod_transport::ids::{NodeId, Position, Tag};
@@ -29,7 +29,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
     }
 
-    /// Starts a round for all waiting reads, unless another round is running. They can't join that one, because its answers may be too old.
+    /// Starts a round for all waiting reads, unless one is running. New reads can't join a running round, whose answers may predate them.
     fn start_reads(&mut self, effects: &mut EffectsOf<H>) {
         if self.reads.waiting.is_empty() || self.reads.round.is_some() {
             return;
@@ -73,7 +73,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                 preparing.loss.heartbeat_answered(number);
             }
         }
-        // Numbers of questions are random, so they can be higher than those of heartbeats.
+        // A leader counts only numbers up to its last heartbeat. A higher one answers an earlier `Ask`, whose number is random.
         let last = if let State::Leading(leader) = &self.state { leader.round } else { 0 };
         let Some(round) = &mut self.reads.round else { return };
         let counts = match round.leads {
@@ -142,12 +142,12 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.replica.log.term_at(self.replica.commit) == Some(self.promised.into())
     }
 
-    /// Whether no other node can lead yet.
+    /// Whether this leader holds a lease, so that no other node can have been elected.
     fn has_lease(&self) -> bool {
         let (State::Leading(leader), Some(drift)) = (&self.state, self.config.lease_drift_ppm) else {
             return false;
         };
-        // This clock may be too slow, and those of the others too fast.
+        // Shorten the lease by twice the drift: this clock may be slow while those of the followers are fast.
         let timeout = self.config.election_timeout;
         let length = timeout.saturating_sub(timeout.saturating_mul(2 * drift) / 1_000_000);
         !leader.gave_up_lease

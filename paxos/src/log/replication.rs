@@ -67,7 +67,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         leader.followers.replicate_to(slot, &self.replica, &self.config, send);
     }
 
-    /// A node has promised, and its log ends here. Continues from there.
+    /// Sets where replication to a peer starts, given the last entry `end` that the peer reported in its promise.
     pub(super) fn follow_up(&mut self, slot: usize, end: Position) {
         let (common, last) = (self.replica.last_common(end), self.replica.log.last().index);
         let State::Leading(leader) = &mut self.state else { return };
@@ -302,7 +302,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
     }
 
-    /// The next leader adopts this log, and asks for entries. It certainly lacks the last one.
+    /// Answers a candidate that adopts this log and asks for the entries after `after`. The candidate lacks at least the last entry.
     pub(super) fn on_fetch(
         &mut self,
         from: NodeId,

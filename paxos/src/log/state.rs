@@ -74,7 +74,7 @@ pub(super) struct Preparing {
     pub(super) agreed: Ballot,
     /// When to repeat what may have been lost.
     pub(super) retry_at: Instant,
-    /// When to ask the source again, and how long its last answer was.
+    /// The retransmission timer for `Fetch`, and the length in bytes of the source's last answer.
     pub(super) fetch: (Retransmission, u64),
     /// Whether the source answers heartbeats, but not the request for its log.
     pub(super) loss: LossDetector,
@@ -94,9 +94,9 @@ pub(super) struct LongAnswer {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Source {
     pub(super) id: NodeId,
-    /// The end of its log.
+    /// The last entry in the source's log.
     pub(super) end: Position,
-    /// This node has asked for what follows here.
+    /// The latest `Fetch` asked for the entries after this one.
     pub(super) after: Position,
 }
 
@@ -104,9 +104,9 @@ pub(super) struct Source {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Leader {
     pub(super) followers: Followers,
-    /// When it was elected, or its timers were restarted.
+    /// When this node was elected, or its timers were restarted.
     pub(super) since: Instant,
-    /// The peers that count as live for an election timeout after that, without having answered.
+    /// The peers that count as live for an election timeout after `since`, without having answered.
     pub(super) presumed_live: NodeSet,
     pub(super) heartbeat_at: Instant,
     /// The number of the last heartbeat. With check-quorum, it is also the time when it was sent.
@@ -117,19 +117,19 @@ pub(super) struct Leader {
     pub(super) successor: Option<NodeId>,
     /// Whether another node may have been asked to take over. That node doesn't wait for this leader's lease.
     pub(super) gave_up_lease: bool,
-    /// The request whose change isn't decided yet.
+    /// The request for a membership change that isn't decided yet.
     pub(super) change: Option<Tag>,
 }
 
 /// Reads that wait for an answer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(super) struct Reads {
-    /// They share the next round.
+    /// Reads that have no round yet. They share the next one.
     pub(super) waiting: Vec<Tag>,
     pub(super) round: Option<ReadRound>,
 }
 
-/// A question to all nodes, for some reads.
+/// One round of messages to all members, which confirms a batch of reads.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct ReadRound {
     pub(super) tags: Vec<Tag>,
@@ -140,7 +140,7 @@ pub(super) struct ReadRound {
     pub(super) configuration: Option<Position>,
     /// Who has answered.
     pub(super) answered: Vec<NodeId>,
-    /// The reads must see everything up to the end of this log: the newest one so far.
+    /// The entry up to which the reads must see the log. Unless the leader asks, this is the newest log end reported so far.
     pub(super) newest: Position,
     pub(super) retry_at: Instant,
     pub(super) until: Instant,
@@ -235,7 +235,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.failover.end();
     }
 
-    /// This node campaigns if it doesn't hear from a leader for a random time, which begins now or a bit earlier.
+    /// Restarts the randomized election timeout, counted from `from`. During a failover, the time of the next attempt applies instead.
     pub(super) fn reset_deadline(&mut self, from: Instant) {
         let timeout = self.config.election_timeout;
         let spread = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX / 2);
@@ -286,7 +286,7 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
             return;
         }
         if self.leader.is_some() {
-            // The clocks have drifted apart meanwhile, so the next heartbeats would seem late.
+            // Forget the arrival times: the clocks may have drifted apart while the timers were paused, so the next heartbeats would seem late.
             (self.arrival, self.heard_at) = (Arrival::default(), Some(self.now));
         }
         self.reset_deadline(self.now);

@@ -130,7 +130,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             // Nobody else could lead, so there is no reason to wait.
             self.deadline = Some(self.now);
         }
-        // Before the restart, a leader may have relied on this node.
+        // Count the leader as just heard, because its lease may depend on an answer that this node gave before the restart.
         if self.config.lease_drift_ppm.is_some() && self.promised > Ballot::ZERO {
             self.heard_at = Some(self.now);
         }
@@ -183,7 +183,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             State::Leading(_) => {}
             _ if self.deadline.is_some_and(|deadline| self.now >= deadline) => {
                 if self.replica.writes.ballot > self.replica.writes.durable {
-                    // Another election would only wait for the same disk.
+                    // The promised ballot isn't durable yet. Don't campaign: another election would wait for the same disk.
                     self.leader = None;
                     self.reset_deadline(self.now);
                 } else if self.config.auto_campaign {
@@ -198,7 +198,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         Ok(())
     }
 
-    /// The sender may lead even if this node doesn't know it as a member: this node may not have the latest configuration yet.
+    /// Handles a message, also from a non-member: the sender may lead under a configuration that this node doesn't have yet.
     fn on_message(
         &mut self,
         from: NodeId,
@@ -226,7 +226,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             return Ok(());
         }
         if ballot > self.promised {
-            // An answer to a poll doesn't end the poll, unless it shows that another node has reacted faster to the leader's end.
+            // Keep polling if the higher ballot came with an answer to the poll, unless another node has reacted faster to the leader's failure.
             let is_overtaken = self.failover.stand_back(self.now, &self.config);
             self.promise(ballot, effects);
             if !matches!(self.state, State::Polling { .. }) || kind != Kind::Polled || is_overtaken {
@@ -268,7 +268,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         Ok(())
     }
 
-    /// Only the answers of members count.
+    /// Handles an answer from the member in `slot`. The caller drops answers from non-members.
     fn on_answer(
         &mut self,
         from: NodeId,

@@ -1,4 +1,4 @@
-//! A keeper on a thread of its own.
+//! Runs a `Keeper` on a background thread, which extends the stored ceiling of an id generator or hybrid clock.
 
 use core::ops::Deref;
 use core::time::Duration;

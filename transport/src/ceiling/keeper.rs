@@ -1,4 +1,4 @@
-//! Reads, extends and closes a ceiling.
+//! Reads, extends and closes a ceiling: a durable upper bound on the values of an id generator or hybrid clock.
 
 use core::fmt;
 use core::time::Duration;
@@ -10,19 +10,19 @@ use super::record;
 use super::scale::{Scale, Scaled};
 use crate::store::StateStore;
 
-/// The last character is the version.
+/// The type tag of the stored record. Its last character is the format version.
 const KIND: [u8; 4] = *b"IDG1";
 
 /// Hands out growing values that follow the wall clock and stay below a ceiling: an id generator or a hybrid clock.
 pub trait Limited {
-    /// A place in the order of its values.
+    /// A position in the order of the generated values.
     type Position: Scaled;
-    /// Why it can't go on.
+    /// The error of the generator or clock.
     type Error;
     /// The default name of its ceiling in a store.
     const NAME: &'static str;
 
-    /// Whose ceiling it is, or zero.
+    /// The node that owns the ceiling, or zero. A keeper rejects a stored ceiling that has another owner.
     fn owner(&self) -> u64;
 
     /// The wall clock, since 1970.
@@ -43,7 +43,7 @@ pub trait Limited {
     /// Allows values up to a higher ceiling, which is durable.
     fn allow(&self, ceiling: Self::Position);
 
-    /// From now on, another thread extends the ceiling. So calls that may wait can wait for that.
+    /// Announces that a background thread extends the ceiling, so blocking calls may wait for an extension instead of failing.
     fn expect_extensions(&mut self) {}
 
     /// The time since 1970 that values have to reach although the clock hasn't, or zero. The window then begins there. This is for Synod's own
@@ -100,7 +100,7 @@ impl KeeperOptions {
 /// Call [`extend`](Self::extend) whenever [`due_in`](Self::due_in) has passed. If you are late or drop the keeper, values end at the ceiling.
 ///
 /// Only one process may use the store. A keeper notices if a second one has started, and stops extending. But this is not a lock: two processes
-/// that read the store at the same moment can repeat values. `FileStateStore` in `synod-wal` locks its folder.
+/// that read the store at the same moment can repeat values. `FileStateStore` in `synod-wal` locks its directory.
 #[must_use = "without its keeper, a generator or clock stops at the ceiling"]
 pub struct Keeper<T: Limited, S> {
     shared: Arc<T>,
@@ -226,7 +226,7 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
         options: &KeeperOptions,
         ceiling: T::Position,
     ) -> Result<(), KeeperError<T::Error>> {
-        // If a keeper is still running, it must notice this.
+        // Increment `turn`, so that a keeper that is still running notices the change and stops extending.
         let stored = store.get(options.name::<T>())?.and_then(|value| record::decode::<6>(KIND, &value));
         let turn = stored.map_or(0, |[.., turn]| turn).saturating_add(1);
         store.set(options.name::<T>(), &Self::encode(source, ceiling, turn))?;

@@ -10,7 +10,7 @@ pub(super) const FULL: usize = 32;
 /// A node with fewer entries is merged with a sibling.
 pub(super) const MIN: usize = FULL / 4;
 
-/// A search first compares every so many keys of a node.
+/// The step of a search's first pass over the keys of a node. The second pass compares each key within one step.
 const STRIDE: usize = 4;
 
 /// A subtree, and a lower bound of its keys that is above all keys to its left. The leftmost subtrees of a tree may have lower keys, so a
@@ -42,7 +42,7 @@ impl<K, V> Node<K, V> {
         }
     }
 
-    /// What replaces a root that has become redundant.
+    /// The child of a branch that has only one. It replaces such a root.
     pub(super) fn only_child(&self) -> Option<Arc<Self>> {
         match self {
             Self::Branch(children) if children.len() == 1 => Some(Arc::clone(&children.first()?.1)),
@@ -75,7 +75,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// This node may be full afterwards.
+    /// Inserts an entry and returns the previous value. The caller must split this node if it is full afterwards.
     pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self {
             Self::Leaf(entries) => match search(entries, &key) {
@@ -89,7 +89,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                 let (at, count) = (child_for(children, &key), children.len());
                 let child = child_mut(children, at)?;
                 let previous = child.insert(key, value);
-                // Ascending keys, as in a restore, never return to the left part. So that stays as full as it can.
+                // Split the last child unevenly: ascending keys, as in a restore, never go to the left part, so that part should stay nearly full.
                 if let Some(right) = child.split_if_full(if at + 1 == count { MIN } else { FULL / 2 }) {
                     children.insert(at + 1, right);
                 }
@@ -105,7 +105,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         *self = Self::Branch(left.into_child().into_iter().chain([right]).collect());
     }
 
-    /// This node may have too few entries afterwards.
+    /// Removes an entry. The caller must merge this node if it has too few entries afterwards.
     pub(super) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,

@@ -12,8 +12,8 @@ use crate::store::snapshot::{SnapshotMeta, SnapshotStore, crc32c};
 /// How many bytes of a snapshot a service reads or writes at a time.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Writes a frozen state to a store, installs it and reads it back. Of `snapshot`, only the position and the configuration are known before. Does
-/// nothing if the store has a snapshot that includes as much. Returns the latest snapshot.
+/// Writes a frozen state to a store, installs it and reads it back. `snapshot` gives the position and the configuration; the rest is computed.
+/// If the store already has a snapshot at that index or a later one, this only verifies that snapshot. Returns the latest snapshot.
 ///
 /// # Errors
 /// If the service can't write its state, or the store can't store it: the old snapshot stays. Or if the store returns other bytes than it
@@ -46,7 +46,7 @@ pub fn save(
 ///
 /// # Errors
 /// If the snapshot is damaged or the service can't read it. Don't use the service then. The error is [`StoreError::Damaged`] if the
-/// store's was.
+/// store has reported that error.
 pub fn restore(
     service: &mut impl Service,
     applied: LogIndex,
@@ -56,7 +56,7 @@ pub fn restore(
     if let Some(snapshot) = newest.as_ref().filter(|newest| newest.at.index > applied) {
         let mut source = Source::new(store);
         let streamed = service.restore_streaming(&mut source, snapshot.len);
-        // The service may not need the last bytes, but the checksum does. Damage also explains why a service has failed.
+        // Read to the end to verify the checksum, even if the service stopped early. Report damage first: it may be why the service failed.
         if !source.finish(snapshot).and(streamed)? {
             let mut source = Source::new(store);
             let restored = service.restore(&mut source);

@@ -1,9 +1,9 @@
 //! Keeps a node that has lost entries from starting again.
 //!
 //! Only a leader that remembers the node's acknowledgements can reveal the loss. After a restart, the node would look like any
-//! other that lags behind, and its vote could elect a leader without those entries. So the verdict replaces the hard state.
+//! other that lags behind, and its vote could elect a leader without those entries. So `HardState::LOST_ENTRIES` replaces the hard state.
 //!
-//! Other broken invariants leave no mark, because their cause may be in another node or in the program.
+//! Other broken invariants are not stored, because their cause may be in another node or in the program.
 
 use core::task::{Context, Poll, ready};
 
@@ -17,7 +17,7 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// does nothing.
     ///
     /// # Errors
-    /// If the store fails. Nothing keeps the node from starting again then.
+    /// If the store fails. The loss may then not be recorded, so the node could start again.
     pub fn poll_store_verdict(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StoreError>> {
         if !matches!(self.failed, Some(HostError::Machine(fatal)) if fatal.is_lost_entries()) {
             return Poll::Ready(Ok(()));

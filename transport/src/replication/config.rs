@@ -57,7 +57,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Clocks that are further off are broken.
+    /// The highest allowed `lease_drift_ppm`, 10%. A clock that drifts more is broken.
     const MOST_DRIFT_PPM: u32 = 100_000;
 
     /// The default settings for this node.

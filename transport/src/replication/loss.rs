@@ -26,7 +26,7 @@ const SLOW: u32 = 4;
 /// For how many heartbeats a prompt answer shows that the link is fast.
 const RECENT: u32 = 10;
 
-/// So many bytes can be repeated at every heartbeat without harm.
+/// A message of up to this many bytes is short: it can be retransmitted at every heartbeat without harm.
 pub(super) const SHORT_BYTES: u64 = 4 << 10;
 
 /// Watches the oldest unanswered message to one peer. Times are counted in heartbeats.
@@ -40,11 +40,11 @@ pub struct LossDetector {
     round: u64,
     /// Whether that round or a later one was answered since the last copy.
     is_overtaken: bool,
-    /// How many copies followed such an answer. Those for a peer that was away must not delay the first one after its return.
+    /// How many copies were sent while `is_overtaken` was set. Only these back off, so a peer that was unreachable gets a copy soon after its return.
     copies: u32,
     /// The value of `waited` at the last copy.
     copied_at: u32,
-    /// How long the last answers took.
+    /// How many heartbeats each of the last four answers took.
     took: [u32; 4],
     /// The round of the last heartbeat.
     latest: u64,
@@ -98,7 +98,7 @@ impl LossDetector {
             return false;
         }
         if disk > 0 {
-            // Otherwise, each loss would count as an even slower answer.
+            // Forget the samples. Otherwise each loss would count as an even slower answer from the disk, and the wait would keep growing.
             self.took = Default::default();
         }
         self.copies = self.copies.saturating_add(self.is_overtaken.into());

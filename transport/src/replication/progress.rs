@@ -30,15 +30,15 @@ pub enum Flow {
     },
 }
 
-/// After how many acknowledgements in a row another message may be in flight.
+/// After this many acknowledgements, a reduced window grows by one message.
 const CALM: u32 = 32;
 
-/// How many bytes are repeated for a peer that doesn't even answer heartbeats. They pile up in the network's queue.
+/// The most bytes that are retransmitted to a peer that doesn't even answer heartbeats. More would pile up in the network's queue.
 const UNHEARD_BYTES: u64 = 32 << 10;
 /// How long a part of a snapshot is assumed to be, until the peer has stored one.
 const FIRST_CHUNK_BYTES: u64 = 32 << 10;
 
-/// Invariants: `matched < next`, and `in_flight` is empty unless streaming.
+/// A leader's replication state for one peer. Invariants: `matched < next`, and `in_flight` is empty unless streaming.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Progress {
     /// The next entry to send.
@@ -61,7 +61,7 @@ pub struct Progress {
     loss: LossDetector,
     /// The entry before the latest copy in a stream, if the peer may lack that entry.
     copied_after: Option<LogIndex>,
-    /// The length of the last part of a snapshot that the peer has stored. Only the driver knows that of the next one.
+    /// The length of the last snapshot chunk that the peer has stored. It estimates the next chunk, whose length only the driver knows.
     chunk_bytes: Option<u64>,
 }
 
@@ -157,7 +157,7 @@ impl Progress {
     pub fn is_refused(&self, refused: LogIndex) -> bool {
         match self.flow {
             Flow::Probe { waiting } => waiting && refused.next() == self.next,
-            // The first message follows an entry that the peer has.
+            // Only later messages can be refused: the first one in flight follows an entry that the peer has.
             Flow::Stream => {
                 self.in_flight.iter().rev().skip(1).any(|last| *last == refused)
                     || self.copied_after == Some(refused) && self.in_flight.back() > Some(&refused)
@@ -204,7 +204,7 @@ impl Progress {
     pub fn heartbeat_answered(&mut self, now: Instant, round: u64, config: &Config) {
         self.unheard = 0;
         self.loss.heartbeat_answered(round);
-        // Reads start rounds too. With more than one sample per interval, a growing queue would soon look normal.
+        // Take one sample per heartbeat interval, although reads start more rounds. With more samples, a growing queue would soon look normal.
         let interval = |round: u64| u128::from(round) / config.heartbeat_interval.as_nanos().max(1);
         if config.check_quorum && interval(round) > interval(self.round) {
             let sent = Instant::from_nanos(round);
@@ -219,7 +219,7 @@ impl Progress {
         self.round = self.round.max(round);
     }
 
-    /// A heartbeat was answered after this time. With check-quorum, [`heartbeat_answered`](Self::heartbeat_answered) measures that itself.
+    /// Records the round-trip time of a heartbeat. With check-quorum, [`heartbeat_answered`](Self::heartbeat_answered) measures it instead.
     #[doc(hidden)]
     pub fn round_trip(&mut self, took: Duration, config: &Config) {
         self.timer.round_trip(took, config.heartbeat_interval);
@@ -287,7 +287,7 @@ impl Progress {
     pub fn check_timeout(&mut self, log: &TermLog, matched: LogIndex, config: &Config) {
         let unanswered = self.oldest_unanswered(matched).map(|(after, last)| log.bytes_between(after, last));
         let has_expired = self.timer.tick(unanswered, config.heartbeat_interval);
-        // A copy will follow, which doesn't shrink the windows.
+        // If the loss detector has noticed the loss, leave the retransmission to it: unlike a timeout, its copy doesn't shrink the windows.
         let is_detected = self.flow == Flow::Stream && self.loss.is_overtaken();
         if has_expired && !is_detected && self.unheard < UNHEARD_BYTES {
             self.repeat(matched, self.unheard == 0 && self.round > 0);
@@ -305,11 +305,11 @@ impl Progress {
         }
     }
 
-    /// The entries of that message follow the first index, and end with the second.
+    /// The oldest unanswered message, if any, as the index before its first entry and the index of its last entry.
     fn oldest_unanswered(&self, matched: LogIndex) -> Option<(LogIndex, LogIndex)> {
         match self.flow {
             Flow::Probe { waiting } => waiting.then_some((self.next.previous(), self.next)),
-            // Only the driver knows how long a part is.
+            // An empty range, because only the driver knows the length of a snapshot chunk.
             Flow::Snapshot { waiting, .. } => waiting.then_some((matched, matched)),
             Flow::Stream => self.in_flight.front().map(|last| (matched, *last)),
         }

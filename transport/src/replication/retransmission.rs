@@ -1,4 +1,4 @@
-//! When an unanswered message counts as lost, although no later heartbeat shows that.
+//! The retransmission timer: it declares an unanswered message lost when no answer to a later heartbeat has shown the loss.
 //!
 //! On a slow link, or in front of a slow disk, a repeated message only queues up behind the original. So the timeout follows the
 //! time that answers take, as in TCP: it doubles when it expires, and an answer to a repeated message is no sample (Karn's rule).
@@ -64,7 +64,7 @@ impl Retransmission {
         )
     }
 
-    /// The message is sent again. If the peer is known to be reachable, the timeout may have been too short.
+    /// Records a retransmission after a timeout. If the peer is known to be reachable, the timeout may have been too short, so it doubles.
     pub fn repeated(&mut self, is_reachable: bool) {
         (self.waited, self.is_repeated) = (0, true);
         if is_reachable {
@@ -72,18 +72,18 @@ impl Retransmission {
         }
     }
 
-    /// The message is sent again for another reason than this timer, which gets no tick at this heartbeat.
+    /// Records a retransmission that the loss detector has triggered. Call this instead of `tick` at that heartbeat.
     pub fn copied(&mut self) {
         (self.waited, self.was_answered, self.is_repeated) = (1, false, true);
     }
 
-    /// A heartbeat was answered after this time.
+    /// Records the round-trip time of a heartbeat. Twice that time, in whole intervals, is the lower bound of the timeout.
     pub(super) fn round_trip(&mut self, took: Duration, interval: Duration) {
         let intervals = 2 * took.as_nanos() / interval.as_nanos().max(1);
         self.least = u32::try_from(intervals).map_or(LONGEST, |it| it.min(LONGEST));
     }
 
-    /// Another message takes the place of the unanswered ones.
+    /// Restarts the wait, because a new message replaces the unanswered ones.
     pub(super) fn restart(&mut self) {
         self.waited = 0;
     }

@@ -191,7 +191,7 @@ impl TermLog {
         Some(Span { after: Position { term, index: after }, runs })
     }
 
-    /// All entries after this index, if there are 1 to `limit`, and they and the one at the index have the last term.
+    /// All entries after the index `after`, if there are 1 to `limit` of them and every entry from `after` on has the last term.
     #[doc(hidden)]
     #[inline(always)]
     pub fn rest_in_last_term(&self, after: LogIndex, limit: u32) -> Option<Span> {

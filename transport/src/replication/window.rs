@@ -23,7 +23,7 @@ pub(super) struct Window {
     /// Once the peer has this entry, it has acknowledged a full window.
     grows_at: Option<LogIndex>,
     is_congested: bool,
-    /// Heartbeats from before this time say nothing about the current size.
+    /// When the window was last halved. Heartbeats sent earlier say nothing about its current size, so they don't halve it again.
     halved_at: Instant,
     answers: Arrival,
 }
@@ -36,8 +36,8 @@ impl Default for Window {
 }
 
 impl Window {
-    /// How long the next message may be, if the entries after `matched` and up to `sent` are in flight, and `messages` messages may be. `None` if
-    /// the window is full.
+    /// The most bytes for the next message, given that the entries after `matched` up to `sent` are in flight. `messages` is the limit on
+    /// messages in flight. `None` if the window is full.
     #[inline]
     pub(super) fn room(
         &mut self,
@@ -87,7 +87,7 @@ impl Window {
         self.answers = Arrival::default();
     }
 
-    /// After a timeout, nothing is known about the link.
+    /// Shrinks the window to at most its initial size, because nothing is known about the link after a timeout.
     pub(super) fn restart(&mut self) {
         (self.bytes, self.grows_at) = (self.bytes.min(FIRST_BYTES), None);
     }

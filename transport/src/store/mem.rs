@@ -16,7 +16,7 @@ use crate::log::{Entry, EntryKind, EntryRef};
 #[derive(Debug, Default)]
 pub struct MemLogStore {
     base: Position,
-    /// Begins with `purged` empty ones. They are removed once they outnumber the others, so that a purge rarely moves the log.
+    /// The first `purged` payloads are empty placeholders. They are removed once they outnumber the others, so that a purge rarely moves the log.
     payloads: Vec<Bytes>,
     purged: usize,
     /// The start of each run of entries with the same term and kind, oldest first.
@@ -71,7 +71,7 @@ impl MemLogStore {
         LogIndex::new(self.base.index.get().wrapping_add((self.payloads.len() - self.purged) as u64))
     }
 
-    /// Takes all of these entries.
+    /// Moves all `entries` to the end of the log.
     #[inline(always)]
     fn append(&mut self, entries: &mut Vec<Entry>) {
         if entries.len() > 1 {
@@ -138,7 +138,7 @@ impl LogStore for MemLogStore {
     fn summary(&self) -> LogSummary {
         let mut summary =
             LogSummary { base: self.base, hard_state: self.hard_state, ..LogSummary::default() };
-        // An empty log can't be read.
+        // Ignore the error: `visit` fails only if the log is empty.
         let _ = self
             .visit(self.base.index.next(), self.last().index, usize::MAX, &mut |it| summary.push_entry(it));
         summary

@@ -10,7 +10,7 @@ use super::{Instant, TimeSource};
 
 /// The system's clocks, on every operating system. All values of this type show the same time.
 ///
-/// On Linux, macOS and Windows, the monotonic clock includes the time in which the computer was suspended. Elsewhere, it may stand still then.
+/// On Linux, macOS and Windows, the monotonic clock includes the time in which the host was suspended. Elsewhere, it may stand still then.
 ///
 /// On `wasm32-unknown-unknown`, the feature `js` reads `Date.now` and `performance.now`, whose origin differs between workers. Without the feature, there
 /// is no clock: the wall clock shows [`Duration::MAX`], which generators and hybrid clocks refuse, and the monotonic clock stands still.
@@ -21,7 +21,7 @@ pub struct System;
 /// such clocks. Elsewhere, this is the same as [`System`].
 ///
 /// A virtual machine that doesn't get to run misses ticks, so a reading can be older than [`lag`](TimeSource::lag). The monotonic clock stands
-/// still while the computer is suspended.
+/// still while the host is suspended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Coarse;
 

@@ -117,7 +117,7 @@ impl Followers {
         Self { own: members.slot(config.id), peers, matched }
     }
 
-    /// The last entry has changed the members. Moves what is known about each to its new slot.
+    /// Call this after appending a configuration. Moves each member's progress from its slot in `before` to its new slot.
     pub fn change_members<H: ConfigurationHistory>(
         &mut self,
         before: &Members,
@@ -223,7 +223,7 @@ impl Followers {
         stored: u64,
         replica: &Replica<H>,
     ) -> bool {
-        // It may have answered for an earlier snapshot. The new one starts from the beginning.
+        // The answer may be about an earlier snapshot. The transfer of the latest one then starts from the beginning.
         let is_latest = replica.snapshot.as_ref().is_some_and(|snapshot| snapshot.at.index == at);
         let stored = if is_latest { stored } else { 0 };
         self.peers.get_mut(slot).is_some_and(|progress| progress.snapshot_stored(stored))
@@ -288,7 +288,7 @@ impl Followers {
         answered.fold(NodeSet::EMPTY, |set, (slot, _)| set.with(slot))
     }
 
-    /// The members that lack at most as much as fits into a message. They know the members, because otherwise they can't vote.
+    /// The members that lag by at most one message and have the latest configuration, which they need in order to vote.
     pub fn caught_up<H: ConfigurationHistory>(&self, replica: &Replica<H>, config: &Config) -> NodeSet {
         let latest = replica.latest_configuration().unwrap_or_default().index;
         let is_close = |matched: LogIndex| {

@@ -32,14 +32,14 @@ pub struct Replica<H> {
 pub enum Merged {
     /// The logs match up to this index.
     Through(LogIndex),
-    /// All of them were committed and purged long ago.
+    /// All the entries are already committed and purged here.
     Purged,
-    /// They follow this entry, which the log doesn't contain.
+    /// The entries follow this position, which the log doesn't contain.
     Gap(Position),
 }
 
 impl<H: ConfigurationHistory> Replica<H> {
-    /// Continues with the contents of a store.
+    /// Restores a replica from the contents of a store.
     ///
     /// # Errors
     /// As [`replication::restore`].
@@ -191,7 +191,7 @@ impl<H: ConfigurationHistory> Replica<H> {
     pub fn commit_through(&mut self, index: LogIndex) {
         if index > self.commit {
             self.commit = index;
-            // A leader asks again, and continues with what this returns.
+            // Ignore the result: a leader calls `committed` again when it continues a membership change.
             let _ = self.history.committed(index);
         }
     }
