@@ -1,6 +1,6 @@
 //! An NTP version 4 client without a socket (RFC 5905).
 //!
-//! A computer's clock drifts, network delays vary, and some servers are wrong. NTP still finds out what time it is:
+//! A host's clock drifts, network delays vary, and some servers are wrong. NTP still finds out what time it is:
 //!
 //! 1. [`RoundTrip`] turns the four times of a question and its answer into an offset and a delay. The offset is wrong
 //!    by at most half the delay.

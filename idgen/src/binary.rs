@@ -1,6 +1,6 @@
 //! serde support for UUID, ULID and KSUID: text in formats for people, bytes in binary formats.
 //!
-//! Both are read from every format, because other crates write text into binary formats too. No text is as short as the bytes.
+//! Both forms are read from every format, because other crates write text into binary formats too. Text is always longer than the bytes.
 
 use alloc::format;
 use core::fmt;

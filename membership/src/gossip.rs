@@ -1,4 +1,4 @@
-//! Who is alive? A group of nodes that watch each other.
+//! Gossip-based membership and failure detection.
 //!
 //! If every node pinged every other one, a group of 1000 would send a million pings per second. With [`Gossip`], each node tests
 //! just one other per second, and tells everybody what it has found out by adding a few bytes to messages that it sends anyway. The
@@ -12,7 +12,7 @@
 //! ```
 //!
 //! The protocol is SWIM (Das, Gupta, Motivala, 2002) with Lifeguard (Dadgar, Phillips, Currey, 2018): a node that gets few answers
-//! first doubts itself.
+//! assumes that it may be the slow one, and lengthens its timeouts.
 //!
 //! [`Gossip`] is a [`Machine`](synod_transport::machine::Machine), so a driver has to connect it to a network. The crate `synod-gossip` does that for UDP.
 //! A driver of your own must send each node's id along with its messages, and pass that id as the sender. An address doesn't identify

@@ -123,7 +123,7 @@ impl Placement {
     pub fn plan(&mut self, groups: &[Group], moves_per_node: usize, leads_per_node: usize) -> Vec<Step> {
         let mut groups: Vec<_> = groups.iter().map(Cow::Borrowed).collect();
         let mut steps = moves::plan(&mut self.cluster, &mut groups, moves_per_node);
-        // Moves take leaders along, which would undo the balance.
+        // Balance the leaders only if no move was planned, because a move can change a group's leader and undo the balance.
         let should_balance = steps.is_empty();
         steps.extend(leaders::plan(&mut self.cluster, &groups, leads_per_node, should_balance));
         steps

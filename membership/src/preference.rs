@@ -35,9 +35,9 @@ use std::time::Duration;
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::time::Instant;
 
-/// The shortest wait, in election timeouts.
+/// How long a node must at least be healthy to become eligible, in election timeouts.
 const HOLD_TIMEOUTS: u32 = 5;
-/// How often a wait doubles.
+/// The limit on how often a wait doubles.
 const MAX_DOUBLINGS: u32 = 7;
 /// A node that is silent or lags for this many election timeouts has failed.
 const GRACE_TIMEOUTS: u32 = 3;
@@ -96,12 +96,12 @@ struct Candidate {
 }
 
 impl Preference {
-    /// For the node `own`, which knows of no priority yet.
+    /// Creates the state of the node `own`, which knows of no priority yet.
     pub fn new(own: NodeId, election_timeout: Duration) -> Self {
         Self { own, election_timeout, candidates: BTreeMap::new() }
     }
 
-    /// Tells it a node's answer to a poll. A higher priority is preferred, and zero means none.
+    /// Records a node's answer to a poll. A higher priority is preferred, and zero means none.
     pub fn answered(
         &mut self,
         now: Instant,
@@ -126,7 +126,7 @@ impl Preference {
         }
     }
 
-    /// Tells it that a node hasn't answered a poll.
+    /// Records that a node hasn't answered a poll.
     pub fn missed(&mut self, now: Instant, node: NodeId) {
         if let Some(candidate) = self.candidates.get_mut(&node) {
             candidate.miss(now, self.election_timeout);
@@ -180,7 +180,7 @@ impl Preference {
         Some(best)
     }
 
-    /// Only the latest answer counts. Other nodes may remember fewer failures, and would hand the leadership back.
+    /// This node's rank, which is eligible if its latest answer was healthy. Others may remember fewer failures, and would hand the leadership back.
     fn own_rank(&self) -> Rank {
         let rank = |it: &Candidate| match it.healthy_since {
             Some(_) => Rank { standing: Standing::Eligible, ..it.rank },
@@ -196,7 +196,7 @@ impl Rank {
         other.is_eligible() && other.priority >= self.claim()
     }
 
-    /// Whether the preference asks for that.
+    /// Whether a leader with this rank must hand over to `other`, because that node is eligible and has a higher priority.
     pub(crate) fn must_yield_to(self, other: Self) -> bool {
         other.is_eligible() && other.priority > self.claim()
     }
@@ -209,7 +209,7 @@ impl Rank {
         self.standing == Standing::Failed
     }
 
-    /// The priority that counts.
+    /// The effective priority, which is zero for a node that has failed.
     pub(crate) fn claim(self) -> u32 {
         if self.has_failed() { 0 } else { self.priority }
     }
@@ -238,7 +238,7 @@ impl Candidate {
         }
     }
 
-    /// One lost poll must not take all groups away from a node.
+    /// Records a missed poll. The node fails only after `GRACE_TIMEOUTS`, so that one lost poll doesn't take all groups away from it.
     fn miss(&mut self, now: Instant, timeout: Duration) {
         self.healthy_since = None;
         if now.since(self.last_healthy) >= timeout.saturating_mul(GRACE_TIMEOUTS) {

@@ -34,7 +34,7 @@ pub enum Replica {
     Lost,
 }
 
-/// How well a group is. Worse conditions are smaller.
+/// The availability of a group. Worse conditions compare as smaller.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Condition {

@@ -91,11 +91,11 @@ struct Limits {
 /// Blocks briefly until a condition holds, and returns whether it does.
 type Wait = fn(&dyn Fn() -> bool) -> bool;
 
-/// What remote stamps that are far ahead need of the bound.
+/// The request for a higher bound, made when a remote stamp is far ahead of the wall clock.
 struct Demand {
     /// The greatest remote stamp that the bound was too low for, or zero.
     stamp: AtomicU64,
-    /// The bound at which a wait was last in vain. While the disk is stalled, later calls fail at once.
+    /// The bound at the last wait that timed out. Until the bound moves, the disk counts as stalled, and calls fail without waiting.
     stalled_at: AtomicU64,
     /// Set if another thread extends the bound.
     wait: Option<Wait>,

@@ -195,7 +195,7 @@ pub(crate) async fn open_session(node: &Node<Replica<KeyValue>>) -> Result<Json<
     }
 }
 
-/// Reads `X-Client-Id` and `X-Request-Id`. The latter alone means nothing, because proxies add it to every request.
+/// Reads `X-Client-Id` and `X-Request-Id`. The latter is ignored if it comes alone, because proxies add it to every request.
 pub(crate) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
     if !headers.contains_key("x-client-id") {
         return Ok(None);
@@ -240,7 +240,7 @@ enum SessionReply {
     Superseded,
 }
 
-/// One attempt, on the leader. The HTTP client retries.
+/// Sends the command to the leader once. Retries are left to the HTTP client.
 async fn propose(node: &Node<Replica<KeyValue>>, command: &Command) -> Result<SessionReply, Problem> {
     let request = command.to_request().map_err(|error| Problem::BadRequest(error.to_string()))?;
     match node.client().cluster().ask(&Ask::Call(request)).await {

@@ -59,7 +59,7 @@ const INDEX: HeaderName = HeaderName::from_static("synod-index");
 
 struct App {
     node: Node<Replica<KeyValue>>,
-    /// Places for readers that watch.
+    /// Limits the number of concurrent watches.
     watchers: Arc<Semaphore>,
     writer: Writer,
 }
@@ -69,7 +69,7 @@ pub fn router(node: Node<Replica<KeyValue>>) -> Router {
     counting_router(node, Requests::default())
 }
 
-/// For a node that hasn't started yet. `monitoring` has the routes of [`synod::http`].
+/// The routes of a node that hasn't started yet: `monitoring` has those of [`synod::http`], and all others answer 503.
 pub(crate) fn starting_router(monitoring: Router) -> Router {
     let why = "this node has not joined its cluster yet; /readyz says what it waits for";
     monitoring.fallback(async || Problem::Unavailable(why.to_owned()))
@@ -177,7 +177,7 @@ async fn watch(
         None => in_time(app.node.read_and_watch(Consistency::Linearizable, |_| ())).await?.1,
     };
     let headers = ([(header::CONTENT_TYPE, "application/x-ndjson")], [(INDEX, watch.after())]);
-    // What is known to fail gets a status. After a later error, the body breaks off.
+    // Poll once before responding, so that an immediate error gets an HTTP status. A later error can only abort the body.
     let first = match watch.next().now_or_never().transpose() {
         Ok(first) => first,
         Err(error @ WatchError::Missed(index)) => {

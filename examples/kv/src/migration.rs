@@ -37,7 +37,7 @@ const COUNTER: &str = "incarnation";
 const CLAIM: &str = "migration";
 /// The name of the value in `identity`.
 const IDENTITY: &str = "node";
-/// Follows the counter. Version 1 accepts nothing but its eight bytes.
+/// Appended to the stored counter to lock out version 1, which accepts only a value of exactly eight bytes.
 const FENCE: &[u8] = b"migrated to version 2";
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -87,7 +87,7 @@ impl<'a> StaticNode<'a> {
         NodeIdentity { cluster, id }: NodeIdentity,
         members: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     ) -> Result<Self> {
-        // Without bit 126, this can't look like the id of a cluster with Multi-Paxos.
+        // Derive the new cluster id. Bit 126 is cleared, so that it can't look like the id of a cluster with Multi-Paxos.
         let cluster =
             ClusterId((cluster.0 ^ (u128::from(u64::from_be_bytes(*b"\0kv v2\0\0")) << 64)) & !(1 << 126));
         let members = members.into_iter().map(|(id, address)| (id, Member::voter(store_id(id), address)));
@@ -109,7 +109,7 @@ impl<'a> StaticNode<'a> {
                 .try_for_each(|step| step(&mut migration))
                 .with_context(|| format!("migrating {data}"))?;
         }
-        // The directory isn't open any more after this line.
+        // The directory is closed again at the end of this statement.
         let found = DataDirectory::open(self.data)?.identity();
         let Some(found) = found else { return self.bootstrap() };
         ensure!(found.id == self.place.id, "{data} belongs to node {}, not to {}", found.id, self.place.id);
@@ -157,14 +157,14 @@ impl<'a> StaticNode<'a> {
     }
 }
 
-/// Each node must know those of the others without asking them.
+/// Derives a store id from the node id, because each node must know the store ids of the others without asking them.
 fn store_id(id: NodeId) -> StoreId {
     StoreId(!id.get())
 }
 
 struct Migration<'a> {
     node: &'a StaticNode<'a>,
-    /// Its lock keeps the old server from starting meanwhile.
+    /// The store of version 1. Its lock keeps the old server from starting during the migration.
     state: FileStateStore,
     incarnation: u64,
     is_fenced: bool,
@@ -179,7 +179,7 @@ impl<'a> Migration<'a> {
         Ok(Self { node, state, incarnation: u64::from_le_bytes(*counter), is_fenced: !rest.is_empty() })
     }
 
-    /// Records that the names of both logs were free, so whatever has them later is ours.
+    /// Checks that `log.v1` and `log.v2` don't exist, and records that. A later attempt then knows that the migration has created them.
     fn claim(&mut self) -> Result<()> {
         let is_claimed = self.state.get(CLAIM)?.is_some();
         for (name, is_ours) in [(NEW_LOG, is_claimed), (OLD_LOG, self.is_fenced)] {
@@ -198,7 +198,7 @@ impl<'a> Migration<'a> {
         }
         let (old, new) = (open_log(self.node.data, LOG)?, open_log(self.node.data, NEW_LOG)?);
         let mut next = LogIndex::new(1);
-        // The old server may have changed its log since an earlier attempt.
+        // Discard what an earlier attempt has translated, because the old server may have changed its log since.
         let truncate_from = (new.last().index >= next).then_some(next);
         let hard_state = Some(old.summary().hard_state.unwrap_or_default());
         new.sync(new.submit(Change { truncate_from, hard_state, ..Change::default() })?)?;
@@ -216,7 +216,7 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    /// The point of no return.
+    /// Makes the old server refuse this directory. This is the point of no return.
     fn fence(&mut self) -> Result<()> {
         Ok(self.state.set(COUNTER, &[&self.incarnation.to_le_bytes(), FENCE].concat())?)
     }
@@ -232,7 +232,7 @@ impl<'a> Migration<'a> {
     }
 }
 
-/// The old log is renamed after the point of no return, so that must be possible, and move nothing else.
+/// Checks that the old log can be renamed, and holds no foreign files. The rename itself comes after the point of no return.
 fn check_movable(data: &Path) -> Result<()> {
     let log = data.join(LOG);
     let found = log.symlink_metadata().with_context(|| log.display().to_string())?;

@@ -106,7 +106,7 @@ impl Server {
             Task::Run(config) => self.run_node(config, Start::Existing, stop).await,
             Task::Recover(config) => {
                 if migration::is_pending(&config.data)? {
-                    // The recovery replaces the cluster and its members anyway.
+                    // Migrate with a placeholder identity. The recovery replaces the cluster id and the members anyway.
                     let place = NodeIdentity { cluster: ClusterId(0), id: NodeId::new(1) };
                     StaticNode::new(&config.data, place, [(place.id, config.address)])?.prepare()?;
                 }
@@ -190,7 +190,7 @@ impl Server {
         self.serve_http(node.start(start), port, stop).await
     }
 
-    /// Serves from the beginning of the start, which may wait long for peers. A liveness probe must not kill the node meanwhile.
+    /// Serves HTTP while the node is still starting. The start may wait long for peers, and a liveness probe must not kill the node meanwhile.
     async fn serve_http(
         self,
         start: impl Future<Output = Result<Node<Replica<KeyValue>>, StartError>>,
@@ -219,7 +219,7 @@ impl Server {
                 () = stop => {}
                 _ = node.stopped() => {}
             }
-            // The node answers the open requests first. Its stop then ends the watches.
+            // Close the port and answer the open requests before stopping the node. Stopping it then ends the watches.
             close.send(()).unwrap_or_default();
             requests.answered().await;
             node.stop().await;

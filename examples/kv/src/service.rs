@@ -22,7 +22,7 @@ pub struct Versioned {
 
 /// The map. All nodes apply the same commands in the same order, so they have the same contents.
 ///
-/// A snapshot begins with a clone. That of a [`CowMap`] takes constant time, whereas a `BTreeMap` would pause the node to copy every key.
+/// A snapshot clones the map. Cloning a [`CowMap`] takes constant time, whereas a `BTreeMap` would pause the node to copy every key.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct KeyValue(CowMap<Key, Versioned>);
 

@@ -64,7 +64,7 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
         Self { options, ..self }
     }
 
-    /// Sets what tells whether the node is still held. It applies to spare nodes as well.
+    /// Sets the check of whether this process still holds the node. It applies to spare nodes as well.
     pub fn ownership<K: Ownership>(self, ownership: K) -> Builder<L, K> {
         let Self { node, ownership: _, options, from, ceiling, spares, least_left } = self;
         Builder { node, ownership, options, from, ceiling, spares, least_left }

@@ -106,12 +106,12 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     }
 }
 
-/// How long to wait at most, if the first estimate was `wait`.
+/// The timeout of a wait whose first estimate was `wait`.
 fn patience(wait: Duration) -> Duration {
     wait.saturating_mul(2).saturating_add(Duration::from_secs(1))
 }
 
-/// Tries after each sleep, until it is no longer too early.
+/// Sleeps and retries `attempt` until it returns something other than `NotYet`, or the wait times out.
 #[cfg(all(feature = "std", not(all(target_family = "wasm", target_os = "unknown"))))]
 #[cold]
 pub(super) fn until<T>(
@@ -167,7 +167,7 @@ pub(super) fn until<T>(
     Err(GeneratorError::Stalled { waited })
 }
 
-/// The same for a task. The time it has waited is the sum of its sleeps. Each may take longer than asked for, but
+/// Like `until`, for an async task. The time it has waited is the sum of its sleeps. Each may take longer than asked for, but
 /// there are only a few hundred of them.
 async fn until_async<T>(
     timer: &impl Timer,

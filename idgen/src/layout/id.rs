@@ -146,13 +146,13 @@ impl<L: Layout> Id<L> {
         Position::known(L::split(self.0).0)
     }
 
-    /// For numbers that are known to be valid.
+    /// Wraps a number without a check. It must fit the layout.
     #[inline]
     pub(crate) const fn known(id: u64) -> Self {
         Self(id, PhantomData)
     }
 
-    /// For positions below the end.
+    /// Combines a position and a node into an id. The position must be below the end of the layout.
     #[inline]
     pub(crate) fn join(position: u64, node: NodeId<L>) -> Self {
         Self(L::join(position, u64::from(node.get())), PhantomData)

@@ -56,7 +56,7 @@ impl Connected {
         (connected, reader)
     }
 
-    /// Shows what this node says itself, which isn't news, and all values.
+    /// Copies this node's own member record and all values into the view. The protocol reports no `News` for local changes.
     fn show_own(&self) {
         self.view.send_modify(|view| {
             let me = self.gossip.member(self.gossip.id());
@@ -65,7 +65,7 @@ impl Connected {
         });
     }
 
-    /// A message can give a write of this node another version, which isn't news.
+    /// Whether the view has the current version of every value. A message can change the version of a local write without any `News`.
     fn is_shown(&self) -> bool {
         let versions = self.gossip.values().map(|entry| entry.version);
         versions.eq(self.view.borrow().values.values().map(|entry| entry.version))

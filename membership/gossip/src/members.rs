@@ -207,7 +207,7 @@ impl Members {
     /// Says goodbye, so that the others don't have to find out, and stops. The values that this instance has set are sent with the
     /// goodbye, once. They are lost if it knows no other member yet.
     pub async fn leave(self) {
-        // If it has stopped already, there is nothing left to do.
+        // Ignore the error: it means that this instance has stopped already.
         let _ = self.command(Command::Leave).await;
         self.node.stop().await;
     }
@@ -222,7 +222,7 @@ impl Members {
 
     async fn wait_for_others(&mut self, period: Duration) {
         let others = self.view.wait_for(|view| view.members.len() > 1);
-        // Nobody may be there yet.
+        // A timeout is no error, because this instance may be the first one.
         let _ = tokio::time::timeout(period.min(Duration::from_secs(1)), others).await;
     }
 }

@@ -61,7 +61,7 @@ impl MemberOptions {
         if self.period.is_zero() {
             return Err(JoinError::Option("the period is zero"));
         }
-        // A name that is unknown today may be known tomorrow, but one without a port never will.
+        // Check only the syntax of the seeds. A name that doesn't resolve yet may do so later, but one without a port never works.
         split_addresses(&self.seeds).into_iter().try_for_each(|address| match canonical(&address) {
             Ok(_) => Ok(()),
             Err(source) => Err(JoinError::Address { address, source }),

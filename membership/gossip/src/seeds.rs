@@ -1,4 +1,4 @@
-//! The addresses of the seeds. Names can change their meaning, for example when a container moves.
+//! Resolves the seeds' host names periodically, because their addresses can change, for example when a container moves.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,7 +28,7 @@ struct Seed {
 }
 
 impl Seeds {
-    /// Names that are unknown are tried again later.
+    /// Resolves the seeds, and gives their addresses placeholder node ids. `follow` retries the names that don't resolve.
     pub(crate) async fn look_up(names: Vec<String>, own: SocketAddr) -> Self {
         let seeds = names.into_iter().map(|name| Seed { name, records: Vec::new(), aliases: Vec::new() });
         let mut seeds = Self { own, seeds: seeds.collect(), turn: 0 };
@@ -44,7 +44,7 @@ impl Seeds {
         self.seeds.iter().flat_map(|seed| seed.aliases.clone()).collect()
     }
 
-    /// Fails if no record of some name may be used.
+    /// Points each alias at one of its seed's addresses, in rotation. Fails if `peers` refuses all addresses chosen for some seed.
     pub(crate) fn apply(&mut self, peers: &Peers) -> Result<(), UdpError> {
         self.turn += 1;
         let set = |Seed { records, aliases, .. }: &Seed| {

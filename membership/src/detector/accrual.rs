@@ -6,9 +6,9 @@ use synod_transport::time::Instant;
 
 use super::Detector;
 
-/// Learns how long the pauses between heartbeats are, and allows for pauses that are a little longer.
+/// A phi accrual failure detector. It learns the distribution of the intervals between heartbeats, and derives its timeout from it.
 ///
-/// The threshold Φ says how sure it must be: at Φ = 8, one wrong verdict in 10^8 heartbeats, if pauses follow a normal
+/// The threshold Φ is the required confidence: at Φ = 8, one false positive in 10^8 heartbeats, if the intervals follow a normal
 /// distribution. Real networks are worse, so begin with 8 to 12.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Accrual {
@@ -21,7 +21,7 @@ pub struct Accrual {
 }
 
 impl Accrual {
-    /// How fast old pauses lose their weight. About the last 100 count.
+    /// The weight of a new interval in the moving average. Roughly the last 100 intervals count.
     const WEIGHT: f64 = 0.02;
 
     /// Creates a detector for heartbeats that are sent once per `interval`.

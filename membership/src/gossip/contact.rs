@@ -1,4 +1,4 @@
-//! Finds the group, finds lost members again, and notices when nodes know different things.
+//! Contacts seeds and lost members, detects when the views of two nodes differ, and announces this node's departure.
 
 use core::time::Duration;
 
@@ -8,14 +8,14 @@ use synod_transport::time::Instant;
 use super::message::Body;
 use super::state::{Gossip, News, Out, Phase};
 
-/// The number of members that hear waiting news directly, five times per period.
+/// How many members get a dedicated message with the pending updates, five times per period.
 const NEWS_RECEIVERS: usize = 2;
-/// The number of members that hear a goodbye directly.
+/// How many members a leaving node notifies directly.
 const GOODBYES: usize = 3;
 
 impl Gossip {
-    /// Looks for members that are not part of the group: seeds that this node has never heard of, and lost members. It never gives
-    /// up, but waits longer and longer.
+    /// Pings a random seed or lost member, to join the group or to heal a partition. A node that is alone also sends its digest to all seeds.
+    /// The attempts never end, but back off exponentially, up to a limit.
     pub(super) fn knock(&mut self, now: Instant, effects: &mut Out) {
         let period = self.options.period;
         let is_alone = self.table.live() <= 1;
@@ -58,8 +58,8 @@ impl Gossip {
         self.next_knock = self.next_knock.min(now.plus(pause / 2 + self.part_of(pause)));
     }
 
-    /// Notices that another node knows something else. News need some time to reach everybody. If the difference stays, some were
-    /// lost.
+    /// Compares a peer's fingerprint with this node's. They differ while updates are spreading. If the difference lasts longer than that should
+    /// take, an update was probably lost, so this starts a sync.
     pub(super) fn compare(&mut self, now: Instant, with: NodeId, theirs: u64, effects: &mut Out) {
         if theirs == self.fingerprint() {
             self.differs_since = None;
@@ -73,7 +73,7 @@ impl Gossip {
         }
     }
 
-    /// A lost member or a seed has answered. If it knows something else, it belonged to another part of the group.
+    /// Handles the ack of a seed or a lost member. If its fingerprint differs, it may have been partitioned away, so this starts a sync at once.
     pub(super) fn on_door_opened(&mut self, by: NodeId, theirs: u64, effects: &mut Out) {
         if theirs != self.fingerprint() {
             self.send_digest(by, effects);
@@ -91,7 +91,7 @@ impl Gossip {
         }
         for other in &others {
             if had_held_writes {
-                // The old values then arrive before the answer to the goodbye.
+                // Sync first, so that the previous values of the held keys arrive before the ack of the goodbye.
                 self.send_digest(*other, effects);
             }
             self.send_own_writes(*other, effects);

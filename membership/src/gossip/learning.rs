@@ -13,7 +13,7 @@ use super::table::{Change, Merged};
 use crate::detector::{Accusations, Detector};
 
 impl Gossip {
-    /// Takes over news about a member. `sent` is how often others have probably repeated them already.
+    /// Merges an update about a member. `sent` is how many of its retransmissions count as already done.
     pub(super) fn learn(&mut self, now: Instant, rumor: Rumor, sent: u32, effects: &mut Out) {
         let Rumor { mut member, accuser } = rumor;
         if member.id == self.options.id {
@@ -36,8 +36,8 @@ impl Gossip {
         }
     }
 
-    /// After a partition, each side believes that the other one is dead. So a member that this node trusted until now gets a period
-    /// to object.
+    /// Whether a member that is reported dead gets one period to refute that. After a partition, each side believes that the other one is dead,
+    /// so such a report about a member that this node considers live counts only as a suspicion at first.
     fn could_object(&self, now: Instant, id: NodeId) -> bool {
         let Some(member) = self.table.get(id) else { return false };
         let since = self.suspicions.get(&id).map_or(now, Accusations::since);
@@ -48,7 +48,7 @@ impl Gossip {
         let (id, state) = (member.id, member.state);
         let Merged::New(change) = self.table.merge(member) else { return false };
         if state == State::Alive && self.probe.is_some_and(|probe| probe.target == id) {
-            // The current test began before this sign of life, perhaps with a process that has restarted since.
+            // Cancel the probe: it began before this sign of life, and its target may have restarted since.
             self.probe = None;
         }
         if !state.is_live() {
@@ -58,7 +58,7 @@ impl Gossip {
         self.news.add(id, sent);
         match change {
             Some(Change::Joined) => self.add_to_round(id),
-            // It may only be cut off. Look for it soon.
+            // The member may only be partitioned away, so try to contact it again soon.
             Some(Change::Failed) => self.knock_soon(now),
             _ => {}
         }
@@ -80,7 +80,7 @@ impl Gossip {
             || !is_rival && said.rank() <= me.rank() && !self.table.contradicts(said)
         {
             if said.state != State::Alive {
-                // The objection has not reached everybody.
+                // The sender has an outdated view of this node, so gossip this node's state once more.
                 self.own_news = self.own_news.max(1);
             }
             return;
@@ -104,7 +104,7 @@ impl Gossip {
         self.announce(|me| me.version = Version { change: version.change.saturating_add(1), ..version });
     }
 
-    /// This node got no answer from a member.
+    /// Suspects a member that hasn't answered this node's probe.
     pub(super) fn accuse(&mut self, now: Instant, id: NodeId, effects: &mut Out) {
         let Some(member) = self.table.get(id).filter(|it| it.state.is_live()) else { return };
         let member = Member { state: State::Suspect, ..member.clone() };
@@ -113,7 +113,7 @@ impl Gossip {
 
     fn suspicion(&mut self, id: NodeId) -> &mut Accusations {
         let group = self.table.live();
-        // Grows with the logarithm of the group's size, because news take that long to reach everybody.
+        // The suspicion timeout grows with the logarithm of the group's size, because an update takes that long to reach everybody.
         let shortest = self.options.period * (group.max(4).ilog2() + 1);
         let longest = if self.options.lifeguard { shortest * 6 } else { shortest };
         self.suspicions.entry(id).or_insert_with(|| Accusations::new(group, shortest, longest))

@@ -15,7 +15,7 @@ pub(super) const LINE_BYTES: usize = 8 + RANK_BYTES;
 /// A message. Each also carries news about members and values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Packet {
-    /// Other clusters ignore it.
+    /// The sender's cluster. Nodes of other clusters ignore the packet.
     pub(super) cluster: ClusterId,
     /// Sums up what the sender knows. Two nodes that know the same have the same fingerprint.
     pub(super) fingerprint: u64,
@@ -28,13 +28,13 @@ pub struct Packet {
 pub(super) enum Body {
     /// Only carries news.
     News,
-    /// "Are you there?"
+    /// A direct probe.
     Ping { probe: u32 },
-    /// "Yes", or "yes, it answered me".
+    /// Answers a `Ping`, or a `PingFor` whose target has answered the helper.
     Ack { probe: u32 },
-    /// "Please ask this member for me."
+    /// Asks the receiver to probe `target` on the sender's behalf (SWIM's ping-req).
     PingFor { probe: u32, target: NodeId },
-    /// "It has not answered me yet." Shows that the helper itself can be reached.
+    /// The target of a `PingFor` hasn't answered yet. This shows that the helper itself can be reached.
     Nack { probe: u32 },
     /// A page of what the sender knows, with one line per member. The receiver sends what is newer, and asks for what is older.
     Digest { known: Vec<(NodeId, Rank)>, values: u64 },

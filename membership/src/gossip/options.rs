@@ -16,7 +16,7 @@ pub struct Options {
     pub incarnation: Incarnation,
     /// Where the others can reach this node.
     pub address: SocketAddr,
-    /// Only nodes with the same id form a cluster.
+    /// The cluster's id. A node ignores messages with another cluster id.
     pub cluster: ClusterId,
     /// Nodes that already belong to the cluster, or will soon. If you know their addresses but not their ids, choose ids that no
     /// member has, and let the network translate them.
@@ -30,7 +30,7 @@ pub struct Options {
     pub message_bytes: usize,
     /// The most live members. More are ignored. Default 10 000.
     pub max_members: usize,
-    /// Whether a node that gets few answers first doubts itself (Lifeguard). Without it, this is plain SWIM, and slow nodes
+    /// Whether a node that gets few answers lengthens its own timeouts (Lifeguard). Without it, this is plain SWIM, and slow nodes
     /// declare others dead much more often. Default true.
     pub lifeguard: bool,
     /// The seed of the random numbers. Use a different one for each node and each start.

@@ -1,4 +1,4 @@
-//! Tests one member per period, if necessary with the help of others (SWIM, section 3.1).
+//! Probes one member per period, directly and then through other members (SWIM, section 3.1).
 
 use synod_transport::ids::NodeId;
 use synod_transport::time::Instant;
@@ -8,7 +8,7 @@ use super::state::{Gossip, Out, Phase, Probe, Relay};
 
 /// How many members help if a member doesn't answer directly.
 const HELPERS: usize = 3;
-/// The most tests for others at the same time.
+/// The limit on concurrent indirect probes that this node runs for others.
 const MAX_RELAYS: usize = 64;
 
 impl Gossip {
@@ -79,7 +79,7 @@ impl Gossip {
         self.table.choose(count, [except, self.options.id], &mut self.rng)
     }
 
-    /// An answer to this node's own test, or to one that it does for another node.
+    /// Handles an ack of this node's own probe, or of an indirect probe that it runs for another node.
     ///
     /// Another process may have taken over the target's address, and may be a helper too. So only the target can answer a ping, and the request to
     /// the helpers has an id of its own.
@@ -100,7 +100,7 @@ impl Gossip {
         }
     }
 
-    /// Never 0, which is for tests that nobody waits for.
+    /// Returns the next probe id. It skips 0, which marks the pings to seeds and lost members, whose acks have no deadline.
     pub(super) fn new_probe_id(&mut self) -> u32 {
         self.last_probe_id = self.last_probe_id.wrapping_add(1).max(1);
         self.last_probe_id
@@ -121,7 +121,7 @@ impl Gossip {
             return;
         }
         let id = self.new_probe_id();
-        // The refusal must arrive before the other node gives up.
+        // The deadline is short, so that the `Nack` arrives before the requester's probe times out.
         let deadline = now.plus(self.options.period * 2 / 10);
         self.relays.push(Relay { id, target, asked_by: from, their_id, deadline });
         self.send(target, Body::Ping { probe: id }, effects);

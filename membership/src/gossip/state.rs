@@ -78,7 +78,7 @@ pub(super) enum Phase {
     Gone,
 }
 
-/// A test of a member.
+/// A probe of a member that is in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe {
     pub(super) id: u32,
@@ -91,7 +91,7 @@ pub(super) struct Probe {
     pub(super) nacks: u32,
 }
 
-/// A test that this node does for another one.
+/// An indirect probe that this node runs for another node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Relay {
     pub(super) id: u32,
@@ -104,7 +104,7 @@ pub(super) struct Relay {
 /// What this process has written.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writes {
-    /// The latest value that it gave each key. Invariant: each key is in `Gossip::values`.
+    /// The latest value that this process has published for each key. Invariant: each key is in `Gossip::values`.
     pub(super) latest: BTreeMap<Bytes, Bytes>,
     /// Writes that only this node sees. Invariant: empty once `is_synced`, and no key is in `Gossip::values`.
     pub(super) held: BTreeMap<Bytes, Entry>,
@@ -234,7 +234,7 @@ impl Gossip {
         self.table.fingerprint() ^ self.values_fingerprint
     }
 
-    /// A duration that grows with the problems that this node has.
+    /// Scales a timeout by this node's health score (Lifeguard's local health multiplier).
     pub(super) fn patience(&self, base: Duration) -> Duration {
         base * (self.health + 1)
     }

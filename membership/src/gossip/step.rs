@@ -63,7 +63,7 @@ impl Machine for Gossip {
 }
 
 impl Gossip {
-    /// If this process stood still, it has missed the answers of others. So nobody is judged by that time.
+    /// Detects that this process was paused and may have missed acks. It then cancels the probe and extends all suspicions by the pause.
     fn notice_pause(&mut self, now: Instant, effects: &mut Out) {
         let pause = now.since(self.wake_at);
         let is_first = self.wake_at == Instant::ZERO;
@@ -80,7 +80,7 @@ impl Gossip {
             return;
         }
         let Packet { fingerprint, body, members, values, .. } = packet;
-        // A node that sends many news at once is usually the last to hear them.
+        // Updates from a sync have usually reached the other nodes already, so this node gossips them only once.
         let sent = if matches!(body, Body::Delta { .. }) { u32::MAX - 1 } else { 0 };
         for rumor in members {
             if rumor.member.id == from && from != self.options.id && self.table.contradicts(&rumor.member) {
@@ -150,7 +150,7 @@ impl Gossip {
         self.relays.iter().fold(next, |next, relay| next.min(relay.deadline))
     }
 
-    /// Half of the time is left for others to help, and for this node to start the next test.
+    /// The timeout of a direct probe, and of the indirect one after it: 30 % of a period each, scaled by this node's health score.
     pub(super) fn answer_time(&self) -> Duration {
         self.patience(self.options.period * 3 / 10)
     }

@@ -1,7 +1,7 @@
 //! Repairs what gossip has lost (anti-entropy). A node sends a digest with one line per member. The receiver answers with what is newer,
 //! and asks for what is older.
 //!
-//! Both are split into messages that fit a datagram. Each stands alone, so nothing is reassembled, and the next sync repairs a loss.
+//! Digests and answers are split into messages that fit a datagram. Each stands alone, so nothing is reassembled; the next sync repairs a loss.
 //!
 //! A page of a digest covers a range of ids. Release d5204a4 refuses unknown fields, so a page marks a bound by repeating the line there:
 //!
@@ -97,7 +97,7 @@ impl Gossip {
             delta.with_room(rumor.encoded_len()).members.push(rumor);
         }
         if with_values && !self.values.is_empty() {
-            // A full buffer loses the end of a burst, which must not be the same values each time.
+            // Start at a random key. A full buffer drops the end of a burst, which must not hold the same values each time.
             let first = usize::try_from(self.rng.below(self.values.len() as u64)).unwrap_or(0);
             for entry in self.values.values().cycle().skip(first).take(self.values.len()) {
                 delta.with_room(entry.encoded_len()).values.push(entry.clone());

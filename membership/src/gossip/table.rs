@@ -81,7 +81,7 @@ impl Table {
         self.live.len()
     }
 
-    /// Their ids, in any order.
+    /// The ids of the members that are alive or suspected, in any order.
     pub(super) fn live_ids(&self) -> &[NodeId] {
         &self.live
     }
@@ -105,17 +105,17 @@ impl Table {
         self.gone.len()
     }
 
-    /// Their ids, the longest gone first.
+    /// The ids of the members that are dead or have left, the longest gone first.
     pub(super) fn gone_ids(&self) -> impl Iterator<Item = NodeId> {
         self.gone.iter().copied()
     }
 
-    /// Equal for nodes that know the same live members in the same versions.
+    /// A hash that is equal on nodes that know the same live members in the same versions.
     pub(super) const fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
 
-    /// Takes over a statement if it is newer than what is known. Only a live member can be added: otherwise, late news would bring
+    /// Stores an update if it is newer than what is known. An unknown member is added only if it is alive: otherwise, late updates would bring
     /// back forgotten ones.
     pub(super) fn merge(&mut self, new: Member) -> Merged {
         let id = new.id;

@@ -38,7 +38,7 @@ impl Gossip {
             }
             fits
         };
-        // What concerns the receiver comes first, so that it can object.
+        // If the receiver isn't listed as alive, that update comes first, so that the receiver can refute it.
         let is_doubted = self.options.lifeguard && !(self.suspicions.is_empty() && self.table.gone() == 0);
         let concerns_receiver = is_doubted && self.table.get(to).is_some_and(|it| it.state != State::Alive);
         let is_told = concerns_receiver && self.rumor(to).is_some_and(&mut add);

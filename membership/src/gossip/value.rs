@@ -33,7 +33,7 @@ impl Entry {
         (self.version, self.set_by, &self.value) > (other.version, other.set_by, &other.value)
     }
 
-    /// Different for each version.
+    /// A hash of the whole entry, including its version and its writer.
     pub(super) fn fingerprint(&self) -> u64 {
         let text = self.key.iter().chain(&self.value).fold(0, |hash, byte| mix(hash, u64::from(*byte)));
         mix(mix(text, self.version), self.set_by.get())

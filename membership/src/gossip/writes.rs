@@ -19,7 +19,7 @@ use super::value::{Entry, MAX_KEYS};
 const SYNC_PERIODS: u32 = 10;
 
 impl Gossip {
-    /// Returns false if there is no room for the key.
+    /// Writes a value, or holds it back if the key is unknown and this node hasn't synced yet. Returns false if there is no room for the key.
     pub(super) fn write(&mut self, key: Bytes, value: Bytes) -> bool {
         if let Some(old) = self.values.get(&key) {
             return self.publish(key, value, old.version);
@@ -36,7 +36,7 @@ impl Gossip {
         true
     }
 
-    /// Takes over a value from another node, unless a later write is known.
+    /// Merges a value from another node, unless a later write is known.
     pub(super) fn learn_value(&mut self, entry: Entry, effects: &mut Out) {
         if let Some(held) = self.writes.held.remove(&entry.key) {
             self.publish(held.key, held.value, entry.version.max(held.version - 1));
@@ -48,7 +48,7 @@ impl Gossip {
             }
             return;
         }
-        // This also replaces a write that has found no higher version.
+        // If the entry's version is `u64::MAX`, the held write above couldn't get a higher one, and the entry may replace it.
         if self.set_value(entry.clone()) {
             effects.report(None, News::Value(entry));
         }

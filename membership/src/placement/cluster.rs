@@ -105,7 +105,7 @@ impl Cluster {
         self.position(id).and_then(|position| self.nodes.get_mut(position))
     }
 
-    /// Planning spends most of its time here. Ids are usually consecutive, which saves the search.
+    /// The index of a node in `nodes`. Planning spends most of its time here, so it first assumes consecutive ids, which saves the search.
     fn position(&self, id: NodeId) -> Option<usize> {
         let offset = id.get().checked_sub(self.nodes.first()?.id.get())?;
         let guess =
@@ -128,8 +128,8 @@ impl Cluster {
 }
 
 impl Load {
-    /// Ties are broken differently at each load. By id alone, the same few nodes would share all their groups, and
-    /// would have to rebuild a lost one of them without help.
+    /// The node's sort key. Ties are broken by a hash of its id and its load. By id alone, the same few nodes would share all their groups, and
+    /// after the loss of one, the others would have to rebuild all its replicas without help.
     pub(super) fn rank(&self) -> Rank {
         const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
         let mix = |value: u64| (value ^ (value >> 32)).wrapping_mul(GOLDEN_RATIO);

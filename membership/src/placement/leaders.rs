@@ -64,12 +64,12 @@ impl Planner<'_> {
             let chain = match handovers.chain(source, below, self.cluster) {
                 Ok(chain) => chain,
                 Err(reached) => {
-                    // They lead no more than the source and reach no more nodes, so they have no chain either.
+                    // Skip the reached nodes too: they lead no more groups than the source and reach no other nodes, so they have no chain either.
                     sources.retain(|id| !reached.contains(id));
                     continue;
                 }
             };
-            // Going on with other nodes would use handovers that a later call has to undo.
+            // Stop at the limit. Continuing with other nodes would plan handovers that a later call has to undo.
             if !chain.iter().all(|&(from, to)| self.may_give(from) && self.may_gain(to)) {
                 return;
             }

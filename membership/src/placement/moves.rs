@@ -8,10 +8,10 @@ use synod_transport::ids::NodeId;
 use super::cluster::{Cluster, Load, Rank, largest_minority};
 use super::types::{Group, State, Step};
 
-/// Returns the moves, and applies them to `cluster` and `groups`. A group is owned once it has a step.
+/// Returns the moves, and applies them to `cluster` and `groups`. A group that has got a step is `Cow::Owned` afterwards.
 pub(super) fn plan(cluster: &mut Cluster, groups: &mut [Cow<'_, Group>], limit: usize) -> Vec<Step> {
     let mut planner = Planner::new(cluster, groups, limit);
-    // A move for a later goal could take the budget on one node while a repair waits for another, again and again.
+    // Stop here while a repair waits. Otherwise less urgent moves could keep taking the budget of its nodes, and starve it.
     if planner.pursue(groups, &[Goal::ReplaceLost, Goal::AddMissing]) {
         return planner.steps;
     }
@@ -20,7 +20,7 @@ pub(super) fn plan(cluster: &mut Cluster, groups: &mut [Cow<'_, Group>], limit: 
     if planner.steps.is_empty() {
         planner.balance(groups, true);
     }
-    // A node whose groups can't move distorts the mean of its zone.
+    // Retry without regard to the means, because a node whose groups can't move distorts the mean of its zone.
     if planner.moves.is_empty() && planner.has_uneven_zone() {
         planner.balance(groups, false);
     }

@@ -31,7 +31,7 @@ pub(crate) async fn take(options: &Options, file: &Path) -> Result<()> {
     let admin = options.admin()?;
     let write = async |file: &Path| {
         let progress = Progress::new("backing up")?;
-        // The total costs the leader extra work.
+        // Ask for progress only if it is shown, because computing the total costs the leader extra work.
         Ok(match progress.is_visible() {
             true => admin.backup_with_progress(file, |done, total| progress.set(done, total)).await?,
             false => admin.backup(file).await?,

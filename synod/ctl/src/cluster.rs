@@ -62,7 +62,7 @@ impl Force {
 pub(crate) async fn members(options: &Options, command: Option<Members>) -> Result<()> {
     let admin = options.admin()?;
     let members = Member::all(&Progress::during("asking the leader", admin.overview()).await?);
-    // The cluster would wait for such a node to join, or find that nothing is left to do.
+    // Reject ids that aren't members here. The cluster would wait for such a node to join, or report that nothing is left to do.
     let require = |id| require_member(&members, id);
     let advise = |error| with_own_advice(error, &members);
     match command.unwrap_or(Members::List(Format::default())) {
@@ -102,7 +102,7 @@ pub(crate) async fn can_stop(options: &Options, nodes: &[String]) -> Result<()> 
     output::line(&format!("you can stop {nodes}"))
 }
 
-/// Without nodes, it asks all members. One that fails doesn't keep the others from their turn.
+/// Makes each of `nodes` take a snapshot, or all members if it is empty. A failure on one node doesn't skip the remaining ones.
 pub(crate) async fn snapshot(options: &Options, nodes: &[String]) -> Result<()> {
     let admin = options.admin()?;
     let members = Member::all(&Progress::during("asking the leader", admin.overview()).await?);
@@ -186,7 +186,7 @@ pub(crate) async fn locks(options: &Options, format: Format) -> Result<()> {
     )
 }
 
-/// The leader advises to demote a silent voter, which no command does. Its refusal arrives as text.
+/// Rewords the leader's advice to demote an unresponsive voter, since no command does that. The refusal arrives as text, so this matches on it.
 fn with_own_advice(error: anyhow::Error, members: &[Member]) -> anyhow::Error {
     let text = error.to_string();
     let is_silent =
@@ -204,7 +204,7 @@ fn with_own_advice(error: anyhow::Error, members: &[Member]) -> anyhow::Error {
 fn ids_of(members: &[Member], nodes: &[String]) -> Result<Vec<u64>> {
     let mut ids = Vec::new();
     for node in nodes {
-        // A former self has the same name, and the host may run either of them.
+        // Take all matches: a replaced node has the same name as its successor, and the host may run either of them.
         let found = Vec::from_iter(members.iter().filter(|it| it.is_called(node)).map(|it| it.id));
         ensure!(!found.is_empty(), "{node} is not a member; see `members list`");
         ids.extend(found);

@@ -74,7 +74,7 @@ pub(crate) enum Command {
 #[derive(Serialize, Default)]
 pub(crate) struct Summary {
     count: Option<usize>,
-    /// Those with fewer voters on running nodes than they should have.
+    /// How many groups have fewer voters on running nodes than they should have.
     under_replicated: Option<usize>,
     without_quorum: Option<usize>,
     at_risk: Vec<GroupAtRisk>,
@@ -152,7 +152,7 @@ impl Summary {
         }
     }
 
-    /// Nodes of release d5204a4 can't say what they run.
+    /// Derives the summary from the catalog. This is the fallback for nodes of release d5204a4, which can't report the replicas that they run.
     async fn from_catalog(groups: &Groups) -> Option<Self> {
         let (all, nodes) = match tokio::try_join!(groups.list(), groups.nodes()) {
             Ok(found) => found,

@@ -128,7 +128,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<PipeClosed>() => ExitCode::from(PIPE_CLOSED),
         Err(error) => {
-            // If this fails too, only the exit status is left to say it.
+            // If writing the message fails too, the exit status still reports the failure.
             drop(writeln!(io::stderr(), "error: {}", printable(&synod::internal::describe(&*error))));
             ExitCode::FAILURE
         }
@@ -160,7 +160,7 @@ fn online(work: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting tokio")?;
     let done = runtime.block_on(work);
-    // Neither the lookup of a host name nor a copy through a pipe can be cancelled.
+    // Limit the wait for blocking tasks, because neither the lookup of a host name nor a copy through a pipe can be cancelled.
     runtime.shutdown_timeout(Duration::from_secs(1));
     done
 }

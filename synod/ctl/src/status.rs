@@ -21,7 +21,7 @@ struct Status {
     members: Vec<Member>,
     /// The answers of all members. Without a leader, those of the seeds.
     nodes: Vec<Node>,
-    /// What the members run. For one that doesn't answer, that is what it has last told the others.
+    /// The members' versions. For a member that doesn't answer, this is the version that it last reported to the others.
     versions: Vec<MemberVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
     groups: Option<Summary>,
@@ -52,7 +52,7 @@ impl Member {
     pub(crate) const HEADER: [&str; 5] = ["ID", "NODE", "ROLE", "LEADER", "LAG"];
 
     pub(crate) fn all(overview: &Overview) -> Vec<Self> {
-        // The leader notes all members' progress once per heartbeat. Against the current commit index, all would seem to lag under load.
+        // Measure the lag against the leader's progress at the last heartbeat. Against the current commit index, all would seem to lag under load.
         let leader = overview.members.iter().find(|member| member.id == overview.leader);
         let end = leader.map_or(overview.committed, |leader| leader.matched.min(overview.committed));
         let member = |member: &MemberStatus| Self {
@@ -127,7 +127,7 @@ async fn ask(cluster: &Cluster, node: &String, timeout: Duration) -> Node {
     Node { node: node.clone(), error, status: status.ok(), details: details.ok() }
 }
 
-/// Prefers what the member says about itself.
+/// The version of a member: from its own answer if there is one, or else from another node's.
 fn version(id: u64, nodes: &[Node]) -> Option<MemberVersion> {
     let details = || nodes.iter().filter_map(|it| it.details.as_ref());
     let mut told = details().filter(|it| it.id == id).chain(details()).flat_map(|it| &it.versions);
@@ -155,7 +155,7 @@ fn print_troubles(node: &NodeDetails) -> Result<()> {
     output::line(&format!("node {} fails to take snapshots of {why}{more}", node.id))
 }
 
-/// A host name may be known only inside the cluster's network.
+/// Asks a member by its host name, and then by its IP address, because the name may resolve only inside the cluster's network.
 async fn ask_member(cluster: &Cluster, member: &Member, timeout: Duration) -> Node {
     let named = ask(cluster, member.node(), timeout).await;
     if named.status.is_some() || member.name.is_none() {

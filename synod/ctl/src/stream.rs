@@ -37,7 +37,7 @@ pub(crate) fn is_stream(path: &Path) -> bool {
     is_standard(path)
 }
 
-/// Drops the work at a signal, so that it removes its temporary files.
+/// Runs `work` until it ends or a termination signal arrives. A signal drops the future, which removes its temporary files.
 pub(crate) async fn until_signal<T>(what: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
     #[cfg(windows)]
     let (mut interrupt, mut terminate) = (ctrl_c()?, ctrl_break()?);
@@ -103,7 +103,7 @@ fn private_directory() -> Result<TempDir> {
     builder.prefix("synodctl-").tempdir().context("a piped backup needs a temporary file; set TMPDIR")
 }
 
-/// Also syncs the standard output if it is a file, because some file systems report errors only then.
+/// Copies `file` to the standard output. On Unix, syncs that if it is a file, because some file systems report errors only then.
 fn output(mut file: File) -> io::Result<()> {
     #[cfg(unix)]
     let mut out = File::from(std::os::fd::AsFd::as_fd(&io::stdout()).try_clone_to_owned()?);

@@ -42,7 +42,7 @@ impl<P: TimeSource, R: Resolution> Limited for HybridClock<P, R> {
     }
 
     fn checked_time(&self) -> Result<Duration, HybridError> {
-        // A jump is reported only once. That must reach whoever takes timestamps, and not end in the keeper's thread.
+        // Use `Refuse` here. `Report` returns a jump only once, and that error must reach a caller that takes timestamps, not the keeper.
         let policy = match self.options.jumps.policy {
             JumpPolicy::Report => JumpPolicy::Refuse,
             other => other,

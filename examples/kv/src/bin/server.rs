@@ -13,7 +13,7 @@ use synod_kv::compat;
 use synod_kv::config::Task;
 use synod_kv::server::Server;
 
-/// A batch allocates and frees more blocks of one size than glibc caches per thread.
+/// mimalloc replaces glibc's allocator, because a batch allocates and frees more blocks of one size than glibc caches per thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -51,8 +51,8 @@ struct OldFlags {
 }
 
 fn main() -> ExitCode {
-    // Where the kernel's mode is `always`, each 2 MiB of the heap would become resident with its first byte. mimalloc's feature `no_thp`
-    // only stops it from asking for huge pages.
+    // Disable transparent huge pages. In the kernel's mode `always`, each 2 MiB of the heap would become resident with its first byte.
+    // mimalloc's feature `no_thp` isn't enough: it only stops mimalloc from asking for huge pages.
     #[cfg(target_os = "linux")]
     let huge_pages = rustix::thread::disable_transparent_huge_pages(true);
     let logging = match init_logging() {
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
     if let Err(error) = huge_pages {
         tracing::debug!(%error, "transparent huge pages stay enabled, so the node may use more memory");
     }
-    // Today's command lines begin with a task.
+    // A command line that begins with a flag instead of a subcommand uses the deprecated syntax.
     let first = std::env::args_os().nth(1).unwrap_or_default();
     let is_old = first.as_encoded_bytes().starts_with(b"--") && first != "--help" && first != "--version";
     match if is_old { run_with_old_flags() } else { run(Flags::parse()) } {

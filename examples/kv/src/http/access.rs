@@ -11,9 +11,9 @@ use synod::{Credentials, Role};
 
 /// Who is at the other end of a connection.
 pub(super) enum Caller {
-    /// Where plaintext is accepted, it may do everything.
+    /// A caller without TLS, on a port that accepts plaintext. It has every role.
     Plaintext,
-    /// It has no certificate, on a port that requires one. It may only probe the node, as a kubelet does.
+    /// A caller without a client certificate. It may only use the health probes, as a kubelet does.
     Unauthenticated,
     Authenticated(Credentials),
 }
@@ -45,7 +45,7 @@ fn is_probe<B>(request: &Request<B>) -> bool {
 }
 
 fn required_role<B>(request: &Request<B>) -> Role {
-    // The sessions of format version 1 have no owner, so their ids would reach those of other identities.
+    // Sessions of format version 1 need the peer role: they have no owner, so a caller could use the session of another identity.
     if request.uri().path() == "/session" || request.headers().contains_key("x-client-id") {
         Role::Peer
     } else if matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -101,8 +101,8 @@ fn is_origin_of(origin: &str, host: &Authority) -> bool {
     })
 }
 
-/// A page may change `User-Agent` and `Accept-Language`, but without one of its own, the browser adds the latter. curl and HTTP libraries send
-/// none of these, so programs can use any name. Only Node's `fetch` does, with a lone `Sec-Fetch-Mode` that no page can send.
+/// Whether a browser may have sent the request. A page may change `User-Agent`, but not remove `Accept-Language`. curl and HTTP libraries
+/// send none of these headers, so they can use any host name. Node's `fetch` is told apart by a lone `Sec-Fetch-Mode`, which no page can send.
 fn may_be_browser(headers: &HeaderMap) -> bool {
     ["origin", "referer", "sec-fetch-site"].into_iter().any(|name| headers.contains_key(name))
         || (headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode"))

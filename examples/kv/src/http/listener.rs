@@ -43,7 +43,7 @@ pub async fn serve(listener: TcpListener, app: Router, stop: impl Future<Output 
 
 /// What a listener serves, and to whom.
 pub(crate) struct Site {
-    /// Answers until there is an API.
+    /// The routes that answer while `api` is `None`.
     pub(crate) starting: Router,
     /// `None` until the node has started.
     pub(crate) api: watch::Receiver<Option<Arc<Api>>>,
@@ -63,7 +63,7 @@ pub(crate) struct Api {
 
 /// How a connection learns that the server stops.
 struct Shutdown {
-    /// Closes then.
+    /// Closes when the server stops, which aborts a handshake in progress.
     handshake: watch::Receiver<()>,
     requests: Watcher,
 }
@@ -79,7 +79,7 @@ impl Site {
         }
     }
 
-    /// The port closes at `stop`.
+    /// Serves connections until `stop` is ready. Then closes the port, and gives the open requests `GRACE` to finish.
     pub(crate) async fn serve(self, listener: TcpListener, stop: impl Future<Output = ()>) -> io::Result<()> {
         let incoming = stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(it, _)| it).map(Some));
         self.serve_all(incoming, stop).await
@@ -114,7 +114,7 @@ impl Site {
             () = stop => {}
             result = accept => result?,
         }
-        // New clients are refused at once, so that they try another node.
+        // Close the listener first, so that new clients are refused at once and try another node.
         drop((incoming, running));
         if timeout(GRACE, open.shutdown()).await.is_err() {
             tracing::warn!("closed connections with unfinished requests");
@@ -206,7 +206,7 @@ impl Site {
     }
 }
 
-/// `None` if the start has failed.
+/// Waits until the node has started. Returns `None` if the start has failed.
 async fn started(mut api: watch::Receiver<Option<Arc<Api>>>) -> Option<Arc<Api>> {
     api.wait_for(Option::is_some).await.ok()?.clone()
 }

@@ -1,4 +1,4 @@
-//! The keys of the map. A search compares about twenty of them, and would miss the cache for each one that is behind a pointer.
+//! The keys of the map. Short ones are stored inline: a search compares about twenty keys, and each pointer would cost a cache miss.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -8,10 +8,10 @@ use std::hash::{Hash, Hasher};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// With its length, a short key is as large as a `Bytes` and a tag.
+/// The longest key that is stored inline. With its length byte and the enum's tag, it takes as much space as `Key::Long`.
 const SHORT_BYTES: usize = 38;
 
-/// It compares, hashes and serializes as its bytes do.
+/// A key of the map. It compares, hashes and serializes as its bytes do.
 #[derive(Clone)]
 pub(super) enum Key {
     Short(u8, [u8; SHORT_BYTES]),
