@@ -77,7 +77,7 @@ pub(crate) fn last(data: &Path) -> Result<Position> {
 /// A member of a cluster whose members were given by flags.
 pub(crate) struct StaticNode<'a> {
     data: &'a Path,
-    place: NodeIdentity,
+    identity: NodeIdentity,
     members: Configuration,
 }
 
@@ -93,7 +93,7 @@ impl<'a> StaticNode<'a> {
         let members = members.into_iter().map(|(id, address)| (id, Member::voter(store_id(id), address)));
         Ok(Self {
             data,
-            place: NodeIdentity { cluster, id },
+            identity: NodeIdentity { cluster, id },
             members: Configuration::new(members).context("peers")?,
         })
     }
@@ -112,8 +112,13 @@ impl<'a> StaticNode<'a> {
         // The directory is closed again at the end of this statement.
         let found = DataDirectory::open(self.data)?.identity();
         let Some(found) = found else { return self.bootstrap() };
-        ensure!(found.id == self.place.id, "{data} belongs to node {}, not to {}", found.id, self.place.id);
-        ensure!(found == self.place, "{data} belongs to another cluster; `synod-kv run` starts it");
+        ensure!(
+            found.id == self.identity.id,
+            "{data} belongs to node {}, not to {}",
+            found.id,
+            self.identity.id
+        );
+        ensure!(found == self.identity, "{data} belongs to another cluster; `synod-kv run` starts it");
         Ok(())
     }
 
@@ -146,13 +151,13 @@ impl<'a> StaticNode<'a> {
     /// Writes the record of a [`DataDirectory`] in version 2. `DataDirectory` itself would choose a random store id.
     fn write_identity(&self, incarnation: u64) -> Result<()> {
         let mut out = Writer::default();
-        out.u64(store_id(self.place.id).0);
+        out.u64(store_id(self.identity.id).0);
         out.u64(incarnation);
         // No entry is known to be committed.
         out.u64(0);
         out.bool(true);
-        out.u128(self.place.cluster.0);
-        out.u64(self.place.id.get());
+        out.u128(self.identity.cluster.0);
+        out.u64(self.identity.id.get());
         Ok(FileStateStore::open(self.data.join("identity"))?.set(IDENTITY, &out.take())?)
     }
 }

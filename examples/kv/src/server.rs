@@ -107,8 +107,8 @@ impl Server {
             Task::Recover(config) => {
                 if migration::is_pending(&config.data)? {
                     // Migrate with a placeholder identity. The recovery replaces the cluster id and the members anyway.
-                    let place = NodeIdentity { cluster: ClusterId(0), id: NodeId::new(1) };
-                    StaticNode::new(&config.data, place, [(place.id, config.address)])?.prepare()?;
+                    let identity = NodeIdentity { cluster: ClusterId(0), id: NodeId::new(1) };
+                    StaticNode::new(&config.data, identity, [(identity.id, config.address)])?.prepare()?;
                 }
                 ensure!(config.data.exists(), "{} is missing", config.data.display());
                 let recovered =

@@ -107,7 +107,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
 }
 
 /// The timeout of a wait whose first estimate was `wait`.
-fn patience(wait: Duration) -> Duration {
+fn timeout_for(wait: Duration) -> Duration {
     wait.saturating_mul(2).saturating_add(Duration::from_secs(1))
 }
 
@@ -137,7 +137,7 @@ pub(super) fn until<T>(
             other => return other,
         }
         let waited = clock.monotonic().since(begun);
-        if waited > patience(first) {
+        if waited > timeout_for(first) {
             return Err(GeneratorError::Stalled { waited });
         }
     }
@@ -155,7 +155,7 @@ pub(super) fn until<T>(
     let clock = crate::wall::System;
     let begun = clock.monotonic();
     let (mut waited, mut polls) = (Duration::ZERO, 0);
-    while waited <= patience(first) && polls < MOST_POLLS_PER_READING {
+    while waited <= timeout_for(first) && polls < MOST_POLLS_PER_READING {
         match attempt() {
             Err(GeneratorError::NotYet { .. }) => {}
             other => return other,
@@ -179,7 +179,7 @@ async fn until_async<T>(
             Err(GeneratorError::NotYet { wait }) => wait,
             other => return other,
         };
-        if waited > *most.get_or_insert(patience(wait)) {
+        if waited > *most.get_or_insert(timeout_for(wait)) {
             return Err(GeneratorError::Stalled { waited });
         }
         let wait = wait.max(waited / GROWTH).min(LONGEST_SLEEP);

@@ -14,7 +14,7 @@ const MAX_RELAYS: usize = 64;
 impl Gossip {
     /// Tests the next member. Each is tested once per round, in random order, so that no failure stays unnoticed for long.
     pub(super) fn begin_period(&mut self, now: Instant, effects: &mut Out) {
-        let period = self.patience(self.options.period);
+        let period = self.scaled_by_health(self.options.period);
         // Nodes that start together shouldn't send together.
         let is_first = self.next_period == Instant::ZERO;
         self.next_period = if is_first { now.plus(self.part_of(period)) } else { now.plus(period) };

@@ -235,7 +235,7 @@ impl Gossip {
     }
 
     /// Scales a timeout by this node's health score (Lifeguard's local health multiplier).
-    pub(super) fn patience(&self, base: Duration) -> Duration {
+    pub(super) fn scaled_by_health(&self, base: Duration) -> Duration {
         base * (self.health + 1)
     }
 

@@ -152,6 +152,6 @@ impl Gossip {
 
     /// The timeout of a direct probe, and of the indirect one after it: 30 % of a period each, scaled by this node's health score.
     pub(super) fn answer_time(&self) -> Duration {
-        self.patience(self.options.period * 3 / 10)
+        self.scaled_by_health(self.options.period * 3 / 10)
     }
 }

@@ -12,7 +12,7 @@ use synod_transport::store::snapshot::Chunk;
 use synod_transport::trace::Value;
 use synod_transport::wire::{Reader, WireError, Writer};
 
-/// What a message is about. All but [`Poll`](Kind::Poll) and [`Polled`](Kind::Polled) make the receiver promise the ballot, if it is higher than its
+/// What a message is about. All but [`Poll`](Kind::Poll) make the receiver promise the ballot, if it is higher than its
 /// last promise.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]

@@ -23,7 +23,7 @@ use super::view::{NEXT_VIEW, VIEW, View};
 use super::{Change, EffectsOf, Kind, Message, News, Registers};
 
 /// How long a change of the members may make no progress without a quorum.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
     pub(super) fn reconfigure(&mut self, now: Instant, tag: Tag, goal: H, out: &mut EffectsOf<H>) {
@@ -118,7 +118,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         // A quorum that still answers is only slow.
         let is_slow = (work.has_decided || work.proposed.is_some() || self.view.target.is_some())
             && self.view.works_without(&VIEW, unreachable);
-        if now.since(work.progress_at) >= if is_slow { MAX_TIME } else { PATIENCE } {
+        if now.since(work.progress_at) >= if is_slow { MAX_TIME } else { PROGRESS_TIMEOUT } {
             return self.end_reconfiguration(News::Unknown, out);
         }
         let asks_again = work.on_tick(now, &self.view.current);

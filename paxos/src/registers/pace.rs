@@ -18,7 +18,7 @@ use super::message::{Kind, Message};
 /// How often a busy node looks at its rounds.
 pub(super) const TICK: Duration = Duration::from_millis(25);
 /// How long a command may take without a quorum, and how long a node may be silent before it doesn't count.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a command may take while a quorum answers pings.
 pub(super) const MAX_TIME: Duration = Duration::from_secs(30);
 /// The key of a ping, which is a [`Kind::Look`]. Its ballot is the time at which it was sent.
@@ -109,7 +109,7 @@ impl Pace {
     /// The members that are silent for longer than values of this length can explain.
     pub(super) fn unreachable(&self, now: Instant, members: &Members, bytes: usize) -> NodeSet {
         let bytes = u32::try_from(bytes.saturating_mul(members.len())).unwrap_or(u32::MAX);
-        self.select(members, |peer| peer.silence(now) >= PATIENCE + TIME_PER_BYTE * bytes)
+        self.select(members, |peer| peer.silence(now) >= SILENCE_TIMEOUT + TIME_PER_BYTE * bytes)
     }
 
     pub(super) fn retain(&mut self, members: &Members) {

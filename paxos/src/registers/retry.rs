@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_transport::quorum::{ConfigurationHistory, NodeSet};
 use synod_transport::time::Instant;
 
-use super::pace::{MAX_TIME, PATIENCE, TICK};
+use super::pace::{MAX_TIME, SILENCE_TIMEOUT, TICK};
 use super::round::Round;
 use super::{EffectsOf, News, Registers};
 
@@ -16,7 +16,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         let mut rounds = core::mem::take(&mut self.rounds);
         rounds.retain(|key, round| {
             let age = now.since(round.begun_at);
-            let has_no_quorum = age >= PATIENCE && !self.view.works_without(key, unreachable);
+            let has_no_quorum = age >= SILENCE_TIMEOUT && !self.view.works_without(key, unreachable);
             if has_no_quorum || age >= MAX_TIME || (self.is_disk_full && round.writes()) {
                 round.report(News::Unknown, out);
                 return false;

@@ -15,8 +15,8 @@ fn unpack() -> TempDir {
 }
 
 fn node(data: &Path) -> StaticNode<'_> {
-    let place = NodeIdentity { cluster: ClusterId(0x5eed), id: NodeId::new(1) };
-    StaticNode::new(data, place, [(place.id, "127.0.0.1:1".parse().unwrap())]).unwrap()
+    let identity = NodeIdentity { cluster: ClusterId(0x5eed), id: NodeId::new(1) };
+    StaticNode::new(data, identity, [(identity.id, "127.0.0.1:1".parse().unwrap())]).unwrap()
 }
 
 fn crash_after(steps: usize, node: &StaticNode<'_>) {
