@@ -140,10 +140,10 @@ async fn main() -> Result<(), Box<dyn StdError>> {
         .route("/{venue}/holds/{hold}/confirm", post(confirm))
         .route("/{venue}/reports", get(reports))
         .with_state((node.groups(), Clients::default()));
-    let listener = TcpListener::bind(http).await?;
+    let (listener, signals) = (TcpListener::bind(http).await?, synod::process::Signals::catch()?);
     println!("serving HTTP on {}", listener.local_addr()?);
     tokio::select! {
         served = axum::serve(listener, routes) => Ok(served?),
-        reason = node.stopped() => Err(reason.unwrap_or_default().into()),
+        stopped = signals.run(&node) => Ok(stopped?),
     }
 }

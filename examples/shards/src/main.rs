@@ -4,6 +4,7 @@ use std::error::Error;
 
 use serde::{Deserialize, Serialize};
 use synod::groups::{GroupError, Groups};
+use synod::process::Signals;
 use synod::transport::store::snapshot::crc32c;
 use synod::{App, Client, CowMap, Node, Queries, Query, Remote};
 
@@ -63,10 +64,7 @@ async fn serve(data: &str, address: &str, peers: &str) -> Result<(), Box<dyn Err
         .listen(address)
         .bootstrap([peers])
         .await?;
-    tokio::select! {
-        reason = node.stopped() => Err(reason.unwrap_or_default().into()),
-        stop = tokio::signal::ctrl_c() => { node.stop().await; Ok(stop?) }
-    }
+    Ok(Signals::catch()?.run(&node).await?)
 }
 
 #[tokio::main]

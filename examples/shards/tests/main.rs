@@ -35,6 +35,17 @@ fn keys_survive_the_loss_of_one_node_and_a_restart_of_all() {
     keys.iter().for_each(|key| assert_eq!(run("put", &[key, "old"]), ""));
     servers.remove(0);
     keys.iter().for_each(|key| assert_eq!(run("put", &[key, key]), "old\n"));
+    #[cfg(unix)]
+    for Server(child) in &mut servers {
+        assert!(
+            Command::new("sh")
+                .args(["-c", &format!("kill -TERM {}", child.id())])
+                .status()
+                .unwrap()
+                .success()
+        );
+        assert!(child.wait().unwrap().success(), "SIGTERM stops a node cleanly");
+    }
     servers.clear();
     servers.extend(addresses.iter().enumerate().map(serve));
     keys.iter().for_each(|key| assert_eq!(run("delete", &[key]), format!("{key}\n")));

@@ -130,7 +130,13 @@ pub(crate) async fn transfer(options: &Options, to: Option<&str>) -> Result<()> 
     };
     let transfer = async |admin: Admin| {
         if let Some(id) = to {
-            require_member(&Member::all(&admin.overview().await?), id)?;
+            let overview = admin.overview().await?;
+            require_member(&Member::all(&overview), id)?;
+            let votes = overview.members.iter().any(|it| it.id == id && it.votes);
+            ensure!(
+                votes,
+                "node {id} is a learner, which can't lead; promote it first with `members promote {id}`"
+            );
         }
         admin.transfer(to).await?;
         let leader = admin.overview().await?.leader;

@@ -232,6 +232,7 @@ async fn members_are_promoted_replaced_and_removed() {
     };
     assert_eq!(shell.ok(&format!("members promote {}", nodes[1].address())).await, "node 2 is a voter\n");
     assert_eq!(roles().await, ["1 voter", "2 voter", "3 learner"]);
+    shell.fails("transfer 3", "node 3 is a learner, which can't lead").await;
     shell.ok("members replace 2 3").await;
     assert_eq!(roles().await, ["1 voter", "3 voter"]);
     shell.ok("members remove 3").await;

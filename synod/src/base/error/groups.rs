@@ -17,7 +17,9 @@ pub enum GroupError {
     #[error("the nodes have no kind of group {0:?}; add it with `NodeBuilder::group_kind`")]
     UnknownKind(String),
     /// Too few nodes can take a replica: see [`GroupSpec::replicas`](crate::groups::GroupSpec::replicas).
-    #[error("the group needs {wanted} nodes, and {available} are available")]
+    #[error(
+        "the group needs {wanted} nodes, and {available} are available; a node that is down, draining or out of disk space takes no replicas"
+    )]
     TooFewNodes {
         /// The number of replicas.
         wanted: usize,
