@@ -40,6 +40,7 @@ mod api;
 pub mod testing;
 
 #[cfg(feature = "raft")]
+#[doc(hidden)]
 #[allow(deprecated, reason = "the names of earlier releases")]
 pub use api::compat::{Folder, Opening, Place};
 #[cfg(feature = "config")]

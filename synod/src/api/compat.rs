@@ -91,7 +91,7 @@ impl Locks {
 }
 
 /// A [`NodeBuilder`] with the default parts.
-#[doc(hidden)]
+// Only the re-export is hidden: rustdoc lists no auto traits of a hidden type, so `cargo xtask compat` couldn't compare them.
 pub struct Opening<A>(NodeBuilder<A>);
 
 impl<A> fmt::Debug for Opening<A> {
