@@ -88,10 +88,10 @@ impl Pki {
 
     /// Starts a cluster, and waits until all its members serve.
     fn start<const N: usize>(&self, flags: &str) -> [Member; N] {
-        let peers = synod_ports::reserve_many::<N>().unwrap();
+        let peers = synod_kit::ports::reserve_many::<N>().unwrap();
         let cluster = peers.map(|peer| format!("{}=https://{peer}", peer.port())).join(",");
         let mut members = peers.map(|peer| {
-            let client = synod_ports::reserve().unwrap();
+            let client = synod_kit::ports::reserve().unwrap();
             let urls = format!("--listen-client-urls https://{client} --listen-peer-urls https://{peer}");
             let arguments =
                 format!("--name {} {urls} --initial-cluster {cluster} {PEER} {flags}", peer.port());
@@ -187,7 +187,7 @@ fn an_import_verifies_the_host_and_needs_a_certificate_only_where_one_is_require
 #[test]
 fn flags_that_would_protect_nothing_are_refused() {
     let pki = Pki::new();
-    let [client, peer] = synod_ports::reserve_many().unwrap();
+    let [client, peer] = synod_kit::ports::reserve_many().unwrap();
     for (scheme, flags, words) in [
         ("https", &*format!("{SERVER_ONLY} --client-cert-auth"), "needs --trusted-ca-file"),
         ("http", "--peer-client-cert-auth=1", "needs --peer-trusted-ca-file"),

@@ -1,4 +1,4 @@
-//! Single nodes of Multi-Paxos. `paxos/tests/scripts` contains scenarios with clusters, and `paxos/check` simulates them.
+//! Single nodes of Multi-Paxos. `paxos/tests/scripts` contains scenarios with clusters, and `xtask/verify` simulates them.
 //!
 //! Bugs that real systems had:
 //!

@@ -1,4 +1,4 @@
-//! One test for each rule of "Paxos Made Simple" (Lamport, 2001), and for bugs that real systems had. `paxos/check` runs them against planted
+//! One test for each rule of "Paxos Made Simple" (Lamport, 2001), and for bugs that real systems had. `xtask/verify` runs them against planted
 //! faults, too.
 //!
 //! - S1: an acceptor accepts a ballot without promising it (scylladb 6139). See `accepting_is_a_promise`.

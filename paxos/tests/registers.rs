@@ -1,4 +1,4 @@
-//! Registers whose messages a test controls. `paxos/check` simulates clusters with faults.
+//! Registers whose messages a test controls. `xtask/verify` simulates clusters with faults.
 //!
 //! Bugs that real systems had:
 //!

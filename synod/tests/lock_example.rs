@@ -41,7 +41,7 @@ struct Run {
 impl Run {
     async fn start(script: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let address = synod_ports::reserve().unwrap().to_string();
+        let address = synod_kit::ports::reserve().unwrap().to_string();
         let node =
             Locks::open(folder.path().join("data")).listen(&*address).start(Start::Bootstrap).await.unwrap();
         // The script writes to a pipe that the wrapper doesn't hold, so the output ends when its last process does.

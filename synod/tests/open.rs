@@ -175,7 +175,7 @@ async fn nodes_notice_that_their_states_differ_and_readers_follow_changes() {
 #[tokio::test]
 async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
     let data = tempfile::tempdir().unwrap();
-    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
+    let addresses = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
     let open = |at: usize, start| {
         Node::open(data.path().join(at.to_string()), Sum::default())
             .listen(&*addresses[at])

@@ -77,7 +77,7 @@ pub(crate) async fn voters<A: App>(node: &Node<Replica<A>>, count: usize) {
 }
 
 pub(crate) fn free_address() -> SocketAddr {
-    synod_ports::reserve().unwrap()
+    synod_kit::ports::reserve().unwrap()
 }
 
 /// Runs the test with this full name in a process of its own, in which [`role`] returns `role`.

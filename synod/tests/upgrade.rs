@@ -128,7 +128,7 @@ async fn load(addresses: Vec<String>, count: watch::Sender<u64>) -> Documents {
 
 async fn run() {
     let data = tempfile::tempdir().unwrap();
-    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
+    let addresses = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
     let mut nodes = [0, 1, 2].map(|at| start("old", data.path(), &addresses, at));
     let admin = Admin::connect(addresses.clone());
     for id in 1..=3 {

@@ -4,16 +4,16 @@
 mod fault;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let edits: Vec<_> = fault::Fault::ALL.iter().flat_map(|fault| fault.edits()).copied().collect();
+    let edits = fault::Fault::all_edits();
     let edits: Vec<_> =
         edits.into_iter().map(|it| synod_plant::Edit { fault: fault::FIRST + it.fault, ..it }).collect();
-    synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits }
+    synod_plant::SourceCopy { source: "../../synod/src", module: "crate::planted", edits: &edits }
         .write("planted.rs")?;
     println!(
         r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "lock-store", "postgres", "redis", "tls"))"#
     );
     let copy = std::path::Path::new(&std::env::var("OUT_DIR")?).join("planted");
-    std::fs::copy("../src/locks/recipes.md", copy.join("locks/recipes.md"))?;
+    std::fs::copy("../../synod/src/locks/recipes.md", copy.join("locks/recipes.md"))?;
     let memory = copy.join("storage/memory.rs");
     std::fs::write(&memory, std::fs::read_to_string(&memory)? + include_str!("src/replicas.rs.in"))?;
     let environment = copy.join("base/environment.rs");

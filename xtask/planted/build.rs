@@ -1,9 +1,26 @@
-//! Writes a copy of `synod-service` that contains the planted faults.
+//! Writes copies of `synod-service`, `synod-clock` and `synod-wal` that contain the planted faults.
 
+#[path = "tests/clock/fault.rs"]
+mod clock;
 #[path = "src/fault.rs"]
-mod fault;
+mod service;
+#[path = "tests/wal/fault.rs"]
+mod wal;
+
+use synod_plant::SourceCopy;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let edits: Vec<_> = fault::Fault::ALL.iter().flat_map(|fault| fault.edits()).copied().collect();
-    synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits }.write("planted.rs")
+    // The copy of `synod-clock` mentions these features, but only needs `ntp`.
+    println!(
+        r#"cargo::rustc-check-cfg=cfg(feature, values("durable", "kernel", "ntp", "serde", "smear", "std", "testing"))"#
+    );
+    println!(r#"cargo::rustc-cfg=feature="ntp""#);
+    for (source, module, edits, file) in [
+        ("../../transport/service/src", "crate::planted", service::Fault::all_edits(), "planted.rs"),
+        ("../../clock/src", "crate::planted", clock::Fault::all_edits(), "clock.rs"),
+        ("../../transport/wal/src", "crate", wal::Fault::all_edits(), "wal.rs"),
+    ] {
+        SourceCopy { source, module, edits: &edits }.write(file)?;
+    }
+    Ok(())
 }

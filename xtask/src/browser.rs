@@ -42,12 +42,11 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 }
 
 fn command(root: &Path, artefacts: &Path, only: Option<&str>) -> Command {
-    let mut command = xtask::cargo();
+    let mut command = xtask::cargo_for_checks("test");
     command
         .current_dir(root)
-        .args(["test", "--quiet", "--locked", "--test", "browser"])
+        .args(["--package=synod-picture", "--quiet", "--locked", "--test", "browser"])
         .args(["--features", "synod-picture/chromium"])
-        .args(if xtask::shares_features() { &xtask::WORKSPACE[..] } else { &["--package=synod-picture"] })
         .args(only)
         .env("SYNOD_ARTEFACTS", artefacts)
         .stdin(Stdio::null());

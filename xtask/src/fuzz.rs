@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: run decoders, recovery and the protocols with mutated bytes.
 //!
-//! The targets are in `fuzz/`. Each starts from valid inputs, from those that earlier runs kept in `target/fuzz/corpus`, and
-//! from inputs that once found a bug (`fuzz/regressions`).
+//! The targets are in `xtask/fuzz/`. Each starts from valid inputs, from those that earlier runs kept in `target/fuzz/corpus`, and
+//! from inputs that once found a bug (`xtask/fuzz/regressions`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -119,7 +119,7 @@ fn report(outcomes: &BTreeMap<String, Outcome>) -> Verdict {
             verdict = Verdict::Broken;
             println!(
                 "{target} fails. Repeat it with: cargo xtask fuzz {target} --input {}\n\
-                 When it's fixed, keep the input in fuzz/regressions/{target}",
+                 When it's fixed, keep the input in xtask/fuzz/regressions/{target}",
                 input.display()
             );
         }
@@ -184,7 +184,7 @@ fn fuzz(root: &Path, fuzzer: &Path, target: &str, seconds: u64) -> Result<Outcom
     for made in [&corpus, &found, &logs] {
         std::fs::create_dir_all(made).with_context(|| format!("creating {}", made.display()))?;
     }
-    let regressions = root.join("fuzz/regressions").join(target);
+    let regressions = root.join("xtask/fuzz/regressions").join(target);
     let inputs = [folder.join("seeds").join(target), regressions].into_iter().filter(|it| it.is_dir());
     let output = Command::new(fuzzer)
         .env("FUZZ_TARGET", target)

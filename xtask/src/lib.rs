@@ -53,12 +53,18 @@ pub fn cargo() -> Command {
     cargo
 }
 
-/// Cargo's options for the whole workspace, except for the packages with gRPC. Those would enable HTTP/2 for all others, and so rebuild them.
-pub const WORKSPACE: [&str; 2] = ["--workspace", "--exclude=synod-etcd*"];
+/// The profile of the second tier and of most tasks, and its folder in the target directory.
+pub const CHECKS: &str = "checks";
 
-/// Whether tasks build with the features of the whole [`WORKSPACE`], and so reuse the libraries of its tests.
-pub fn shares_features() -> bool {
-    std::env::var_os("SYNOD_WORKSPACE_FEATURES").is_some()
+/// A command of [`cargo`] in the profile [`CHECKS`]. Libraries get the features of the whole workspace, whichever packages are selected,
+/// so all checks share one build of each.
+pub fn cargo_for_checks(command: &str) -> Command {
+    let mut cargo = cargo();
+    cargo.args([command, "--profile", CHECKS]);
+    // The setting isn't stable yet. A Cargo that ignores it only compiles more.
+    cargo.env("RUSTC_BOOTSTRAP", "1").env("CARGO_UNSTABLE_FEATURE_UNIFICATION", "true");
+    cargo.env("CARGO_RESOLVER_FEATURE_UNIFICATION", "workspace");
+    cargo
 }
 
 /// Where the page of a run goes by default.

@@ -1,7 +1,7 @@
 //! `cargo xtask loom`: tests concurrent code under every thread interleaving that loom finds.
 //!
 //! A property must hold in all of them. To show that the test can fail, a naive version of the code must violate the
-//! property in at least one. The tests are in the modules called `threads`. They use `synod-interleave`, whose output is
+//! property in at least one. The tests are in the modules called `threads`. They use `synod_kit::interleave`, whose output is
 //! parsed here.
 
 use std::fmt;
@@ -52,7 +52,7 @@ struct Search {
 }
 
 impl Search {
-    /// Parses a line of `synod-interleave`. Returns `None` for other lines.
+    /// Parses a line of `synod_kit::interleave`. Returns `None` for other lines.
     fn parse(line: &str) -> Option<Self> {
         // The test harness may have written to the same line before.
         let (_, line) = line.split_once("interleavings\t")?;
@@ -155,7 +155,11 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 }
 
 fn package(name: &str) -> String {
-    if name == "locks" { "synod".to_owned() } else { format!("synod-{name}") }
+    match name {
+        "locks" => "synod".to_owned(),
+        "interleave" => "synod-kit".to_owned(),
+        _ => format!("synod-{name}"),
+    }
 }
 
 /// Builds the unit tests of these crates, and returns their programs. With one call of cargo, they share their dependencies.
@@ -188,7 +192,8 @@ fn program(messages: &str, package: &str) -> Option<PathBuf> {
 
 /// Runs the tests of one crate and prints each result.
 fn check(program: &Path, name: &str, args: &Args) -> Result<Report> {
-    let filter = args.only.as_deref().unwrap_or(if name == "interleave" { "" } else { "threads::" });
+    let filter =
+        args.only.as_deref().unwrap_or(if name == "interleave" { "interleave::" } else { "threads::" });
     let mut command = Command::new(program);
     command
         .args([filter, "--nocapture", "--format=pretty"])

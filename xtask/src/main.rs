@@ -4,7 +4,6 @@
 
 mod book;
 mod browser;
-mod ci;
 mod fuzz;
 mod loom;
 mod mutants;
@@ -90,8 +89,15 @@ enum Task {
     /// Run the stores' tests and a cluster on Arm, 32-bit x86, musl and Windows, and exchange their data.
     #[command(disable_help_flag = true)]
     Cross(Forward),
-    /// Run everything that a change must pass (`.ci/run`).
-    Ci(ci::Args),
+    /// Run the first tier, which every change must pass (`.ci/run`).
+    #[command(disable_help_flag = true)]
+    Ci(Forward),
+    /// Run the second tier for some areas: slow tests, specifications, planted faults, torture and outside clients.
+    #[command(disable_help_flag = true)]
+    Check(Forward),
+    /// Run `cargo test` with these arguments, including the slow tests.
+    #[command(disable_help_flag = true)]
+    Test(Forward),
 }
 
 /// Arguments for the package or script that does the task.
@@ -101,26 +107,19 @@ struct Forward {
     args: Vec<OsString>,
 }
 
-/// It needs only the linearizability checker of `synod-sim`, which is quicker to run unoptimised than to optimise.
-const DEMO: Tool = Tool::of("synod-rig", "a minute").program("synod-demo").options(&[
-    "--no-default-features",
-    "--features=demo",
-    "--config=profile.dev.package.synod-sim.opt-level=0",
-]);
+const DEMO: Tool = Tool::of("synod-rig", "a minute")
+    .program("synod-demo")
+    .alone(&["--no-default-features", "--features=demo"]);
 const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
-/// The example enables the dev-dependencies, so the libraries are those of the two packages' tests.
-const ETCD: Tool = Tool::of("synod-etcd-check", "three minutes")
-    .companions(&["synod-etcd"])
-    .options(&["--example=embedded"]);
-const GALLERY: Tool = Tool::of("synod-verify", "a minute");
-const VERIFY: Tool = GALLERY.options(&["--no-default-features"]);
+const ETCD: Tool = Tool::of("synod-etcd-check", "three minutes").companions(&["synod-etcd"]);
+const VERIFY: Tool = Tool::of("synod-verify", "three minutes");
 const PICTURE: Tool = Tool::of("synod-picture", "a minute");
-const BENCH: Tool = Tool::of("synod-benches", "half a minute");
-const COMPAT: Tool = Tool::of("synod-compat", "a minute");
+const BENCH: Tool = Tool::of("synod-benches", "half a minute").alone(&[]);
+const COMPAT: Tool = Tool::of("synod-rig", "two minutes").program("synod-compat");
 const NODES: Tool = Tool::of("synod-node-check", "a minute");
-const TIDY: Tool = Tool::of("synod-tidy", "half a minute");
+const TIDY: Tool = Tool::of("synod-tidy", "half a minute").alone(&[]);
 
 fn main() -> ExitCode {
     let verify = |task: &str, Forward { args }: Forward| VERIFY.run(&[vec![task.into()], args].concat());
@@ -143,7 +142,7 @@ fn main() -> ExitCode {
         Task::Plant(it) => verify("plant", it),
         Task::Loom(args) => loom::run(&args),
         Task::Fuzz(args) => fuzz::run(&args),
-        Task::Gallery(it) => GALLERY.run(&[vec!["gallery".into()], it.args].concat()),
+        Task::Gallery(it) => verify("gallery", it),
         Task::Mutants(args) => mutants::run(&args),
         Task::Ntp(it) => NTP.run(&it.args),
         Task::Bench(it) => BENCH.run(&it.args),
@@ -153,6 +152,8 @@ fn main() -> ExitCode {
         Task::Compat(it) => COMPAT.run(&it.args),
         Task::Image(it) => tool::run_script("image", &it.args),
         Task::Cross(it) => tool::run_script("cross", &it.args),
-        Task::Ci(args) => ci::run(&args),
+        Task::Ci(it) => tool::run_script("run", &it.args),
+        Task::Check(it) => tool::run_script("check", &it.args),
+        Task::Test(it) => tool::run_tests(&it.args),
     })
 }

@@ -86,9 +86,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         mutate(&root, &folder, args, &[&["--iterate"][..], &tests].concat())?;
     }
     if args.name == "raft" && !changes(&folder, "missed")?.is_empty() {
-        println!("Testing the missed changes again, with the tests of synod-raft-check");
+        println!("Testing the missed changes again, with the tests of synod-verify");
         // A long timeout, because a slow test would otherwise count as one that noticed the change.
-        let simulate = ["--iterate", "--test-package=synod-raft-check", "--minimum-test-timeout=300"];
+        let simulate = ["--iterate", "--test-package=synod-verify", "--minimum-test-timeout=300"];
         mutate(&root, &folder, args, &[&simulate[..], &WITH_CAMPAIGNS].concat())?;
     }
     let path = root.join(format!("docs/reports/mutants-{}.txt", args.name));

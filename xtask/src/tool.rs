@@ -8,6 +8,9 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use xtask::{Verdict, workspace_root};
 
+/// With this variable, every tool shares the build of the second tier.
+const SHARED: &str = "SYNOD_WORKSPACE_FEATURES";
+
 /// A program of another package.
 #[derive(Clone, Copy)]
 pub(crate) struct Tool {
@@ -15,8 +18,8 @@ pub(crate) struct Tool {
     program: &'static str,
     /// Packages whose program of the same name it runs.
     companions: &'static [&'static str],
-    /// Options of cargo that leave out what the task doesn't need.
-    options: &'static [&'static str],
+    /// Options of cargo for a build of its own, which leaves out what the task doesn't need. Other tools share the build of the second tier.
+    alone: Option<&'static [&'static str]>,
     /// How long the first build usually takes.
     first_build: &'static str,
 }
@@ -27,6 +30,18 @@ pub(crate) fn run_optimised(program: &str, feature: &str, args: &[OsString]) -> 
     cargo.current_dir(workspace_root()?).args(["run", "--quiet", "--profile", "bench"]);
     cargo.args(["--package", "synod-benches", "--features", feature, "--bin", program, "--"]).args(args);
     Err(cargo.exec()).context("cannot start cargo")
+}
+
+/// Replaces this process with a `cargo test` that includes the slow tests.
+pub(crate) fn run_tests(args: &[OsString]) -> Result<Verdict> {
+    let mut cargo = xtask::cargo_for_checks("test");
+    cargo.current_dir(workspace_root()?).arg("--features=synod-slow/run");
+    // Cargo accepts that feature only if a selected package knows it.
+    let selects = |arg: &str| arg.starts_with("-p") || arg.starts_with("--package");
+    if args.iter().any(|it| it.to_str().is_some_and(selects)) {
+        cargo.arg("--package=synod-slow");
+    }
+    Err(cargo.args(args).exec()).context("cannot start cargo")
 }
 
 /// Replaces this process with a script of `.ci`.
@@ -43,7 +58,7 @@ pub(crate) fn run_script(name: &str, args: &[OsString]) -> Result<Verdict> {
 impl Tool {
     /// The program with the name of its package.
     pub(crate) const fn of(package: &'static str, first_build: &'static str) -> Self {
-        Self { package, program: package, companions: &[], options: &[], first_build }
+        Self { package, program: package, companions: &[], alone: None, first_build }
     }
 
     pub(crate) const fn program(self, program: &'static str) -> Self {
@@ -54,24 +69,28 @@ impl Tool {
         Self { companions, ..self }
     }
 
-    pub(crate) const fn options(self, options: &'static [&'static str]) -> Self {
-        Self { options, ..self }
+    pub(crate) const fn alone(self, options: &'static [&'static str]) -> Self {
+        Self { alone: Some(options), ..self }
     }
 
     /// Builds the program and replaces this process with it.
     pub(crate) fn run(&self, args: &[OsString]) -> Result<Verdict> {
-        // Cargo puts all programs of a profile into the folder in which this one is.
-        let program = std::env::current_exe()?.with_file_name(self.program);
-        let mut cargo = xtask::cargo();
-        cargo.current_dir(workspace_root()?).arg("build");
-        cargo.args(["--bin", self.program]).args(self.companions.iter().flat_map(|it| ["--bin", it]));
-        if xtask::shares_features() && !self.package.starts_with("synod-etcd") {
-            // Any example enables the dev-dependencies, so all libraries are those that the workspace's tests build.
-            cargo.args(xtask::WORKSPACE).args(["--example", "replace_voter"]);
+        // This program is in the folder of the dev profile, and those of the other profiles are next to it.
+        let mut folder = std::env::current_exe()?;
+        folder.pop();
+        let mut cargo;
+        if let Some(options) = self.alone.filter(|_| std::env::var_os(SHARED).is_none()) {
+            cargo = xtask::cargo();
+            cargo.arg("build").args(options);
         } else {
-            cargo.args(["--package", self.package]).args(self.options);
-            cargo.args(self.companions.iter().flat_map(|it| ["--package", it]));
+            folder.set_file_name(xtask::CHECKS);
+            cargo = xtask::cargo_for_checks("build");
+            // Any example enables the dev-dependencies, so the libraries are those of the tests.
+            cargo.args(["--package", "synod-membership", "--example", "replace_voter"]);
         }
+        cargo.current_dir(workspace_root()?).args(["--package", self.package, "--bin", self.program]);
+        cargo.args(self.companions.iter().flat_map(|it| ["--package", it, "--bin", it]));
+        let program = folder.join(self.program);
         if program.exists() {
             cargo.arg("--quiet");
         } else {

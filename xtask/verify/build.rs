@@ -1,14 +1,37 @@
-//! Copies the source of `synod-raft` and plants the faults of `src/fault.rs` in the copy.
+//! Writes copies of the four protocols that contain the planted faults.
 
-#[path = "src/fault.rs"]
-mod fault;
+#[path = "src/lease/fault.rs"]
+mod lease;
+#[path = "src/membership/fault.rs"]
+mod membership;
+#[path = "src/paxos/fault.rs"]
+mod paxos;
+#[path = "src/raft/fault.rs"]
+mod raft;
 
-use std::error::Error;
+use synod_plant::{Included, SourceCopy};
 
-use fault::Fault;
-
-fn main() -> Result<(), Box<dyn Error>> {
-    let edits: Vec<_> = Fault::ALL.iter().flat_map(|fault| fault.edits()).copied().collect();
-    let copy = synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits };
-    copy.write_including("planted.rs", "synod_raft", &["ballot", "message"], synod_plant::Included::REPLICA)
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    // The copy of `synod-lease` mentions this feature, but does not need it.
+    println!(r#"cargo::rustc-check-cfg=cfg(feature, values("serde"))"#);
+    for (name, edits) in [
+        ("lease", lease::Fault::all_edits()),
+        ("membership", membership::Fault::all_edits()),
+        ("paxos", paxos::Fault::all_edits()),
+        ("raft", raft::Fault::all_edits()),
+    ] {
+        let (source, module) = (format!("../../{name}/src"), format!("crate::{name}::planted"));
+        let copy = SourceCopy { source: &source, module: &module, edits: &edits };
+        let (file, product) = (format!("{name}.rs"), format!("synod_{name}"));
+        match name {
+            "raft" => copy.write_including(&file, &product, &["ballot", "message"], Included::REPLICA)?,
+            "paxos" => copy.write_including(&file, &product, &[], Included::REPLICA)?,
+            _ => {
+                copy.write(&file)?;
+                let rules = format!("../../{name}/tests/rules");
+                copy.write_tests(&format!("{name}_rules.rs"), &product, &rules)?;
+            }
+        }
+    }
+    Ok(())
 }

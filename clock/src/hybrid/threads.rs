@@ -5,8 +5,8 @@ mod naive;
 use core::time::Duration;
 use std::sync::Arc;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, holds, spawn};
 use synod_transport::time::Instant;
 
 use super::{HybridClock, HybridError, JumpPolicy, Jumps, Micros, Options, TimeSource, Timestamp};

@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::{Bound, holds, spawn};
 
 use super::{Exhausted, LamportClock};
 
@@ -73,8 +73,8 @@ fn clock_lamport_numbers_are_unique_and_rise() {
 
 #[cfg(synod_loom)]
 mod naive {
-    use synod_interleave::breaks;
-    use synod_interleave::sync::atomic::{AtomicU64, Ordering::SeqCst};
+    use synod_kit::interleave::breaks;
+    use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
     use super::*;
 

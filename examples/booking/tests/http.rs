@@ -39,8 +39,8 @@ fn await_listening(mut server: Server) -> Server {
 #[test]
 fn a_sold_seat_stays_sold_when_all_processes_are_killed() {
     let data = tempfile::tempdir().unwrap();
-    let http = synod_ports::reserve_many::<3>().unwrap();
-    let nodes = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
+    let http = synod_kit::ports::reserve_many::<3>().unwrap();
+    let nodes = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
     let serve = |at: usize| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod-booking"));
         command.arg(data.path().join(at.to_string())).args([

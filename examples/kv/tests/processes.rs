@@ -33,7 +33,7 @@ impl Processes {
         let (folder, more) = (tempfile::tempdir().unwrap(), more.to_vec());
         let mut it = Self { folder, addresses: Vec::new(), more, children: Vec::new() };
         for id in 1..=3 {
-            it.addresses.push(synod_ports::reserve_many().unwrap().map(|it| it.to_string()));
+            it.addresses.push(synod_kit::ports::reserve_many().unwrap().map(|it| it.to_string()));
             it.children.push(None);
             it.run(id - 1, if id == 1 { "bootstrap" } else { "join" });
             it.admin().promote(id as u64).await.unwrap();

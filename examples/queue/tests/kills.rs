@@ -24,7 +24,7 @@ impl Drop for Process {
 }
 
 fn free_address() -> String {
-    synod_ports::reserve().expect("a port").to_string()
+    synod_kit::ports::reserve().expect("a port").to_string()
 }
 
 fn start(data: &Path, addresses: &[String], at: usize) -> Process {

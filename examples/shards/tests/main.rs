@@ -17,7 +17,7 @@ impl Drop for Server {
 #[test]
 fn keys_survive_the_loss_of_one_node_and_a_restart_of_all() {
     let data = tempfile::tempdir().unwrap();
-    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
+    let addresses = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
     let peers = addresses.join(",");
     let serve = |(at, address): (usize, &String)| {
         let mut command = Command::new(PROGRAM);

@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, holds, spawn};
 use synod_transport::ceiling::record;
 use synod_transport::store::{StateStore, StoreError};
 
@@ -127,7 +127,7 @@ fn idgen_p33_a_ceiling_is_stored_before_ids_reach_it() {
 #[cfg(synod_loom)]
 #[test]
 fn idgen_p33_a_naive_keeper_lets_ids_pass_the_stored_ceiling() {
-    synod_interleave::breaks(
+    synod_kit::interleave::breaks(
         "naive keeper: raises, then stores",
         Bound::All,
         "above the stored ceiling",

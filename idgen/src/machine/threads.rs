@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, holds, spawn};
 
 use super::GrantTimer;
 use crate::node::Ownership;
@@ -85,7 +85,7 @@ fn idgen_p33_a_grant_that_was_seen_to_end_is_not_held_again() {
 #[cfg(synod_loom)]
 #[test]
 fn idgen_p33_a_naive_grant_is_held_again() {
-    synod_interleave::breaks("naive grant: does not record its end", Bound::All, "held again", || {
+    synod_kit::interleave::breaks("naive grant: does not record its end", Bound::All, "held again", || {
         a_grant_that_ended_stays_ended(|clock| {
             Arc::new(Forgets { clock: Arc::clone(clock), until: AtomicU64::new(10) })
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::{Bound, holds, spawn};
 
 use super::{Last, Limits, Tick};
 use crate::random::{Random, RandomError};
@@ -184,8 +184,8 @@ fn idgen_p33_two_threads_make_different_ulids() {
 mod naive {
     use super::{Positions, Tick, blocks_are_disjoint, ms, positions_are_unique};
     use std::sync::Arc;
-    use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-    use synod_interleave::{Bound, holds};
+    use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+    use synod_kit::interleave::{Bound, holds};
 
     #[derive(Clone, Copy, PartialEq, Eq)]
     enum Flaw {
@@ -262,7 +262,7 @@ mod naive {
     #[cfg(synod_loom)]
     #[test]
     fn the_checks_find_every_flaw() {
-        use synod_interleave::breaks;
+        use synod_kit::interleave::breaks;
         breaks("naive positions: stores", Bound::All, "a position was given twice", || {
             positions_are_unique(&Naive::new(Flaw::Stores, ms(1).position), [1, 1]);
         });

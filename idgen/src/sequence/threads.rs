@@ -3,8 +3,8 @@
 use core::num::NonZeroU64;
 use std::sync::Arc;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, holds, spawn};
 
 use super::{Block, Sequence, SequenceError, SequenceOptions};
 
@@ -167,7 +167,7 @@ fn idgen_p33_only_one_of_two_simultaneous_answers_counts() {
 
 #[cfg(synod_loom)]
 mod naive {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The rules of this crate, each a function that returns a counterexample if the rule doesn't hold.
 //!
-//! `membership/check` compiles these files too. There `synod_membership` is a copy with planted faults, and each fault must
+//! `xtask/verify` compiles these files too. There `synod_membership` is a copy with planted faults, and each fault must
 //! break the rule that it names.
 
 mod autopilot;

@@ -1,6 +1,6 @@
 //! A single node whose effects are all visible to the test: messages sent at once, messages that wait for a write, the write
 //! itself, and events for the caller.
-#![allow(dead_code, unreachable_pub, reason = "also used by raft/check, which needs a part of it")]
+#![allow(dead_code, unreachable_pub, reason = "also used by xtask/verify, which needs a part of it")]
 
 mod messages;
 

@@ -307,7 +307,7 @@ async fn a_backup_is_verified_restored_and_joined() {
     assert!(shell.run("inspect 1", 1).await.0.contains("incarnation"));
 
     // Every node has the same list of peers, as in production.
-    let peers = synod_ports::reserve_many::<3>().unwrap().map(|it| format!("localhost:{}", it.port()));
+    let peers = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| format!("localhost:{}", it.port()));
     let start = async |name, at: usize| {
         let node = shell.node(name).listen(&peers[at]).bootstrap(peers.clone());
         tokio::time::timeout(Duration::from_secs(60), node).await.unwrap().unwrap()

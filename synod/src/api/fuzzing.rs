@@ -1,4 +1,4 @@
-//! The decoders of RPC, for `fuzz/`.
+//! The decoders of RPC, for `xtask/fuzz/`.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! Starting, joining and stopping. `synod/check` interrupts all that at random.
+//! Starting, joining and stopping. `xtask/nodes` interrupts all that at random.
 
 use std::net::TcpListener;
 use std::time::Duration;

@@ -165,7 +165,7 @@ async fn plain_operations_see_the_value_of_an_updated_register() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leaderless_registers_count_exactly_for_local_and_remote_updaters() {
     let data = tempfile::tempdir().unwrap();
-    let addresses = synod_ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
+    let addresses = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
     let nodes = soon(try_join_all(
         (1..=3).map(|id| Registers::open(data.path().join(id.to_string()), id, &addresses)),
     ))

@@ -53,7 +53,7 @@ impl Pki {
 }
 
 fn free_addresses<const N: usize>() -> [String; N] {
-    synod_ports::reserve_many().unwrap().map(|it| format!("localhost:{}", it.port()))
+    synod_kit::ports::reserve_many().unwrap().map(|it| format!("localhost:{}", it.port()))
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! The log on disks that fail, lose power or damage data.
 //!
-//! `checks`, `shared_checks`, `disk` and `support` are also part of `synod-wal-check`, which runs the checks with planted faults.
+//! `checks`, `shared_checks`, `disk` and `support` are also part of `synod-planted`, which runs the checks with planted faults.
 
 mod checks;
 mod crash;

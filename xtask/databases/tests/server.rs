@@ -111,7 +111,7 @@ impl Server {
         if folder.path().metadata().unwrap().uid() == 0 && kind == Kind::Postgres {
             chown(folder.path(), Some(NOBODY), Some(NOBODY)).unwrap();
         }
-        Self { kind, address: synod_ports::reserve().unwrap(), settings, folder, process: None }
+        Self { kind, address: synod_kit::ports::reserve().unwrap(), settings, folder, process: None }
     }
 
     pub(crate) async fn start(&mut self) {

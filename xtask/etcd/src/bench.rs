@@ -42,7 +42,8 @@ impl Scenario for Bench {
         }
         let mut cargo = xtask::cargo();
         cargo.current_dir(xtask::workspace_root()?);
-        cargo.args(["build", "--release", "--package", "synod-etcd", "--package", "synod-etcd-load"]);
+        cargo.args(["build", "--release", "--package", "synod-etcd", "--package", env!("CARGO_PKG_NAME")]);
+        cargo.args(["--bin", "synod-etcd", "--bin", "synod-etcd-load"]);
         ensure!(cargo.status().context("cannot start cargo")?.success(), "the benchmark does not build");
         Ok(())
     }

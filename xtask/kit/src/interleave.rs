@@ -1,4 +1,4 @@
-#![doc = include_str!("../README.md")]
+#![doc = include_str!("../interleavings.md")]
 
 use std::future::Future;
 use std::pin::pin;

@@ -1,6 +1,6 @@
 //! The planted faults of `synod`. The simulation must find each.
 
-/// The number of the first fault. Lower ones are those of `synod-service-check`.
+/// The number of the first fault. Lower ones are those of `synod-planted`.
 pub(crate) const FIRST: u32 = 1000;
 
 synod_plant::faults! {

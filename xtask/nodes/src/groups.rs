@@ -13,7 +13,7 @@
 //! - after [disasters], that operator gets back every write that the backup or the survivor has
 //! - nodes of two clusters are never ready together
 //!
-//! Each replica has a `MemoryStorage` of its own, so the shared log isn't simulated here: `transport/wal/check` covers it.
+//! Each replica has a `MemoryStorage` of its own, so the shared log isn't simulated here: `xtask/planted` covers it.
 
 mod cluster;
 mod disasters;

@@ -107,7 +107,7 @@ fn broken(
 
 #[cfg(test)]
 mod tests {
-    use synod_raft_check::registry::ENTRIES;
+    use synod_verify::raft::registry::ENTRIES;
 
     use super::*;
 

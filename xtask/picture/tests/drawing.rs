@@ -4,8 +4,8 @@ use rquickjs::{Context, Function, Runtime};
 use synod_picture::{Frame, Look, Run, data, page, read_lines, svg};
 
 use crate::expected::Causes;
-use synod_raft_check::script;
 use synod_transport::trace::read;
+use synod_verify::raft::script;
 
 const DRAW: &str = include_str!("../page/draw.js");
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use synod_picture::{Fate, LaneKind, Lasting, Run, WriteEnd, read_lines};
-use synod_raft_check::registry::Plant;
-use synod_raft_check::simulate_traced;
 use synod_sim::SharedBuffer;
 use synod_transport::trace::{Line, Value, read};
+use synod_verify::raft::registry::Plant;
+use synod_verify::raft::simulate_traced;
 
 use crate::expected::Causes;
 

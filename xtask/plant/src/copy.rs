@@ -15,7 +15,7 @@ const LENIENT: &str = "SYNOD_PLANT_LENIENT";
 /// # synod_plant::faults! { /// Something.
 /// # Something = "something" breaks "it" edit("a::b", "c", "d"); }
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let edits: Vec<_> = Fault::ALL.iter().flat_map(|fault| fault.edits()).copied().collect();
+/// let edits = Fault::all_edits();
 /// synod_plant::SourceCopy { source: "../src", module: "crate::planted", edits: &edits }.write("planted.rs")
 /// # }
 /// ```
@@ -45,7 +45,7 @@ pub struct Included<'a> {
 }
 
 impl Included<'static> {
-    /// The rules that Raft and Multi-Paxos share, as seen from their `check` packages.
+    /// The rules that Raft and Multi-Paxos share, as seen from a package in `xtask`.
     pub const REPLICA: Self = Self {
         path: "synod_transport::replication::replica",
         folder: "../../transport/src/replication/replica",
@@ -81,6 +81,19 @@ impl SourceCopy<'_> {
         self.write_all(name, product, modules, Some(included))
     }
 
+    /// Copies a folder of the product's tests, whose root is `mod.rs`. Where they name the crate `product`, they get the edited copy.
+    ///
+    /// # Errors
+    /// When a file cannot be read or written.
+    pub fn write_tests(&self, name: &str, product: &str, tests: &str) -> Result<(), Box<dyn Error>> {
+        println!("cargo::rerun-if-changed={tests}");
+        let file = out_dir()?.join(name);
+        let folder = file.with_extension("");
+        let use_copy = |_: &str, text: String| text.replace(&format!("{product}::"), "crate::");
+        Self { edits: &[], ..*self }.copy(Path::new(tests), &folder, "", &use_copy)?;
+        Ok(fs::rename(folder.join("mod.rs"), file)?)
+    }
+
     fn write_all(
         &self,
         name: &str,
@@ -88,9 +101,7 @@ impl SourceCopy<'_> {
         modules: &[&str],
         included: Option<Included<'_>>,
     ) -> Result<(), Box<dyn Error>> {
-        let out = PathBuf::from(
-            std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set: call this in a build script")?,
-        );
+        let out = out_dir()?;
         println!("cargo::rerun-if-changed={}", self.source);
         println!("cargo::rerun-if-env-changed={LENIENT}");
         let folder = out.join(name).with_extension("");
@@ -161,7 +172,8 @@ impl SourceCopy<'_> {
         change: Change<'_>,
     ) -> Result<usize, Box<dyn Error>> {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        let module = if path.is_empty() && stem == "lib" { String::new() } else { format!("{path}{stem}") };
+        let is_root = path.is_empty() && matches!(stem, "lib" | "mod");
+        let module = if is_root { String::new() } else { format!("{path}{stem}") };
         let is_here =
             |edit: &&Edit| edit.function.rsplit_once("::").map_or("", |(module, _)| module) == module;
         let edits: Vec<Edit> = self.edits.iter().filter(is_here).copied().collect();
@@ -190,6 +202,10 @@ impl SourceCopy<'_> {
         }
         result
     }
+}
+
+fn out_dir() -> Result<PathBuf, Box<dyn Error>> {
+    Ok(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set: call this in a build script")?.into())
 }
 
 /// The name in `mod name;`, with any visibility.

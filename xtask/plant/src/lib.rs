@@ -106,6 +106,11 @@ macro_rules! faults {
                 )+],)* }
             }
 
+            /// The edits of all faults.
+            pub fn all_edits() -> Vec<$crate::Edit> {
+                Self::ALL.iter().flat_map(|fault| fault.edits()).copied().collect()
+            }
+
             /// The fault of this name.
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|fault| fault.name() == name)

@@ -8,18 +8,18 @@
 extern crate self as synod_service;
 
 #[cfg(test)]
-#[path = "../../tests/execute.rs"]
+#[path = "../../../transport/service/tests/execute.rs"]
 mod execute;
 mod fault;
 #[cfg(test)]
-#[path = "../../tests/formats/mod.rs"]
+#[path = "../../../transport/service/tests/formats/mod.rs"]
 mod formats;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
     include!(concat!(env!("OUT_DIR"), "/planted.rs"));
 }
 #[cfg(test)]
-#[path = "../../tests/service.rs"]
+#[path = "../../../transport/service/tests/service.rs"]
 mod service;
 
 pub use fault::Fault;

@@ -1,29 +1,21 @@
 //! Planted faults in `synod-lease`, and the rules that must find them.
 //!
-//! A test that cannot fail proves nothing. So this package compiles a copy of `synod-lease` in which each [`Fault`] can be
+//! A test that cannot fail proves nothing. So this module compiles a copy of `synod-lease` in which each [`Fault`] can be
 //! switched on, and runs the product's own rules against it (`lease/tests/rules`). Each rule must hold without a fault, and
 //! must be broken by the fault that names it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-// The rules use `synod_lease`. In this package, that is the copy.
-extern crate self as synod_lease;
-
 mod fault;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
-    include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+    include!(concat!(env!("OUT_DIR"), "/lease.rs"));
 }
-#[allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::needless_pass_by_value,
-    dead_code,
-    reason = "tests"
-)]
-#[path = "../../tests/rules/mod.rs"]
-mod rules;
+#[allow(warnings, clippy::all, clippy::restriction, reason = "the original is checked")]
+mod rules {
+    include!(concat!(env!("OUT_DIR"), "/lease_rules.rs"));
+}
 
 pub use fault::Fault;
 pub use planted::*;

@@ -1,6 +1,12 @@
-//! What the checkers of every protocol share. A new protocol adds only what is specific to it.
+//! The checkers of the protocols: simulations, explorations, planted faults, and comparisons with the specifications.
+//!
+//! [`raft`], [`paxos`], [`lease`] and [`membership`] each have a copy of their crate with planted faults. They share the other modules.
 
 pub mod coverage;
+pub mod lease;
+pub mod membership;
+pub mod paxos;
+pub mod raft;
 pub mod refine;
 pub mod registry;
 pub mod script;

@@ -1,29 +1,20 @@
 //! Planted faults in `synod-membership`, and the rules that must find them.
 //!
-//! A test that cannot fail proves nothing. So this package compiles a copy of `synod-membership` in which each [`Fault`]
+//! A test that cannot fail proves nothing. So this module compiles a copy of `synod-membership` in which each [`Fault`]
 //! can be switched on, and runs the product's own rules against it (`membership/tests/rules`). Each rule must hold without
 //! a fault, and must be broken by the fault that names it.
-
-// The rules use `synod_membership`. In this package, that is the copy.
-extern crate self as synod_membership;
 
 #[allow(clippy::expect_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "a tool")]
 pub mod explore;
 mod fault;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
-    include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+    include!(concat!(env!("OUT_DIR"), "/membership.rs"));
 }
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    dead_code,
-    reason = "tests"
-)]
-#[path = "../../tests/rules/mod.rs"]
-mod rules;
+#[allow(warnings, clippy::all, clippy::restriction, reason = "the original is checked")]
+mod rules {
+    include!(concat!(env!("OUT_DIR"), "/membership_rules.rs"));
+}
 
 pub use fault::Fault;
 pub use planted::*;

@@ -15,8 +15,8 @@ pub mod register_states;
 pub mod script;
 pub mod simulate;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
-mod planted {
-    include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+pub mod planted {
+    include!(concat!(env!("OUT_DIR"), "/paxos.rs"));
 }
 
 pub use fault::Fault;

@@ -3,7 +3,7 @@
 //! A simulated cluster, with every invariant checked after every step:
 //!
 //! ```
-//! let (outcome, _) = synod_raft_check::simulate(7, 3, None);
+//! let (outcome, _) = synod_verify::raft::simulate(7, 3, None);
 //! assert_eq!(outcome.violation, None);
 //! assert!(outcome.completed > 0);
 //! ```
@@ -33,7 +33,7 @@ pub mod unreliable;
 /// A copy of `synod-raft` with every planted fault, written by the build script. [`Fault::during`] activates one.
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 pub mod planted {
-    include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+    include!(concat!(env!("OUT_DIR"), "/raft.rs"));
 }
 
 pub use churn::CHURN;

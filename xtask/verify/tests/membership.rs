@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use synod_membership_check::explore::{explore, outage};
-use synod_membership_check::{Fault, find, rules};
+use synod_verify::membership::explore::{explore, outage};
+use synod_verify::membership::{Fault, find, rules};
 
 #[test]
 fn every_rule_holds_without_a_fault() {

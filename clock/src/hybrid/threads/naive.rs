@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, holds};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, holds};
 
 use super::{
     Settable, Stamping, WALL, Watching, a_step_back_resets_the_mark, accepted_stamps_stay_below,
@@ -149,7 +149,7 @@ fn the_naive_version_without_a_flaw_holds() {
 #[cfg(synod_loom)]
 #[test]
 fn every_flaw_is_found() {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
     breaks("hybrid, naive: stores", Bound::All, "a stamp was given twice", || {
         stamps_are_unique(&Naive::new(Flaw::Stores, WALL, u64::MAX), 2);
     });

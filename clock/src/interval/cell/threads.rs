@@ -3,7 +3,7 @@
 
 use alloc::sync::Arc;
 
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::{Bound, holds, spawn};
 
 use super::super::Anchor;
 use super::Cell;
@@ -69,8 +69,8 @@ fn a_new_cell_is_empty() {
 #[cfg(synod_loom)]
 mod naive {
     use loom::sync::atomic::fence;
-    use synod_interleave::breaks;
-    use synod_interleave::sync::atomic::{AtomicU64, Ordering};
+    use synod_kit::interleave::breaks;
+    use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
 
     use super::super::{bits, signed};
     use super::*;

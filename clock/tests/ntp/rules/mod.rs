@@ -1,6 +1,6 @@
 //! The rules that an NTP client must follow, each a function that returns whether it holds.
 //!
-//! `clock/check` compiles these files too. There `synod_clock` is a copy with planted faults, and each fault must break
+//! `xtask/planted` compiles these files too. There `synod_clock` is a copy with planted faults, and each fault must break
 //! the rule that it names.
 
 pub(super) mod answers;

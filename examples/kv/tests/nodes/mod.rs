@@ -156,7 +156,7 @@ impl Nodes {
 }
 
 fn free_addresses() -> (SocketAddr, SocketAddr) {
-    synod_ports::reserve_many().unwrap().into()
+    synod_kit::ports::reserve_many().unwrap().into()
 }
 
 impl Drop for Nodes {

@@ -97,7 +97,7 @@ impl Drop for Site {
 }
 
 pub(super) fn free_ports<const N: usize>() -> [u16; N] {
-    synod_ports::reserve_many().unwrap().map(|it| it.port())
+    synod_kit::ports::reserve_many().unwrap().map(|it| it.port())
 }
 
 #[test]

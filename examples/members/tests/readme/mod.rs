@@ -23,7 +23,7 @@ fn the_readmes_show_the_program_in_ten_lines() {
 
 #[test]
 fn two_instances_find_each_other_by_host_name() {
-    let [one, two] = synod_ports::reserve_many().unwrap().map(|it| format!("localhost:{}", it.port()));
+    let [one, two] = synod_kit::ports::reserve_many().unwrap().map(|it| format!("localhost:{}", it.port()));
     let seeds = format!("{one},{two}");
     let (sender, lines) = mpsc::channel();
     let _running = [("1", &one), ("2", &two)].map(|(id, listen)| {

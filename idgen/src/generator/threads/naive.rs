@@ -3,8 +3,8 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, holds};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, holds};
 
 use super::{
     IdSource, Settable, TICK, Tiny, a_race_causes_no_error, blocks_are_disjoint, ids_are_unique,
@@ -211,7 +211,7 @@ fn the_checks_accept_a_version_without_flaws() {
 #[cfg(synod_loom)]
 #[test]
 fn the_checks_find_every_flaw() {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
     breaks("naive generator: stores", Bound::All, "an id was given twice", || {
         ids_are_unique(&Naive::borrowing(Flaw::Stores), 2);
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_interleave::{Bound, holds, spawn};
+use synod_kit::interleave::{Bound, holds, spawn};
 
 use super::{LAST_TICK, Node, TIME_BITS, TimeGenerator, TimeOptions};
 use crate::wall::from_fn;
@@ -53,8 +53,8 @@ fn idgen_p33_ticks_are_not_repeated_while_the_clock_is_set_back() {
 mod naive {
     use super::{MAX_LEAD, Pairs, pairs_are_unique};
     use std::sync::Arc;
-    use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-    use synod_interleave::{Bound, holds};
+    use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+    use synod_kit::interleave::{Bound, holds};
 
     #[derive(Clone, Copy, PartialEq, Eq)]
     enum Flaw {
@@ -114,7 +114,7 @@ mod naive {
     #[cfg(synod_loom)]
     #[test]
     fn the_checks_find_every_flaw() {
-        use synod_interleave::breaks;
+        use synod_kit::interleave::breaks;
         let reason = "a tick was given twice";
         breaks("naive uuid v1: two numbers", Bound::All, reason, || {
             pairs_are_unique(&Naive::new(Flaw::Separate))

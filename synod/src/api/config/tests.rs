@@ -295,7 +295,7 @@ fn the_documentation_has_a_valid_example_and_every_key() {
 #[tokio::test]
 async fn one_file_bootstraps_a_node_with_tls_and_connects_a_client() {
     let directory = tempfile::tempdir().unwrap();
-    let port = synod_ports::reserve().unwrap().port();
+    let port = synod_kit::ports::reserve().unwrap().port();
     let path = directory.path().join("synod.toml");
     std::fs::write(directory.path().join("secret"), SECRET).unwrap();
     std::fs::write(&path, format!("data = 'data'\nlisten = '127.0.0.1:{port}'\ntls.secret_file = 'secret'"))

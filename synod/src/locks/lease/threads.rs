@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use synod_interleave::sync::atomic::AtomicU64;
-use synod_interleave::{Bound, block_on, holds, spawn};
+use synod_kit::interleave::sync::atomic::AtomicU64;
+use synod_kit::interleave::{Bound, block_on, holds, spawn};
 use synod_transport::time::Instant;
 
 use super::*;
@@ -78,7 +78,7 @@ fn a_task_that_stops_waiting_leaves_nothing() {
 
 #[cfg(synod_loom)]
 mod naive {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
 

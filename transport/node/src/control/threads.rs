@@ -1,6 +1,6 @@
 //! Protocol-specific commands while the node answers, stops or is dropped, under every interleaving.
 
-use synod_interleave::{Bound, block_on, holds, spawn, wait_until};
+use synod_kit::interleave::{Bound, block_on, holds, spawn, wait_until};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::{Effects, Fatal, Input, Message};
 use synod_transport::net::Class;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
-use synod_interleave::{Bound, block_on, holds, spawn, wait_until};
+use synod_kit::interleave::{Bound, block_on, holds, spawn, wait_until};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 
 use super::*;
@@ -193,7 +193,7 @@ fn a_caller_never_gets_the_answer_of_one_that_has_gone() {
 
 #[cfg(synod_loom)]
 mod mistakes {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
 

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use synod_interleave::sync::{Mutex, MutexGuard};
-use synod_interleave::{Bound, holds, spawn, wait_until};
+use synod_kit::interleave::sync::{Mutex, MutexGuard};
+use synod_kit::interleave::{Bound, holds, spawn, wait_until};
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::net::Class;
 
@@ -130,7 +130,7 @@ fn no_connection_is_lost(admission: &Arc<impl AnyAdmission>) {
     }
     received.sort_by_key(|call| call.peer);
     assert_eq!(received, [call(1, 1), call(2, 1)], "a connection arrived twice");
-    threads.into_iter().for_each(synod_interleave::Thread::join);
+    threads.into_iter().for_each(synod_kit::interleave::Thread::join);
 }
 
 /// Two incarnations of a peer connect at once. The newer one remains.
@@ -146,7 +146,7 @@ fn the_newer_incarnation_remains(admission: &Arc<impl AnyAdmission>) {
         }
     };
     take();
-    threads.into_iter().for_each(synod_interleave::Thread::join);
+    threads.into_iter().for_each(synod_kit::interleave::Thread::join);
     take();
     assert_eq!(current, Some(call(1, 2)), "an older incarnation replaced a newer one");
 }
@@ -230,7 +230,7 @@ fn two_unknown_peers_connect_at_once() {
 fn close_drops_connections_and_wakes_the_receiver() {
     holds("admission: close wakes the receiver", Bound::All, || {
         let admission = with_peers(real(0));
-        let bell = synod_interleave::Bell::new();
+        let bell = synod_kit::interleave::Bell::new();
         assert!(admission.wait(&Context::from_waker(&Waker::from(Arc::clone(&bell)))));
         let other = Arc::clone(&admission);
         let thread = spawn(move || connect(&*other, call(1, 1)));
@@ -367,7 +367,7 @@ fn without_a_mistake_the_naive_version_passes() {
 
 #[cfg(synod_loom)]
 mod mistakes {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
 

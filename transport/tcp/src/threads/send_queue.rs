@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::Bytes;
-use synod_interleave::sync::{Mutex, MutexGuard};
-use synod_interleave::{Bound, holds, spawn, wait_until};
+use synod_kit::interleave::sync::{Mutex, MutexGuard};
+use synod_kit::interleave::{Bound, holds, spawn, wait_until};
 use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Frame, SendError};
 
@@ -282,7 +282,7 @@ fn without_a_mistake_the_naive_version_passes() {
 
 #[cfg(synod_loom)]
 mod mistakes {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
 

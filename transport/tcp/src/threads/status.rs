@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use synod_interleave::{Bound, block_on, holds, spawn};
+use synod_kit::interleave::{Bound, block_on, holds, spawn};
 use synod_transport::ids::NodeId;
 use synod_transport::net::Class;
 
@@ -41,7 +41,7 @@ fn two_connections_start(wait: impl Wait) {
         spawn(move || status.dialled(peer, Class::Data, ADDRESS))
     });
     wait.wait(&status, || PEERS.iter().all(|peer| status.is_connected(*peer, Class::Data)));
-    threads.into_iter().for_each(synod_interleave::Thread::join);
+    threads.into_iter().for_each(synod_kit::interleave::Thread::join);
     assert_eq!(status.stats().dialled, 2, "a count is lost");
 }
 
@@ -84,7 +84,7 @@ fn a_peer_is_removed_while_a_task_connects() {
 
 #[cfg(synod_loom)]
 mod mistakes {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
     use crate::sync::Notify;
@@ -104,7 +104,8 @@ mod mistakes {
     #[test]
     fn notifying_before_the_change() {
         breaks("NotifiesBeforeChange", Bound::All, "deadlock", || {
-            let shared = Arc::new((Notify::new(), synod_interleave::sync::atomic::AtomicBool::new(false)));
+            let shared =
+                Arc::new((Notify::new(), synod_kit::interleave::sync::atomic::AtomicBool::new(false)));
             let other = Arc::clone(&shared);
             let thread = spawn(move || {
                 other.0.notify_waiters();

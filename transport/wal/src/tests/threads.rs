@@ -6,8 +6,8 @@ mod naive;
 use std::sync::Arc;
 use std::task::Poll;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::{Bound, Thread, holds, spawn, wait_until};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::{Bound, Thread, holds, spawn, wait_until};
 use synod_transport::store::StoreError;
 
 use crate::commit::{CommitQueue, Gathering};

@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use synod_etcd_check::cluster::Server;
+use synod_etcd_check::load::{KEYS, Operation, Report, Work};
 use synod_etcd_check::process::step;
-use synod_etcd_load::{KEYS, Operation, Report, Work};
 
 use super::median::median;
 use super::target::{Programs, Target};

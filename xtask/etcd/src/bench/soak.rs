@@ -1,7 +1,7 @@
 //! Steady writes with compaction and watchers. Memory and latency must not grow.
 
 use anyhow::{Result, ensure};
-use synod_etcd_load::{KEYS, Report, Work};
+use synod_etcd_check::load::{KEYS, Report, Work};
 
 use super::median::median;
 use super::target::Programs;

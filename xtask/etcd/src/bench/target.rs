@@ -7,9 +7,9 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use synod_etcd_check::cluster::{Cluster, Server, Spec};
+use synod_etcd_check::load::{Job, Report, Work};
 use synod_etcd_check::process::Process;
 use synod_etcd_check::{Options, Run};
-use synod_etcd_load::{Job, Report, Work};
 
 const NODES: usize = 3;
 

@@ -36,7 +36,7 @@ impl Node {
     pub(super) fn new(cluster: &Path, index: usize, spec: &Spec) -> Result<Self> {
         let [client, peer] = match spec.namespaces {
             true => hosts::add(cluster).map(|ip| [2379, 2380].map(|port| SocketAddr::new(ip, port)))?,
-            false => synod_ports::reserve_many()?,
+            false => synod_kit::ports::reserve_many()?,
         };
         let name = format!("{}-{index}", spec.name_prefix);
         let directory = cluster.join(&name);

@@ -61,7 +61,7 @@ pub(super) fn remove(shell: &mut Shell<'_>) -> Result<()> {
 
 /// synod-etcd joins by itself. etcd must be announced first.
 fn start_learner(shell: &Shell<'_>) -> Result<Job> {
-    let [client, peer] = synod_ports::reserve_many()?.map(|address| format!("http://{address}"));
+    let [client, peer] = synod_kit::ports::reserve_many()?.map(|address| format!("http://{address}"));
     let members = String::from_iter(list(shell, 0)?.iter().map(|it| format!("{}={},", it.name, it.peer_url)));
     let mut command = Command::new(match shell.run.server()? {
         Server::Synod { program, .. } => program,

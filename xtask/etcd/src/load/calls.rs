@@ -11,10 +11,10 @@ use synod_etcd::internal::{
     CompactionRequest, Compare, CompareTarget, Done, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 
-use crate::connection::{COMPACT, Connection, PUT, RANGE, StreamId, TXN};
-use crate::job::{Job, Operation, Report};
-use crate::keys::{self, KEYS, Random, VALUE_BYTES};
-use crate::meter::Meter;
+use crate::load::connection::{COMPACT, Connection, PUT, RANGE, StreamId, TXN};
+use crate::load::job::{Job, Operation, Report};
+use crate::load::keys::{self, KEYS, Random, VALUE_BYTES};
+use crate::load::meter::Meter;
 
 const FILL_CALLERS: usize = 64;
 

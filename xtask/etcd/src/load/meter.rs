@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-use crate::job::Report;
+use crate::load::job::Report;
 
 /// The unit of CPU times in `/proc`.
 const CLOCK_TICK_US: f64 = 10_000.0;

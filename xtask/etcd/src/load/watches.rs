@@ -8,11 +8,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use synod_etcd::internal::{WatchCreateRequest, WatchRequest, WatchResponse};
 
-use crate::calls::{compact, revision};
-use crate::connection::{Connection, PUT, StreamId, WATCH};
-use crate::job::{Job, Report};
-use crate::keys::{self, KEYS, Random};
-use crate::meter::Meter;
+use crate::load::calls::{compact, revision};
+use crate::load::connection::{Connection, PUT, StreamId, WATCH};
+use crate::load::job::{Job, Report};
+use crate::load::keys::{self, KEYS, Random};
+use crate::load::meter::Meter;
 
 /// The watchers are spread over this many gRPC streams.
 const STREAMS: usize = 10;

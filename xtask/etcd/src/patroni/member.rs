@@ -24,7 +24,7 @@ pub(super) struct Member {
 impl Member {
     /// `store` has the client URLs. This doesn't wait until PostgreSQL runs.
     pub(super) fn start(directory: &Path, name: &'static str, store: &[String]) -> Result<Self> {
-        let ((patroni, programs), [address, api]) = (install()?, synod_ports::reserve_many()?);
+        let ((patroni, programs), [address, api]) = (install()?, synod_kit::ports::reserve_many()?);
         let config = json!({
             "scope": "check",
             "name": name,

@@ -21,7 +21,7 @@ pub(super) fn program() -> Result<PathBuf> {
 /// Fails if an edit no longer matches.
 pub(super) fn write_workspace(workspace: &Path) -> Result<()> {
     let (root, package) = (workspace_root()?, workspace.join("planted"));
-    let edits = Vec::from_iter(Fault::ALL.iter().flat_map(|fault| fault.edits()).copied());
+    let edits = Fault::all_edits();
     synod_plant::copy_program(&root.join("etcd/src"), &package.join("src"), &edits)
         .map_err(|it| anyhow!("{it}"))?;
     let manifest = fs::read_to_string(root.join("etcd/Cargo.toml"))?;
@@ -30,20 +30,23 @@ pub(super) fn write_workspace(workspace: &Path) -> Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     fs::write(workspace.join("Cargo.toml"), manifest.replacen("members = [", "members = [\"planted\",", 1))?;
     fs::copy(root.join("Cargo.lock"), workspace.join("Cargo.lock"))?;
-    link_missing(&root.join("etcd"), &package, &["check"])?;
+    link_missing(&root.join("etcd"), &package, &[])?;
     // Cargo finds the configuration in a parent directory. Twice the same flags would be other flags.
     link_missing(&root, workspace, &[".cargo", "target"])
 }
 
 pub(super) fn build(workspace: &Path) -> Result<()> {
-    let (mut cargo, program) = (xtask::cargo(), program()?);
-    cargo.current_dir(workspace).args(["build", "--offline", "--bin", PACKAGE, "--target-dir"]);
+    let (mut cargo, program) = (xtask::cargo_for_checks("build"), program()?);
+    cargo.current_dir(workspace).args([
+        "--offline",
+        "--package",
+        PACKAGE,
+        "--examples",
+        "--bin",
+        PACKAGE,
+        "--target-dir",
+    ]);
     cargo.arg(program.ancestors().nth(2).context("no target directory")?);
-    // The packages that `cargo xtask etcd` selects, so that the dependencies have the same features.
-    match xtask::shares_features() {
-        true => cargo.args(["--workspace", "--example", "replace_voter"]),
-        false => cargo.args(["--package", PACKAGE, "--package", env!("CARGO_PKG_NAME")]),
-    };
     ensure!(cargo.status().context("cannot start cargo")?.success(), "the edited server does not build");
     Ok(())
 }

@@ -120,8 +120,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::{Bound, holds};
-    use crate::sync::atomic::{AtomicU32, Ordering};
-    use crate::{block_on, spawn};
+    use crate::interleave::sync::atomic::{AtomicU32, Ordering};
+    use crate::interleave::{block_on, spawn};
 
     fn count_to_two(add: fn(&AtomicU32)) {
         let number = Arc::new(AtomicU32::new(0));
@@ -167,7 +167,9 @@ mod tests {
     #[cfg(synod_loom)]
     #[test]
     fn waiting_without_a_wake_up_is_a_deadlock() {
-        super::breaks("waiting for nothing", Bound::All, "deadlock", || crate::Bell::new().wait());
+        super::breaks("waiting for nothing", Bound::All, "deadlock", || {
+            crate::interleave::Bell::new().wait()
+        });
     }
 
     #[test]

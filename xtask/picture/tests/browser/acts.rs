@@ -412,9 +412,9 @@ const PLANT: &str = "read-without-quorum";
 
 /// A seed that finds the planted fault.
 pub(crate) fn violating_seed() -> Result<u64> {
-    use synod_raft_check::registry::Plant;
+    use synod_verify::raft::registry::Plant;
     let breaks =
-        |seed: &u64| synod_raft_check::simulate(*seed, 5, Plant::from_name(PLANT)).0.violation.is_some();
+        |seed: &u64| synod_verify::raft::simulate(*seed, 5, Plant::from_name(PLANT)).0.violation.is_some();
     (0..4_000).find(breaks).ok_or_else(|| anyhow::anyhow!("no seed finds the fault"))
 }
 

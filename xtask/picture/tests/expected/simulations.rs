@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use synod_picture::{PictureError, Run, read_lines};
-use synod_raft_check::factory;
-use synod_raft_check::registry::Plant;
 use synod_sim::SharedBuffer;
 use synod_sim::options::{Fault, Options, Rate};
 use synod_transport::trace::{Line, Value, read};
+use synod_verify::raft::factory;
+use synod_verify::raft::registry::Plant;
 
 /// A simulation with the faults that the seed chooses.
 pub(crate) fn simulation(seed: u64, nodes: u64) -> Run {
@@ -107,7 +107,7 @@ pub(crate) fn unusual_runs() -> Vec<(&'static str, Run)> {
 
 fn covered(seed: u64, nodes: u64, plant: Option<Plant>) -> Run {
     let kept = SharedBuffer::default();
-    let outcome = synod_raft_check::simulate_traced(seed, nodes, plant, Box::new(kept.clone()));
+    let outcome = synod_verify::raft::simulate_traced(seed, nodes, plant, Box::new(kept.clone()));
     assert!(outcome.is_ok(), "the simulation could not be recorded");
     run_of(read_back(&kept))
 }

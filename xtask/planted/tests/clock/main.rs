@@ -1,18 +1,17 @@
 //! Planted faults in the NTP client of `synod-clock`.
 //!
-//! A test that cannot fail proves nothing. So this package compiles a copy of `synod-clock` in which each fault of
+//! A test that cannot fail proves nothing. So this program compiles a copy of `synod-clock` in which each fault of
 //! [`Fault`] can be switched on, and runs the product's own rules against it (`clock/tests/ntp/rules`). Each rule must
 //! hold without a fault and be broken by the fault that names it.
 
 extern crate alloc;
-// The rules use `synod_clock`. In this package, that is the copy.
-#[cfg(test)]
+// The rules use `synod_clock`. In this program, that is the copy.
 extern crate self as synod_clock;
 
 mod fault;
 #[allow(warnings, reason = "the original is checked")]
 mod planted {
-    include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+    include!(concat!(env!("OUT_DIR"), "/clock.rs"));
 }
 
 pub use fault::Fault;
@@ -20,7 +19,7 @@ pub use planted::*;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, dead_code, reason = "tests")]
-#[path = "../../tests/ntp/rules/mod.rs"]
+#[path = "../../../../clock/tests/ntp/rules/mod.rs"]
 mod rules;
 
 #[cfg(test)]

@@ -1,16 +1,15 @@
 //! Planted faults in `synod-wal`.
 //!
-//! A test that cannot fail proves nothing. So this package compiles a copy of `synod-wal` in which each fault of `Fault`
+//! A test that cannot fail proves nothing. So this program compiles a copy of `synod-wal` in which each fault of `Fault`
 //! can be switched on, and runs the product's own checks against it (`checks.rs` and `shared_checks.rs` in `transport/wal/src/tests`).
 #![allow(warnings, reason = "the original is checked")]
 
 mod fault;
-include!(concat!(env!("OUT_DIR"), "/planted.rs"));
+include!(concat!(env!("OUT_DIR"), "/wal.rs"));
 
 pub use fault::Fault;
 
-#[cfg(test)]
-#[path = "../../src/tests"]
+#[path = "../../../../transport/wal/src/tests"]
 mod tests {
     mod checks;
     mod disk;

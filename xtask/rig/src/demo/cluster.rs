@@ -100,7 +100,7 @@ impl Cluster {
     /// Starts a new node, which founds the cluster or joins it.
     pub(super) fn add(&mut self) -> anyhow::Result<usize> {
         let node = self.nodes.len();
-        self.addresses.push(synod_ports::reserve()?);
+        self.addresses.push(synod_kit::ports::reserve()?);
         self.nodes.push(None);
         self.starts.push(0);
         self.run(node)?;

@@ -36,7 +36,7 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
     let mut nodes = Processes::new(folder, args.engine.protocol());
     let mut addresses = Vec::new();
     for _ in 0..NODES {
-        let address = synod_ports::reserve()?.to_string();
+        let address = synod_kit::ports::reserve()?.to_string();
         nodes.start(Role::LockNode, [address.clone()].into_iter().chain(addresses.first().cloned()))?;
         addresses.push(address);
     }

@@ -18,7 +18,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) fn start(out: &Path) -> Result<Self> {
-        let address = synod_ports::reserve()?;
+        let address = synod_kit::ports::reserve()?;
         let mut driver = Command::new(tools::installed("chromedriver", "chromium-driver")?);
         let driver =
             Process::start(driver.arg(format!("--port={}", address.port())), &out.join("chromedriver.log"))?;

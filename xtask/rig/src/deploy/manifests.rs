@@ -89,7 +89,7 @@ struct ApiServer {
 
 impl ApiServer {
     fn start(out: &Path) -> Result<Self> {
-        let [clients, peers, api] = synod_ports::reserve_many()?;
+        let [clients, peers, api] = synod_kit::ports::reserve_many()?;
         let mut etcd = Command::new(tools::kubernetes("etcd")?);
         etcd.current_dir(out).args(["--data-dir=etcd", &format!("--initial-cluster=default=http://{peers}")]);
         etcd.args(

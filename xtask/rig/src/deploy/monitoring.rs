@@ -24,7 +24,7 @@ const HOSTILE_HOLDER: &str = "\"'><b>&amp;</b>";
 
 pub(crate) fn run(out: &Path) -> Result<()> {
     tools::installed("curl", "curl")?;
-    let [a, b, c, web, http @ ..] = synod_ports::reserve_many::<7>()?;
+    let [a, b, c, web, http @ ..] = synod_kit::ports::reserve_many::<7>()?;
     let prometheus = Prometheus::start(out, web, &http)?;
     let mut nodes = step("three nodes are ready", || start_nodes(out, [a, b, c], http))?;
     let mut client = Client::start(Command::new(std::env::current_exe()?), out)?;

@@ -16,7 +16,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::quorum::NodeSet;
 
 use self::cluster::{Cluster, FOUNDER, address, learners};
-use crate::configuration::{Change, StoreId};
+use crate::membership::configuration::{Change, StoreId};
 
 /// The result of an exploration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -8,8 +8,8 @@ use synod_transport::machine::Event;
 use synod_transport::quorum::{Members, NodeSet, Static};
 use synod_transport::store::LogSummary;
 
-use crate::Fault;
-use crate::registers::{News, Registers};
+use crate::paxos::Fault;
+use crate::paxos::registers::{News, Registers};
 
 type Node = Registers;
 

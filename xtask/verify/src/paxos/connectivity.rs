@@ -17,7 +17,7 @@ use synod_transport::rng::Rng;
 use synod_transport::store::{LogSummary, Receipt};
 use synod_transport::time::Instant;
 
-use crate::log::{Message, MultiPaxos};
+use crate::paxos::log::{Message, MultiPaxos};
 
 /// Which links break. One follower, the hub, keeps most of its links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

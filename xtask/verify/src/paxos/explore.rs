@@ -11,8 +11,8 @@ use synod_sim::explorer::{Explorer, Model};
 use synod_transport::ids::{Ballot, NodeId};
 use synod_transport::store::{Receipt, Sealed};
 
-use crate::Fault;
-use crate::single::{Acceptor, Choice, Learner, Promise, Proposal, choose};
+use crate::paxos::Fault;
+use crate::paxos::single::{Acceptor, Choice, Learner, Promise, Proposal, choose};
 
 /// Which acceptors form a quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -16,8 +16,8 @@ use synod_transport::replication::{Command, Config, ReplicatedLog};
 use synod_transport::store::{Body as Stored, HardState, LogSummary, Receipt, Write};
 use synod_transport::time::Instant;
 
-use crate::Fault;
-use crate::log::{Body, Kind, Message, MultiPaxos};
+use crate::paxos::Fault;
+use crate::paxos::log::{Body, Kind, Message, MultiPaxos};
 
 /// The constants of the specification. There are always three nodes.
 #[derive(Clone, Copy, Debug)]

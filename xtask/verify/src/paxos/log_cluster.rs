@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use synod_check::coverage::Coverage;
+use crate::coverage::Coverage;
+use crate::raft::small_cluster::{Figure3, SAFETY};
+use crate::raft::unreliable::{self, Scenario, Times};
+use crate::raft::{LogState, View, churn, managed};
 use synod_membership::quorum::Flexible;
-use synod_raft_check::small_cluster::{Figure3, SAFETY};
-use synod_raft_check::unreliable::{self, Scenario, Times};
-use synod_raft_check::{LogState, View, churn, managed};
 use synod_sim::explorer::Explorer;
 use synod_sim::explorer::cluster::{Bounds, Cluster};
 use synod_sim::history::Request;
@@ -24,8 +24,8 @@ use synod_transport::replication::{Command, Config, ReplicatedLog};
 use synod_transport::rng::Rng;
 use synod_transport::store::LogSummary;
 
-use crate::Fault;
-use crate::log::{Kind, Message, MultiPaxos};
+use crate::paxos::Fault;
+use crate::paxos::log::{Kind, Message, MultiPaxos};
 
 impl<H: ConfigurationHistory> LogState for MultiPaxos<H> {
     fn view(&self) -> View<'_> {
@@ -70,7 +70,7 @@ impl<M: Machine + LogState> Invariant<M> for Watcher {
 }
 
 fn invariants<M: Machine + LogState>(coverage: &Coverage) -> Vec<Box<dyn Invariant<M>>> {
-    let mut all = synod_raft_check::invariants();
+    let mut all = crate::raft::invariants();
     all.push(Box::new(Watcher { coverage: coverage.clone(), nodes: BTreeMap::new() }));
     all
 }
@@ -79,7 +79,7 @@ fn invariants<M: Machine + LogState>(coverage: &Coverage) -> Vec<Box<dyn Invaria
 fn simulate(seed: u64, coverage: &Coverage) -> Outcome {
     if seed % 3 == 0 {
         let start = fixed_members(5, (4, 2), move |id, own_seed| {
-            let config = synod_raft_check::config(seed, id, own_seed);
+            let config = crate::raft::config(seed, id, own_seed);
             let lease_drift_ppm = config.check_quorum.then_some(100_000).filter(|_| seed % 2 == 0);
             Config { lease_drift_ppm, ..config }
         });
@@ -185,7 +185,7 @@ pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, Strin
             Kind::Polled | Kind::Promise | Kind::Accepted | Kind::Missing | Kind::Stored | Kind::Alive
         )
     };
-    scenario.run(seed, start, is_answer, synod_raft_check::invariants())
+    scenario.run(seed, start, is_answer, crate::raft::invariants())
 }
 
 /// Simulates all of these seeds, perhaps with a fault. Returns how often everything happened. Some events are counted once for each seed.

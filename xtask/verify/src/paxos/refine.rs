@@ -5,7 +5,7 @@
 //!
 //! 1. `trace` follows the nodes through a trace, and finds out when each write becomes durable.
 //! 2. `behavior` keeps the state of the specification, and turns each durable write, message and decision into actions.
-//! 3. `step` shortens the logs of an action, and lets [`synod_check::refine`] evaluate the module.
+//! 3. `step` shortens the logs of an action, and lets [`crate::refine`] evaluate the module.
 //!
 //! `paxos/spec/README.md` lists the actions, and what isn't compared.
 
@@ -16,12 +16,12 @@ mod trace;
 
 use std::io;
 
-use synod_raft_check::refine::TraceError;
+use crate::raft::refine::TraceError;
 use synod_sim::SharedBuffer;
 use synod_transport::trace::{groups, read};
 
-use crate::Fault;
-use crate::log_cluster::{Counts, simulate_traced};
+use crate::paxos::Fault;
+use crate::paxos::log_cluster::{Counts, simulate_traced};
 
 pub use step::Module;
 pub use trace::{REAL_PROCESS, STEPS, is_multi_paxos};

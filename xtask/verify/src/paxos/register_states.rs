@@ -13,8 +13,8 @@ use synod_transport::quorum::{Majority, Members, NodeSet, Static};
 use synod_transport::store::{Cell, HardState, LogSummary, Receipt};
 use synod_transport::time::Instant;
 
-use crate::Fault;
-use crate::registers::{Change, Command, Kind, Message, Registers, Value};
+use crate::paxos::Fault;
+use crate::paxos::registers::{Change, Command, Kind, Message, Registers, Value};
 
 /// Nodes 1 to 3 vote, and this one has all ballots.
 const PROPOSER: u64 = 4;

@@ -1,22 +1,22 @@
-//! Scenarios with Multi-Paxos as text. [`synod_check::script`] lists the commands, and [`synod_raft_check::script`] those that change the members.
+//! Scenarios with Multi-Paxos as text. [`crate::script`] lists the commands, and [`crate::raft::script`] those that change the members.
 
-use synod_check::script::{Scripted, Settings};
+use crate::raft::script::{command, describe_news, start};
+use crate::script::{Scripted, Settings};
 use synod_membership::configuration::{ChangeError, Configuration, History, Request};
-use synod_raft_check::script::{command, describe_news, start};
 use synod_transport::ids::{Ballot, Term};
 use synod_transport::replication::{Command, News, ReplicatedLog};
 use synod_transport::store::{HardState, LogSummary};
 
-use crate::log::MultiPaxos;
+use crate::paxos::log::MultiPaxos;
 
-pub use synod_check::script::ScriptError;
+pub use crate::script::ScriptError;
 
 /// Runs a script and returns it with the output of each command.
 ///
 /// # Errors
 /// The first command that fails.
 pub fn record(script: &str) -> Result<String, ScriptError> {
-    synod_check::script::record::<Paxos>(script)
+    crate::script::record::<Paxos>(script)
 }
 
 /// Multi-Paxos in scripts.

@@ -17,8 +17,8 @@ use synod_transport::ids::{NodeId, Position};
 use synod_transport::quorum::{ConfigurationHistory, Majority, Members, NodeSet, QuorumSystem, Static};
 use synod_transport::rng::Rng;
 
-use crate::Fault;
-use crate::registers::{Change, Command, News, Registers, Value};
+use crate::paxos::Fault;
+use crate::paxos::registers::{Change, Command, News, Registers, Value};
 
 /// Three of these nodes found a cluster whose members change. The others wait until they are added.
 const NODES: u64 = 7;

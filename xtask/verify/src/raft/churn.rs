@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use synod_check::coverage::Coverage;
+use crate::coverage::Coverage;
 use synod_membership::configuration::{Change, Configuration, History};
 use synod_raft::Config;
 use synod_sim::Outcome;
@@ -20,13 +20,13 @@ use synod_transport::machine::Role;
 use synod_transport::net::Class;
 use synod_transport::rng::Rng;
 
-use crate::managed::{self, Manageable, Managed, Operators};
-use crate::node;
-use crate::plant::Plant;
-use crate::read_index::ReadIndex;
-use crate::setup::{faults, watched};
+use crate::raft::managed::{self, Manageable, Managed, Operators};
+use crate::raft::node;
+use crate::raft::plant::Plant;
+use crate::raft::read_index::ReadIndex;
+use crate::raft::setup::{faults, watched};
 
-/// Stands for such a cluster where [`simulate`](crate::simulate()) expects the number of nodes.
+/// Stands for such a cluster where [`simulate`](crate::raft::simulate()) expects the number of nodes.
 pub const CHURN: u64 = u64::MAX;
 
 /// A node won an election although it has no vote.

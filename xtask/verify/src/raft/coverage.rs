@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_check::coverage::{
+use crate::coverage::{
     CRASH_BEFORE_SYNC, Coverage, DUPLICATE, PARTITION, PROPOSAL_REPLACED, READ_QUORUM_LOST,
 };
 use synod_raft::Ballot;
@@ -11,7 +11,7 @@ use synod_sim::simulation::Simulation;
 use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position, Term};
 use synod_transport::machine::{Machine, Role};
 
-use crate::node::RaftState;
+use crate::raft::node::RaftState;
 
 /// Another node became leader in a later term.
 const LEADER_CHANGE: &str = "leader change";

@@ -5,7 +5,7 @@
 //! in every millisecond.
 //!
 //! ```
-//! assert_eq!(synod_raft_check::leases::stale_read(7, None), Ok(None));
+//! assert_eq!(synod_verify::raft::leases::stale_read(7, None), Ok(None));
 //! ```
 
 use std::collections::VecDeque;
@@ -23,8 +23,8 @@ use synod_transport::rng::Rng;
 use synod_transport::store::LogSummary;
 use synod_transport::time::Instant;
 
-use crate::fault::Fault;
-use crate::node::{self, LogState};
+use crate::raft::fault::Fault;
+use crate::raft::node::{self, LogState};
 
 /// How far clocks may be off, in parts per million.
 const DRIFT: u32 = 100_000;

@@ -9,7 +9,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use synod_check::coverage::Coverage;
+use crate::coverage::Coverage;
 use synod_membership::configuration::{
     Change, ChangeError, Configuration, ConfigurationError, History, Member, Request as ChangeRequest,
     StoreId,
@@ -24,12 +24,12 @@ use synod_transport::ids::{NodeId, Position};
 use synod_transport::machine::{Machine, Role};
 use synod_transport::rng::Rng;
 
-use crate::fault::Fault;
-use crate::node::{self, LogState, Node};
-use crate::plant::Plant;
-use crate::setup::{self, faults, watched};
+use crate::raft::fault::Fault;
+use crate::raft::node::{self, LogState, Node};
+use crate::raft::plant::Plant;
+use crate::raft::setup::{self, faults, watched};
 
-/// Stands for such a cluster where [`simulate`](crate::simulate()) expects the number of nodes.
+/// Stands for such a cluster where [`simulate`](crate::raft::simulate()) expects the number of nodes.
 pub const MANAGED: u64 = 0;
 
 /// A node of such a cluster.

@@ -1,6 +1,6 @@
 //! The Raft node that the checkers run: the product, or a copy with a planted fault.
 
-use synod_check::{UnderTest, on_either};
+use crate::{UnderTest, on_either};
 use synod_membership::configuration::{Configuration, History};
 use synod_raft::{Ballot, Config, Raft, RestoreError, TermLog};
 use synod_transport::ids::{LogIndex, NodeId, Position, Term};
@@ -9,8 +9,8 @@ use synod_transport::quorum::{ConfigurationHistory, Members, NodeSet, Phase, Quo
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::store::LogSummary;
 
-use crate::fault::Fault;
-use crate::planted;
+use crate::raft::fault::Fault;
+use crate::raft::planted;
 
 /// A Raft node under test.
 pub type Node<H = Static> = UnderTest<Raft<H>, planted::Raft<H>>;

@@ -8,7 +8,7 @@ use synod_sim::simulation::Simulation;
 use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::machine::Machine;
 
-use crate::node::LogState;
+use crate::raft::node::LogState;
 
 #[derive(Default)]
 pub(crate) struct ReadIndex {

@@ -1,13 +1,13 @@
 //! The planted faults of Raft: which invariant each one breaks, and which checkers must find it.
 
-use synod_check::registry::{self, Checker};
+use crate::registry::{self, Checker};
 use synod_sim::options::DriverFault;
 
-use crate::fault::Fault;
-use crate::refine::{Module, RunError, TraceError, simulated};
-use crate::small_cluster::{self, Failure, Found};
+use crate::raft::fault::Fault;
+use crate::raft::refine::{Module, RunError, TraceError, simulated};
+use crate::raft::small_cluster::{self, Failure, Found};
 
-pub use crate::plant::Plant;
+pub use crate::raft::plant::Plant;
 
 /// What a planted fault breaks, and who must find it.
 pub type Entry = registry::Entry<Fault>;

@@ -1,4 +1,4 @@
-//! Scenarios with Raft clusters as text. [`synod_check::script`] lists the commands. Raft also has these:
+//! Scenarios with Raft clusters as text. [`crate::script`] lists the commands. Raft also has these:
 //!
 //! | command | effect |
 //! |---|---|
@@ -10,18 +10,18 @@
 //! ```
 //! let script = "nodes 3\ncampaign 1\nsettle\npropose 1 x\nsettle\n";
 //! let mut trace = Vec::new();
-//! synod_raft_check::script::trace(script, &mut trace)?;
+//! synod_verify::raft::script::trace(script, &mut trace)?;
 //! assert!(String::from_utf8_lossy(&trace).contains("BecomeLeader"));
 //!
-//! let bad = synod_raft_check::script::trace("nodes 3\ncrash 4\n", &mut trace).unwrap_err();
+//! let bad = synod_verify::raft::script::trace("nodes 3\ncrash 4\n", &mut trace).unwrap_err();
 //! assert_eq!(bad.to_string(), "line 2: there is no node 4");
-//! # Ok::<_, synod_raft_check::script::ScriptError>(())
+//! # Ok::<_, crate::raft::script::ScriptError>(())
 //! ```
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use synod_check::script::{Features, Scripted, Settings};
+use crate::script::{Features, Scripted, Settings};
 use synod_membership::configuration::{
     Change, ChangeError, Configuration, History, Member, Request, StoreId,
 };
@@ -31,14 +31,14 @@ use synod_transport::machine::Role;
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::store::{HardState, LogSummary};
 
-pub use synod_check::script::{Problem, ScriptError};
+pub use crate::script::{Problem, ScriptError};
 
-/// Runs a script with Raft nodes and writes a trace. See [`synod_check::script::trace`].
+/// Runs a script with Raft nodes and writes a trace. See [`crate::script::trace`].
 ///
 /// # Errors
 /// The first command that fails, before anything is written; or an error of the writer.
 pub fn trace(script: &str, out: impl io::Write) -> Result<(), ScriptError> {
-    synod_check::script::trace::<Raft>(script, out)
+    crate::script::trace::<Raft>(script, out)
 }
 
 /// Runs a script with Raft nodes and returns it with the output of each command.
@@ -46,7 +46,7 @@ pub fn trace(script: &str, out: impl io::Write) -> Result<(), ScriptError> {
 /// # Errors
 /// The first command that fails.
 pub fn record(script: &str) -> Result<String, ScriptError> {
-    synod_check::script::record::<Raft>(script)
+    crate::script::record::<Raft>(script)
 }
 
 /// Nobody connects to the nodes of a script.

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use synod_check::coverage::Coverage;
+use crate::coverage::Coverage;
 use synod_raft::Config;
 use synod_sim::invariant::Invariant;
 use synod_sim::options::DriverFault;
 use synod_transport::ids::NodeId;
 use synod_transport::machine::Machine;
 
-use crate::coverage::Watcher;
-use crate::fault::Fault;
-use crate::node::{LogState, RaftState};
-use crate::plant::Plant;
-use crate::simulation_invariants;
+use crate::raft::coverage::Watcher;
+use crate::raft::fault::Fault;
+use crate::raft::node::{LogState, RaftState};
+use crate::raft::plant::Plant;
+use crate::raft::simulation_invariants;
 
 /// All invariants: those of every replicated log, and those of Raft's figure 3, which also hold for Multi-Paxos.
 pub fn invariants<M: Machine + LogState>() -> Vec<Box<dyn Invariant<M>>> {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use synod_check::coverage::Coverage;
+use crate::coverage::Coverage;
 use synod_raft::Message;
 use synod_sim::Outcome;
 use synod_sim::options::Options;
@@ -10,13 +10,13 @@ use synod_sim::simulation::Factory;
 use synod_transport::ids::NodeId;
 use synod_transport::quorum::{Members, Static};
 
-use crate::churn::{self, CHURN};
-use crate::fault::Fault;
-use crate::managed::{self, MANAGED};
-use crate::node::{self, Node};
-use crate::plant::Plant;
-use crate::setup::{config, faults, invariants, watched};
-use crate::unreliable::{self, Scenario, Times};
+use crate::raft::churn::{self, CHURN};
+use crate::raft::fault::Fault;
+use crate::raft::managed::{self, MANAGED};
+use crate::raft::node::{self, Node};
+use crate::raft::plant::Plant;
+use crate::raft::setup::{config, faults, invariants, watched};
+use crate::raft::unreliable::{self, Scenario, Times};
 
 /// Simulates a cluster with this many nodes, or one whose members change if that is [`MANAGED`] or [`CHURN`]. The seed
 /// determines everything that happens. Returns the result and the events that occurred.

@@ -8,8 +8,8 @@ use synod_transport::ids::{LogIndex, NodeId, Position, Term};
 use synod_transport::machine::{Machine, Role};
 use synod_transport::trace::Value;
 
-use crate::invariants::{ElectionSafety, LeaderAppendOnly, LeaderCompleteness, log_matching};
-use crate::node::LogState;
+use crate::raft::invariants::{ElectionSafety, LeaderAppendOnly, LeaderCompleteness, log_matching};
+use crate::raft::node::LogState;
 
 /// The properties of figure 3, and those that this implementation adds.
 pub(crate) fn all<M: Machine + LogState>() -> Vec<Box<dyn Invariant<M>>> {

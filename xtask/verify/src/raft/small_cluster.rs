@@ -5,12 +5,12 @@
 //! [`explore`] checks [`Figure3`] in every state. [`find`] does so with a setup that is large enough for a planted fault.
 //!
 //! ```
-//! use synod_raft_check::small_cluster::{Setup, explore};
+//! use synod_verify::raft::small_cluster::{Setup, explore};
 //!
 //! let found = explore(&Setup::tiny(), 1, |_| {})?;
 //! assert!(found.report.holds());
 //! assert_eq!(found.report.states, 6879);
-//! # Ok::<(), synod_raft_check::small_cluster::Failure>(())
+//! # Ok::<(), crate::raft::small_cluster::Failure>(())
 //! ```
 
 mod exploration;

@@ -1,7 +1,7 @@
 //! Multi-Paxos recovers when some links break for good.
 
-use synod_paxos_check::connectivity::{ELECTION_TIMEOUT, Failure, recovery, simulate_all};
 use synod_transport::replication::Config;
+use synod_verify::paxos::connectivity::{ELECTION_TIMEOUT, Failure, recovery, simulate_all};
 
 #[test]
 fn clusters_with_broken_links_recover_within_four_election_timeouts() {

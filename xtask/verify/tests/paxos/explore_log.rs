@@ -1,7 +1,7 @@
 //! The exploration of Multi-Paxos finds planted faults.
 
-use synod_paxos_check::Fault;
-use synod_paxos_check::explore_log::{THREE_LEADERS, TWO_LEADERS, explore};
+use synod_verify::paxos::Fault;
+use synod_verify::paxos::explore_log::{THREE_LEADERS, TWO_LEADERS, explore};
 
 /// `cargo xtask explore paxos` runs both models without a fault.
 #[test]

@@ -2,30 +2,31 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 // The product's tests use `synod_paxos`. Here, that is the copy with the faults.
-extern crate synod_paxos_check as synod_paxos;
+extern crate self as synod_paxos;
+use synod_verify::paxos::planted::*;
 
 mod connectivity;
 mod explore_log;
-#[path = "../../tests/log.rs"]
+#[path = "../../../../paxos/tests/log.rs"]
 mod log_alone;
-#[path = "../../tests/paper.rs"]
+#[path = "../../../../paxos/tests/paper.rs"]
 mod paper;
 mod refine;
-#[path = "../../tests/registers.rs"]
+#[path = "../../../../paxos/tests/registers.rs"]
 mod registers_alone;
 
-use synod_raft_check::unreliable::Scenario;
-use synod_raft_check::{churn, leases};
 use synod_sim::linear;
 use synod_sim::options::{self as sim, DriverFault, Options, Rate};
 use synod_transport::ids::LogIndex;
 use synod_transport::quorum::{Majority, NodeSet, Phase, QuorumError, QuorumSystem, Verdict};
+use synod_verify::raft::unreliable::Scenario;
+use synod_verify::raft::{churn, leases};
 
-use synod_paxos_check::explore::{System, explore};
-use synod_paxos_check::log::MultiPaxos;
-use synod_paxos_check::log_cluster::LEADER_CHANGE;
-use synod_paxos_check::simulate::{simulate, simulate_all};
-use synod_paxos_check::{Fault, claims, log_cluster, script};
+use synod_verify::paxos::explore::{System, explore};
+use synod_verify::paxos::log::MultiPaxos;
+use synod_verify::paxos::log_cluster::LEADER_CHANGE;
+use synod_verify::paxos::simulate::{simulate, simulate_all};
+use synod_verify::paxos::{Fault, claims, log_cluster, script};
 
 /// Runs the test that must fail.
 fn test(fault: Fault) {
@@ -87,7 +88,7 @@ fn test(fault: Fault) {
 /// Each command in a script is followed by its output, so that people can review what happens. `UPDATE_EXPECT=1` records it again.
 #[test]
 fn the_scripts_produce_their_recorded_output() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/scripts");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../paxos/tests/scripts");
     let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
     for path in files {
         let recorded = std::fs::read_to_string(&path).unwrap();
@@ -103,13 +104,13 @@ fn the_scripts_produce_their_recorded_output() {
 /// `docs/raft-or-paxos.md` says so.
 #[test]
 fn raft_needs_a_node_that_has_everything_and_reaches_a_majority() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/scripts/constrained_election.txt");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../paxos/tests/scripts/constrained_election.txt");
     let script = std::fs::read_to_string(path).unwrap().replace("run 4000", "run 60000");
     let leader = |recorded: String| {
         recorded.lines().rev().find(|line| line.starts_with("  1 ")).map(str::to_lowercase)
     };
     assert!(leader(script::record(&script).unwrap()).unwrap().starts_with("  1 leader"));
-    let raft = leader(synod_raft_check::script::record(&script).unwrap()).unwrap();
+    let raft = leader(synod_verify::raft::script::record(&script).unwrap()).unwrap();
     assert!(!raft.starts_with("  1 leader"), "{raft}");
 }
 
@@ -125,7 +126,7 @@ fn no_read_from_a_lease_is_stale() {
 
 #[test]
 fn commands_and_snapshots_arrive_in_time_on_an_unreliable_network() {
-    for simulate in [log_cluster::simulate_unreliable, synod_raft_check::simulate_unreliable] {
+    for simulate in [log_cluster::simulate_unreliable, synod_verify::raft::simulate_unreliable] {
         for (scenario, seeds) in [(Scenario::Snapshots, 2), (Scenario::LateAnswers, 12)] {
             for seed in 0..seeds {
                 let result = simulate(scenario, seed).and_then(|times| times.check(scenario));
@@ -232,9 +233,9 @@ fn a_disk_that_lies_about_its_syncs_is_found_within_ten_seeds() {
 
 #[test]
 fn registers_reach_as_many_states_as_their_specification() {
-    assert_eq!(synod_paxos_check::register_states::explore(None), Ok(26_037));
+    assert_eq!(synod_verify::paxos::register_states::explore(None), Ok(26_037));
     for fault in [Fault::IgnoreValue, Fault::NextWithoutPromise, Fault::ForgetWithPromise] {
-        assert!(synod_paxos_check::register_states::explore(Some(fault)).is_err(), "{fault:?}");
+        assert!(synod_verify::paxos::register_states::explore(Some(fault)).is_err(), "{fault:?}");
     }
 }
 

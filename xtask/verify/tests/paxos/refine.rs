@@ -1,10 +1,10 @@
 //! `Log.tla` allows every step of simulated runs, and rejects those of planted faults.
 
-use synod_paxos_check::Fault;
-use synod_paxos_check::log_cluster::{Counts, simulate_traced};
-use synod_paxos_check::refine::{Module, simulated, validate_simulation};
-use synod_raft_check::refine::{RunError, TraceError};
 use synod_sim::SharedBuffer;
+use synod_verify::paxos::Fault;
+use synod_verify::paxos::log_cluster::{Counts, simulate_traced};
+use synod_verify::paxos::refine::{Module, simulated, validate_simulation};
+use synod_verify::raft::refine::{RunError, TraceError};
 
 #[test]
 fn ten_runs_conform_and_take_every_action_of_the_specification() {
@@ -13,7 +13,10 @@ fn ten_runs_conform_and_take_every_action_of_the_specification() {
     for seed in 0..10 {
         seen.extend(simulated(&module, seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}")));
     }
-    let next = include_str!("../../spec/Log.tla").lines().find(|line| line.starts_with("Next ==")).unwrap();
+    let next = include_str!("../../../../paxos/spec/Log.tla")
+        .lines()
+        .find(|line| line.starts_with("Next =="))
+        .unwrap();
     let actions: Vec<_> = next.split(' ').filter_map(|word| Some(word.split_once('(')?.0)).collect();
     assert_eq!(actions, ["Lead", "Propose", "Promise", "Accept", "Adopt"]);
     let stuttering = ["LatePromise", "SendPromise", "Learn"];

@@ -1,11 +1,11 @@
 //! The copy of the core behaves like the product as long as no fault is active.
 
-use synod_raft_check::{Node, config, factory, invariants, planted};
 use synod_sim::options::Options;
 use synod_sim::simulation::Factory;
 use synod_sim::{Outcome, SharedBuffer};
 use synod_transport::ids::NodeId;
 use synod_transport::quorum::{Members, Static};
+use synod_verify::raft::{Node, config, factory, invariants, planted};
 
 fn copies(seed: u64, nodes: u64) -> Factory<Node> {
     Box::new(move |id, _incarnation, own_seed, stored| {

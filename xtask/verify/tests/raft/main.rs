@@ -1,7 +1,8 @@
 //! The tests of Raft's checkers. They are one program, because each program takes a long time to link.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
-#[path = "../../tests/common/mod.rs"]
+mod campaigns;
+#[path = "../../../../raft/tests/common/mod.rs"]
 mod common;
 mod copy;
 mod planted;
@@ -11,4 +12,4 @@ mod scripts;
 mod traces;
 
 /// The node that `common` creates.
-use synod_raft_check::planted::Raft;
+use synod_verify::raft::planted::Raft;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use synod_check::registry::is_same;
-use synod_raft_check::registry::{ENTRIES, Plant};
-use synod_raft_check::{Node, invariants};
+use synod_verify::raft::registry::{ENTRIES, Plant};
+use synod_verify::raft::{Node, invariants};
+use synod_verify::registry::is_same;
 
 #[test]
 fn every_fault_has_an_entry_and_every_entry_a_checker() {
@@ -89,7 +89,7 @@ fn no_published_crate_depends_on_the_checks() {
     for package in PUBLISHED.iter().chain(&["examples/kv"]) {
         let text = std::fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         let used = text.split("[dev-dependencies]").next().unwrap();
-        for name in ["synod-raft-check", "synod-check", "synod-plant", "synod-sim"] {
+        for name in ["synod-verify", "synod-kit", "synod-plant", "synod-sim"] {
             assert!(!used.contains(name), "{package} depends on {name}");
         }
     }

@@ -3,20 +3,20 @@
 //! `raft/tests/scenarios` runs them with the product. Here they run with a copy in which a fault can be switched on: each
 //! script passes without the fault and fails with it.
 
-#[path = "../../tests/scenarios/cluster.rs"]
+#[path = "../../../../raft/tests/scenarios/cluster.rs"]
 mod cluster;
-#[path = "../../tests/scenarios/log.rs"]
+#[path = "../../../../raft/tests/scenarios/log.rs"]
 mod log;
-#[path = "../../tests/scenarios/members.rs"]
+#[path = "../../../../raft/tests/scenarios/members.rs"]
 mod members;
-#[path = "../../tests/scenarios/reads.rs"]
+#[path = "../../../../raft/tests/scenarios/reads.rs"]
 mod reads;
-#[path = "../../tests/scenarios/snapshots.rs"]
+#[path = "../../../../raft/tests/scenarios/snapshots.rs"]
 mod snapshots;
-#[path = "../../tests/scenarios/votes.rs"]
+#[path = "../../../../raft/tests/scenarios/votes.rs"]
 mod votes;
 
-use synod_raft_check::Fault;
+use synod_verify::raft::Fault;
 
 use crate::common::Verdict;
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use proptest::prelude::*;
-use synod_raft_check::refine::{Module, validate_simulation};
-use synod_raft_check::script::{Problem, ScriptError, record, trace};
 use synod_transport::trace::{Line, LineGroup, Value, groups, read};
+use synod_verify::raft::refine::{Module, validate_simulation};
+use synod_verify::raft::script::{Problem, ScriptError, record, trace};
 
 /// The scripts in `raft/tests/scripts`, by name.
 fn scripts() -> BTreeMap<String, String> {
-    let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "..", "tests", "scripts"].iter().collect();
+    let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "../../raft", "tests", "scripts"].iter().collect();
     let files = std::fs::read_dir(folder).expect("the scripts").map(|file| file.unwrap().path());
     let named = files.map(|path| {
         (path.file_stem().unwrap().to_str().unwrap().to_owned(), std::fs::read_to_string(path).unwrap())

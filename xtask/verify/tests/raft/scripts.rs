@@ -1,15 +1,15 @@
 //! The scripts in `raft/tests/scripts` still produce their recorded output.
 //!
 //! Each command in a script is followed by `----` and its output, so that people can review what happens.
-//! `UPDATE_EXPECT=1 cargo test -p synod-raft-check scripts` records the output again: read the difference before you
-//! commit it. `synod_raft_check::script` documents the commands.
+//! `UPDATE_EXPECT=1 cargo test -p synod-verify scripts` records the output again: read the difference before you
+//! commit it. `synod_verify::raft::script` documents the commands.
 
 use std::path::PathBuf;
 
-use synod_raft_check::script::record;
+use synod_verify::raft::script::record;
 
 fn folder() -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", "tests", "scripts"].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../../raft", "tests", "scripts"].iter().collect()
 }
 
 fn check(name: &str) {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_raft_check::{simulate, simulate_traced};
 use synod_sim::{Outcome, SharedBuffer};
 use synod_transport::trace::{Line, LineGroup, Value, groups, read};
+use synod_verify::raft::{simulate, simulate_traced};
 
 fn traced(seed: u64) -> (Outcome, Vec<u8>) {
     let out = SharedBuffer::default();

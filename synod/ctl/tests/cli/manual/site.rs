@@ -209,7 +209,7 @@ impl<'a> Site<'a> {
 
     fn host(&mut self, at: usize) -> &mut Host {
         self.hosts.entry(at).or_insert_with(|| {
-            let [own, http] = synod_ports::reserve_many().unwrap();
+            let [own, http] = synod_kit::ports::reserve_many().unwrap();
             Host {
                 name: format!("localhost:{}", own.port()),
                 http: http.to_string(),

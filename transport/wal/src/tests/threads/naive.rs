@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use synod_interleave::sync::atomic::{AtomicU64, Ordering};
-use synod_interleave::sync::{Condvar, Mutex, MutexGuard};
-use synod_interleave::{Bound, holds};
+use synod_kit::interleave::sync::atomic::{AtomicU64, Ordering};
+use synod_kit::interleave::sync::{Condvar, Mutex, MutexGuard};
+use synod_kit::interleave::{Bound, holds};
 use synod_transport::store::StoreError;
 
 use super::{
@@ -232,7 +232,7 @@ fn without_a_mistake_the_naive_queue_passes() {
 
 #[cfg(synod_loom)]
 mod mistakes {
-    use synod_interleave::breaks;
+    use synod_kit::interleave::breaks;
 
     use super::*;
 

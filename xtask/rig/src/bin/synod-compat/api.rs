@@ -19,7 +19,7 @@ const MOVED: [(&str, &str, &[&str]); 1] =
 
 pub(crate) fn check(root: &Path) -> Result<bool> {
     let checker = output(&mut Command::new(root.join(".ci/install-semver-checks")))?;
-    let rustdoc = root.join("xtask/compat/rustdoc-unstable");
+    let rustdoc = root.join(".ci/rustdoc-unstable");
     let (old, new) = (release::extract(root, release::LATEST)?, Workspace::open(root)?);
     let (old_api, new_api) = (release::api(&old, &rustdoc)?, new.describe_api(&rustdoc)?);
     let mut holds = true;

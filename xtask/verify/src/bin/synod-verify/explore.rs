@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
-use synod_membership_check::{Fault as MembershipFault, explore as membership, find};
 use synod_picture::{Look, checked_story, page, read_file};
-use synod_raft_check::Fault;
-use synod_raft_check::small_cluster::{
-    Explored, Setup, explore, explore_members, find_in, member_bounds, setup_for,
-};
 use synod_sim::explorer::cluster::Bounds;
 use synod_sim::explorer::{End, Progress};
+use synod_verify::membership::{Fault as MembershipFault, explore as membership, find};
+use synod_verify::raft::Fault;
+use synod_verify::raft::small_cluster::{
+    Explored, Setup, explore, explore_members, find_in, member_bounds, setup_for,
+};
 
 use xtask::{Verdict, write_file};
 
@@ -338,7 +338,7 @@ fn draw(args: &Args, explored: &Explored, fault: Option<Fault>, file: &Path) -> 
          are lost and reordered, disks are slow, and power can fail at any moment.",
         explored.cluster.members().ids().len()
     );
-    let plant = fault.map(synod_raft_check::registry::Plant::Core);
+    let plant = fault.map(synod_verify::raft::registry::Plant::Core);
     let look = Look {
         title: fault.map_or("A counterexample", Fault::name).to_owned(),
         story: checked_story(&run, &scene, plant.map(|it| (it.name(), it.about()))),

@@ -4,8 +4,8 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use synod_paxos_check::explore::{System, explore};
-use synod_paxos_check::{claims, explore_log, log_cluster, register_states};
+use synod_verify::paxos::explore::{System, explore};
+use synod_verify::paxos::{claims, explore_log, log_cluster, register_states};
 use xtask::Verdict;
 
 /// Explores the real code. Returns the number of states, or the way to a violation.

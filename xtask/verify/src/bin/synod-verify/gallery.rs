@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use synod_picture::{Kind, Look, Run, page, read_lines, svg};
-use synod_raft_check::{registry::Plant, simulate_traced};
 use synod_sim::SharedBuffer;
 use synod_transport::trace::read;
+use synod_verify::raft::{registry::Plant, simulate_traced};
 
 use xtask::{Verdict, page_path, workspace_root, write_file};
 
@@ -88,7 +88,7 @@ fn draw(entry: &Entry) -> Result<Run> {
             let text =
                 fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
             let kept = SharedBuffer::default();
-            synod_raft_check::script::trace(&text, Box::new(kept.clone()))?;
+            synod_verify::raft::script::trace(&text, Box::new(kept.clone()))?;
             recorded(&kept, name)
         }
         Source::Simulation(seed, nodes, plant) => {

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use synod_picture::{Look, Run, checked_story, page, read_lines};
-use synod_raft_check::registry::Plant;
-use synod_raft_check::{CHURN, MANAGED};
 use synod_sim::SharedBuffer;
 use synod_transport::trace::read;
+use synod_verify::raft::registry::Plant;
+use synod_verify::raft::{CHURN, MANAGED};
 use xtask::write_file;
 
 /// What to write after `--nodes` to get this cluster.
@@ -37,7 +37,7 @@ impl Simulation<'_> {
     /// Runs the simulation and reads its trace.
     fn run(&self) -> Result<Run> {
         let kept = SharedBuffer::default();
-        synod_raft_check::simulate_traced(self.seed, self.nodes, self.plant()?, Box::new(kept.clone()))?;
+        synod_verify::raft::simulate_traced(self.seed, self.nodes, self.plant()?, Box::new(kept.clone()))?;
         let bytes = kept.take();
         let lines = read(&*bytes).collect::<Result<_, _>>()?;
         Ok(read_lines(lines, &self.name())?)

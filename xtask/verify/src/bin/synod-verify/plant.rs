@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use synod_check::registry::{Checker, REJECTED, is_same};
-use synod_membership_check::{Fault, find};
-use synod_raft_check::leases::stale_read;
-use synod_raft_check::refine::Module;
-use synod_raft_check::registry::{ENTRIES, Entry, Plant, entry, explore, rejected};
-use synod_raft_check::{CHURN, MANAGED};
+use synod_verify::membership::{Fault, find};
+use synod_verify::raft::leases::stale_read;
+use synod_verify::raft::refine::Module;
+use synod_verify::raft::registry::{ENTRIES, Entry, Plant, entry, explore, rejected};
+use synod_verify::raft::{CHURN, MANAGED};
+use synod_verify::registry::{Checker, REJECTED, is_same};
 
 use xtask::Verdict;
 
@@ -254,7 +254,7 @@ fn simulate(plant: Plant, seeds: Range<u64>, clusters: &[u64]) -> Result<Option<
                 return Ok(());
             }
             let broken = clusters.iter().find_map(|nodes| {
-                Some((*nodes, synod_raft_check::simulate(seed, *nodes, Some(plant)).0.violation?))
+                Some((*nodes, synod_verify::raft::simulate(seed, *nodes, Some(plant)).0.violation?))
             });
             let Some((nodes, violation)) = broken else { continue };
             next.store(seeds.end, Ordering::Relaxed);

@@ -10,9 +10,9 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
-use synod_raft_check::coverage::EVENTS;
-use synod_raft_check::registry::Plant;
-use synod_raft_check::{CHURN, churn, managed};
+use synod_verify::raft::coverage::EVENTS;
+use synod_verify::raft::registry::Plant;
+use synod_verify::raft::{CHURN, churn, managed};
 
 use xtask::Verdict;
 
@@ -123,12 +123,12 @@ fn raft(simulation: &Simulation) -> Result<Report> {
         Some(name) => Some(Plant::from_name(name).with_context(|| format!("no fault is called {name}"))?),
     };
     let (outcome, coverage) = match &simulation.trace {
-        None => synod_raft_check::simulate(simulation.seed, simulation.nodes, plant),
+        None => synod_verify::raft::simulate(simulation.seed, simulation.nodes, plant),
         Some(path) => {
             let file =
                 std::fs::File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
             let out = Box::new(std::io::BufWriter::new(file));
-            synod_raft_check::simulate_traced(simulation.seed, simulation.nodes, plant, out)?
+            synod_verify::raft::simulate_traced(simulation.seed, simulation.nodes, plant, out)?
         }
     };
     Ok(Report {
@@ -180,14 +180,14 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return sim_unreliable::run(&args.protocol, args.range(), args.plant.as_deref());
     }
     if args.protocol == "lease" {
-        return sim_seeds::run(synod_lease_check::simulate, args.range(), args.plant.as_deref());
+        return sim_seeds::run(synod_verify::lease::simulate, args.range(), args.plant.as_deref());
     }
     if args.protocol == "paxos" {
         ensure!(
             args.trace.is_none(),
             "these simulations record no trace; use `validate --protocol paxos --record FILE`"
         );
-        return sim_seeds::run(synod_paxos_check::simulate_all, args.range(), args.plant.as_deref());
+        return sim_seeds::run(synod_verify::paxos::simulate_all, args.range(), args.plant.as_deref());
     }
     ensure!(!args.range().is_empty(), "--seeds must not be zero");
     ensure!(args.trace.is_none() || args.seed.is_some(), "--trace needs --seed");

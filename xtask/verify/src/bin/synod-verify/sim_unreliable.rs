@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use synod_paxos_check::Fault;
-use synod_raft_check::unreliable::{Scenario, Times};
+use synod_verify::paxos::Fault;
+use synod_verify::raft::unreliable::{Scenario, Times};
 use xtask::Verdict;
 
 use crate::cores;
@@ -15,10 +15,11 @@ pub(super) fn run(protocol: &str, seeds: Range<u64>, plant: Option<&str>) -> Res
     ensure!(!seeds.is_empty(), "--seeds must not be zero");
     let fault = Fault::WaitForTimer;
     let simulate: fn(Scenario, u64) -> Result<Times, String> = match (protocol, plant) {
-        ("raft", None) => synod_raft_check::simulate_unreliable,
-        ("paxos", None) => synod_paxos_check::log_cluster::simulate_unreliable,
+        ("raft", None) => synod_verify::raft::simulate_unreliable,
+        ("paxos", None) => synod_verify::paxos::log_cluster::simulate_unreliable,
         ("paxos", Some(name)) if name == fault.name() => |scenario, seed| {
-            Fault::WaitForTimer.during(|| synod_paxos_check::log_cluster::simulate_unreliable(scenario, seed))
+            Fault::WaitForTimer
+                .during(|| synod_verify::paxos::log_cluster::simulate_unreliable(scenario, seed))
         },
         (_, None) => bail!("--unreliable needs the protocol raft or paxos"),
         (_, Some(_)) => bail!("the only fault for --unreliable is `paxos --plant {}`", fault.name()),

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use synod_paxos_check::refine as paxos;
-use synod_raft_check::Fault;
-use synod_raft_check::MANAGED;
-use synod_raft_check::refine::{
+use synod_transport::trace::read;
+use synod_verify::paxos::refine as paxos;
+use synod_verify::raft::Fault;
+use synod_verify::raft::MANAGED;
+use synod_verify::raft::refine::{
     Module, TraceError, simulated as check_simulation, validate_processes, validate_simulation,
 };
-use synod_raft_check::registry::{Plant, rejected};
-use synod_transport::trace::read;
+use synod_verify::raft::registry::{Plant, rejected};
 
 use xtask::Verdict;
 

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use synod_paxos_check::Fault;
-use synod_paxos_check::log_cluster::{Counts, simulate_traced};
-use synod_paxos_check::refine::{Module, simulated};
-use synod_raft_check::refine::{RunError, TraceError};
+use synod_verify::paxos::Fault;
+use synod_verify::paxos::log_cluster::{Counts, simulate_traced};
+use synod_verify::paxos::refine::{Module, simulated};
+use synod_verify::raft::refine::{RunError, TraceError};
 use xtask::Verdict;
 
 const COMMAND: &str = "cargo xtask validate --protocol paxos";

@@ -11,7 +11,9 @@ use synod_transport::quorum::{
     ConfigurationHistory as _, NodeSet, Phase, QuorumSystem as _, Situation, Verdict,
 };
 
-use crate::configuration::{Change, ChangeError, Configuration, History, Member, Request, StoreId};
+use crate::membership::configuration::{
+    Change, ChangeError, Configuration, History, Member, Request, StoreId,
+};
 
 type Map<K, V> = HashMap<K, V, BuildHasherDefault<Fingerprinter>>;
 type Set<K> = HashSet<K, BuildHasherDefault<Fingerprinter>>;

@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_raft_check::refine::RunError;
+use crate::raft::refine::RunError;
 use synod_transport::ids::Position;
 use synod_transport::replication::TermLog;
 
 use super::log::{ballot_at, len, prefix, shared};
 use super::step::{Hint, State, StepChecker};
-use crate::log_cluster::Counts;
+use crate::paxos::log_cluster::Counts;
 
 /// The state of the specification, and the steps that led to it.
 #[derive(Debug)]

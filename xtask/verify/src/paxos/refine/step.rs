@@ -7,16 +7,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_check::refine::{self, Checker, SpecError, function, number, record};
-use synod_raft_check::refine::Refusal;
+use crate::raft::refine::Refusal;
+use crate::refine::{self, Checker, SpecError, function, number, record};
 use synod_transport::replication::TermLog;
 use tla_eval::Value;
 
 use super::log::{ballot_at, len, run_ends, shared};
 
-const CONSENSUS: &str = include_str!("../../../spec/Consensus.tla");
-const LOG: &str = include_str!("../../../spec/Log.tla");
-const STEP: &str = include_str!("../../../spec/LogStep.tla");
+const CONSENSUS: &str = include_str!("../../../../../paxos/spec/Consensus.tla");
+const LOG: &str = include_str!("../../../../../paxos/spec/Log.tla");
+const STEP: &str = include_str!("../../../../../paxos/spec/LogStep.tla");
 
 /// The value of every entry except a leader's first. Traces don't contain payloads.
 const COMMAND: &str = "command";

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use synod_raft_check::refine::RunError;
+use crate::raft::refine::RunError;
 use synod_transport::ids::{LogIndex, Position, Term};
 use synod_transport::replication::TermLog;
 use synod_transport::trace::{Line, LineGroup, Value};
@@ -14,7 +14,7 @@ use synod_transport::trace::{Line, LineGroup, Value};
 use super::behavior::Behavior;
 use super::log::len;
 use super::step::{Module, StepChecker};
-use crate::log_cluster::Counts;
+use crate::paxos::log_cluster::Counts;
 
 /// The name under which the steps of the code are counted.
 pub const STEPS: &str = "steps of the code";

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use synod_sim::explorer::cluster::Bounds;
 use synod_transport::quorum::NodeSet;
 
-use crate::small_cluster::Setup;
+use crate::raft::small_cluster::Setup;
 
 /// Returns the exploration with the bounds of a cfg. Returns `None` if there is none like it: the cfg has another
 /// initial state, replaces an operator by a wrong one, or allows any number of intervals.
 ///
 /// ```
-/// use synod_raft_check::refine::setup_of;
+/// use synod_verify::raft::refine::setup_of;
 ///
-/// let cfg = include_str!("../../../spec/election.cfg");
+/// let cfg = include_str!("../../../../../raft/spec/election.cfg");
 /// assert_eq!(setup_of(cfg).map(|setup| setup.bounds.max_term), Some(1));
-/// assert_eq!(setup_of(include_str!("../../../spec/fault-forget-vote.cfg")), None);
+/// assert_eq!(setup_of(include_str!("../../../../../raft/spec/fault-forget-vote.cfg")), None);
 /// ```
 pub fn setup_of(cfg: &str) -> Option<Setup> {
     if cfg.contains("<-") || !cfg.lines().any(|line| line == "SPECIFICATION Spec") {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use synod_check::refine::SpecError;
+use crate::refine::SpecError;
 use synod_raft::Ballot;
 use synod_sim::explorer::cluster::{Action, Budget, Cause, Local, State};
 use synod_sim::explorer::{End, Explorer};
@@ -18,8 +18,8 @@ use super::log::Log;
 use super::message::Message;
 use super::spec::{Constants, Limits, Module, Refusal, StepChecker};
 use super::state::{Hint, Image, Memory, Server, Step};
-use crate::node::Node;
-use crate::small_cluster::{Cluster, Failure, Past, Setup, cluster};
+use crate::raft::node::Node;
+use crate::raft::small_cluster::{Cluster, Failure, Past, Setup, cluster};
 
 /// The result of [`edges`].
 #[derive(Debug)]

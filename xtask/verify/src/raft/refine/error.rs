@@ -2,7 +2,7 @@
 
 use std::io;
 
-use synod_check::refine::SpecError;
+use crate::refine::SpecError;
 use synod_transport::trace::{Line, ReadError};
 
 use super::spec::Refusal;

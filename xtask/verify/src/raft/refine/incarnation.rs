@@ -199,7 +199,7 @@ mod tests {
     use synod_transport::trace::read;
 
     use super::*;
-    use crate::refine::log::Log;
+    use crate::raft::refine::log::Log;
 
     /// Whether a step is accepted. The server holds one entry of term 1.
     fn is_accepted(input: &str, effects: &str, entries: u64) -> bool {

@@ -1,6 +1,6 @@
 //! A log as runs of terms, so that long logs stay small.
 
-use synod_check::refine::number;
+use crate::refine::number;
 use tla_eval::Value;
 
 /// The terms of a log's entries, from index 1 on.

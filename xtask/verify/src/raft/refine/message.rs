@@ -1,6 +1,6 @@
 //! Messages, translated from what the code shows to what the specification calls them.
 
-use synod_check::refine::number;
+use crate::refine::number;
 use synod_transport::trace::{Line, Value as Seen};
 use tla_eval::Value;
 

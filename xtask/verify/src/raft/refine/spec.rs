@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use synod_check::refine::{self, Checker, SpecError, number};
+use crate::refine::{self, Checker, SpecError, number};
 use tla_eval::Value;
 
 use super::electorate::Electorate;
 use super::state::Step;
 
-const RAFT: &str = include_str!("../../../spec/Raft.tla");
-const STEP: &str = include_str!("../../../spec/RaftStep.tla");
+const RAFT: &str = include_str!("../../../../../raft/spec/Raft.tla");
+const STEP: &str = include_str!("../../../../../raft/spec/RaftStep.tla");
 
 /// The constants that differ between checks.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_check::refine::{bag, function, number, record};
+use crate::refine::{bag, function, number, record};
 use synod_transport::trace::Value as Seen;
 use tla_eval::Value;
 

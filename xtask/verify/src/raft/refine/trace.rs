@@ -17,9 +17,9 @@ use super::message::{Message, pair};
 use super::spec::{Constants, Module, StepChecker};
 use super::state::{Hint, Image, Memory, Server, State, Step, base};
 use super::window::narrowed;
-use crate::fault::Fault;
-use crate::plant::Plant;
-use crate::simulation::simulate_traced;
+use crate::raft::fault::Fault;
+use crate::raft::plant::Plant;
+use crate::raft::simulation::simulate_traced;
 
 /// Follows one run: the trace of a simulation, or the traces of one process after another.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use synod_transport::store::LogSummary;
 
 use super::figure3::Figure3;
 use super::setup::Setup;
-use crate::node::{self, Node};
+use crate::raft::node::{self, Node};
 
 /// A small cluster of Raft nodes, as a model to explore.
 pub type Cluster = cluster::Cluster<Node, Figure3>;

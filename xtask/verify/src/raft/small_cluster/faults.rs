@@ -5,7 +5,7 @@ use synod_transport::quorum::NodeSet;
 
 use super::exploration::{Explored, Failure, explore};
 use super::setup::Setup;
-use crate::fault::Fault;
+use crate::raft::fault::Fault;
 
 /// A planted fault that was found.
 #[derive(Debug)]

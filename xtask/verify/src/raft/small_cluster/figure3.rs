@@ -7,8 +7,8 @@ use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::machine::{Event, Machine, Role};
 use synod_transport::store::LogSummary;
 
-use crate::invariants::{committed_is_durable, log_matching};
-use crate::node::LogState;
+use crate::raft::invariants::{committed_is_durable, log_matching};
+use crate::raft::node::LogState;
 
 /// Checks the properties of figure 3.
 #[derive(Clone, Copy, Debug, Default)]

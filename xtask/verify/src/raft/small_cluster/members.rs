@@ -11,9 +11,9 @@ use synod_transport::machine::Machine as _;
 
 use super::exploration::{Failure, SAFETY};
 use super::figure3::Figure3;
-use crate::fault::Fault;
-use crate::managed::Managed;
-use crate::node;
+use crate::raft::fault::Fault;
+use crate::raft::managed::Managed;
+use crate::raft::node;
 
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 

@@ -3,7 +3,7 @@
 use synod_sim::explorer::cluster::Bounds;
 use synod_transport::quorum::NodeSet;
 
-use crate::fault::Fault;
+use crate::raft::fault::Fault;
 
 /// What to explore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

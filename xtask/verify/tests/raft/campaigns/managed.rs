@@ -1,9 +1,9 @@
 //! Simulated clusters whose members change.
 
-use synod_raft_check::coverage::EVENTS as ALWAYS;
-use synod_raft_check::managed::EVENTS;
-use synod_raft_check::registry::Plant;
-use synod_raft_check::{CHURN, Fault, MANAGED, churn, simulate};
+use synod_verify::raft::coverage::EVENTS as ALWAYS;
+use synod_verify::raft::managed::EVENTS;
+use synod_verify::raft::registry::Plant;
+use synod_verify::raft::{CHURN, Fault, MANAGED, churn, simulate};
 
 /// `cargo xtask sim raft --seeds N` runs more.
 const SEEDS: u64 = 300;

@@ -1,5 +1,4 @@
-//! Simulations and explorations of Raft: `cargo test -p synod-raft-check --test campaigns`.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+//! Simulations and explorations of Raft.
 
 mod managed;
 mod planted;

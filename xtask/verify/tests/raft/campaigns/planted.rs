@@ -1,10 +1,10 @@
 //! Simulations find the planted faults.
 
-use synod_check::registry::Checker;
-use synod_raft_check::coverage::EVENTS;
-use synod_raft_check::leases::stale_read;
-use synod_raft_check::registry::{ENTRIES, Entry, Plant};
-use synod_raft_check::{CHURN, MANAGED, simulate};
+use synod_verify::raft::coverage::EVENTS;
+use synod_verify::raft::leases::stale_read;
+use synod_verify::raft::registry::{ENTRIES, Entry, Plant};
+use synod_verify::raft::{CHURN, MANAGED, simulate};
+use synod_verify::registry::Checker;
 
 /// The first invariant that breaks in simulations of these clusters with this fault. Begins with the recorded seed.
 fn first_broken(entry: &Entry, seeds: u64, clusters: &[u64]) -> Option<&'static str> {

@@ -1,14 +1,14 @@
 //! The code reaches the same states as its specification and takes only allowed steps. Faulty code does not pass.
 
-use synod_check::registry::Checker;
-use synod_raft_check::refine::{Module, RunError, TraceError, edges, expected_states, setup_of, simulated};
-use synod_raft_check::registry::{self, Plant};
-use synod_raft_check::small_cluster::{Setup, explore};
-use synod_raft_check::{Fault, MANAGED};
+use synod_verify::raft::refine::{Module, RunError, TraceError, edges, expected_states, setup_of, simulated};
+use synod_verify::raft::registry::{self, Plant};
+use synod_verify::raft::small_cluster::{Setup, explore};
+use synod_verify::raft::{Fault, MANAGED};
+use synod_verify::registry::Checker;
 
 /// The cfgs of `Raft.tla` that describe an exploration, with the number of states that TLC finds.
 fn cfgs() -> Vec<(String, Setup, u64)> {
-    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../spec")).unwrap();
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../raft/spec")).unwrap();
     let paths =
         files.map(|file| file.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "cfg"));
     let setups = paths.filter_map(|path| {
@@ -41,8 +41,9 @@ fn every_explored_step_is_allowed() {
 
 #[test]
 fn a_step_that_is_not_allowed_is_explained() {
-    let setup =
-        setup_of(include_str!("../../../spec/election.cfg")).unwrap().with(Some(Fault::AckBeforeSync));
+    let setup = setup_of(include_str!("../../../../../raft/spec/election.cfg"))
+        .unwrap()
+        .with(Some(Fault::AckBeforeSync));
     let refused = edges(&setup, 2).unwrap().refused.expect("a refusal").to_string();
     assert!(refused.contains("Receive") && refused.contains("Appended"), "{refused}");
 }
@@ -87,7 +88,7 @@ fn runs_with_a_planted_fault_are_not_allowed() {
 #[test]
 fn every_other_planted_fault_has_a_model_that_finds_it() {
     let has_model = |fault: &Fault| {
-        let cfg = format!("{}/../spec/fault-{}.cfg", env!("CARGO_MANIFEST_DIR"), fault.name());
+        let cfg = format!("{}/../../raft/spec/fault-{}.cfg", env!("CARGO_MANIFEST_DIR"), fault.name());
         std::path::Path::new(&cfg).is_file()
     };
     let is_specified = |fault: &Fault| {

@@ -1,6 +1,6 @@
 //! Simulated clusters without planted faults.
 
-use synod_raft_check::simulate;
+use synod_verify::raft::simulate;
 
 /// The number of seeds for each cluster size. `cargo xtask sim raft --seeds N` runs more.
 const SEEDS: u64 = 150;

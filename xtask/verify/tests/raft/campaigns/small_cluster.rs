@@ -2,14 +2,14 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_raft_check::small_cluster::{Explored, Setup, cluster, explore, find, find_in, setup_for};
-use synod_raft_check::{Fault, LogState};
 use synod_sim::explorer::cluster::{Bounds, Cause};
 use synod_sim::explorer::{End, Explorer};
 use synod_transport::ids::LogIndex;
 use synod_transport::machine::Role;
 use synod_transport::quorum::NodeSet;
 use synod_transport::trace;
+use synod_verify::raft::small_cluster::{Explored, Setup, cluster, explore, find, find_in, setup_for};
+use synod_verify::raft::{Fault, LogState};
 
 fn visit(setup: &Setup, threads: usize) -> Explored {
     let explored = explore(setup, threads, |_| {}).unwrap();
