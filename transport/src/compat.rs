@@ -64,9 +64,3 @@ impl Value {
         matches!(self, Self::Null)
     }
 }
-
-/// Released machines had only this text to say that their node has lost entries.
-#[cfg(feature = "traits")]
-pub(crate) fn names_lost_entries(why: &str) -> bool {
-    why.starts_with("this node has lost entries")
-}

@@ -31,7 +31,7 @@ impl Fatal {
     /// Whether this is [`LOST_ENTRIES`](Self::LOST_ENTRIES). Machines that were written before that constant existed report the same with
     /// any text that begins with "this node has lost entries".
     pub fn is_lost_entries(self) -> bool {
-        self == Self::LOST_ENTRIES || crate::compat::names_lost_entries(self.0)
+        self == Self::LOST_ENTRIES || self.0.starts_with("this node has lost entries")
     }
 }
 
