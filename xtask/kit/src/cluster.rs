@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use tempfile::TempDir;
 
 use crate::ports;
 use crate::process::Process;
@@ -20,11 +19,13 @@ pub struct Cluster {
     addresses: Vec<String>,
     directory: PathBuf,
     /// Declared last, so that the processes end before their files are removed.
-    _temporary: Option<TempDir>,
+    #[cfg(feature = "tempfile")]
+    _temporary: Option<tempfile::TempDir>,
 }
 
 impl Cluster {
     /// Reserves `count` addresses, and creates a temporary directory. Starts no process.
+    #[cfg(feature = "tempfile")]
     pub fn new(count: usize) -> Result<Self> {
         let temporary = tempfile::tempdir()?;
         let cluster = Self::in_directory(temporary.path(), count)?;
@@ -37,7 +38,14 @@ impl Cluster {
             .with_context(|| format!("cannot create {}", directory.display()))?;
         let addresses = (0..count).map(|_| Ok(ports::reserve()?.to_string())).collect::<Result<_>>()?;
         let (running, commands) = Default::default();
-        Ok(Self { running, commands, addresses, directory: directory.to_owned(), _temporary: None })
+        Ok(Self {
+            running,
+            commands,
+            addresses,
+            directory: directory.to_owned(),
+            #[cfg(feature = "tempfile")]
+            _temporary: None,
+        })
     }
 
     /// Reserves an address for another node, and returns the node's number.
@@ -57,6 +65,11 @@ impl Cluster {
         &self.addresses[node]
     }
 
+    /// The node that has this address.
+    pub fn node_at(&self, address: &str) -> Option<usize> {
+        self.addresses.iter().position(|it| it == address)
+    }
+
     /// Holds the data directories and the logs.
     pub fn directory(&self) -> &Path {
         &self.directory
@@ -65,6 +78,13 @@ impl Cluster {
     /// A path for the data directory of a node. The log has the same path, with `.log`.
     pub fn data(&self, node: usize) -> PathBuf {
         self.directory.join(format!("node-{}", node + 1))
+    }
+
+    /// A command that runs in the cluster's directory. Whitespace separates the arguments.
+    pub fn command(&self, program: &str, arguments: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(arguments.split_whitespace()).current_dir(&self.directory);
+        command
     }
 
     /// Starts a node that isn't running.

@@ -52,6 +52,8 @@ pub struct Response {
     pub head: String,
     /// Invalid UTF-8 is replaced.
     pub body: String,
+    /// The body as it was sent.
+    pub bytes: Vec<u8>,
 }
 
 impl Response {
@@ -66,12 +68,14 @@ impl Response {
         Ok(self.body)
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self> {
-        let text = String::from_utf8_lossy(bytes);
-        let (head, body) =
-            text.split_once("\r\n\r\n").with_context(|| format!("not a response: {text:?}"))?;
+    fn parse(response: &[u8]) -> Result<Self> {
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        let end = response.windows(4).position(|it| it == b"\r\n\r\n");
+        let end = end.with_context(|| format!("not a response: {:?}", text(response)))?;
+        let (head, body) = response.split_at(end + 4);
+        let head = text(head);
         let status = head.split_whitespace().nth(1).context("the response has no status")?.parse()?;
-        Ok(Self { status, head: head.to_owned(), body: body.to_owned() })
+        Ok(Self { status, head, body: text(body), bytes: body.to_vec() })
     }
 }
 

@@ -1,5 +1,7 @@
 //! What tests, checks and benchmarks share. It doesn't depend on `synod`, so the tests of every crate can use it.
 
+#[cfg(feature = "browser")]
+pub mod browser;
 pub mod cluster;
 pub mod http;
 pub mod interleave;
@@ -8,7 +10,7 @@ pub mod ports;
 pub mod proc;
 pub mod process;
 #[cfg(test)]
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "tempfile"))]
 mod tests;
 pub mod wait;
 
