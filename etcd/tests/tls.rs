@@ -2,13 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a mistake in a test is a panic")]
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
 use synod::{Authority, Role};
-use tempfile::TempDir;
+use synod_kit::{Cluster, Process};
 
 const NODE: &str = "extendedKeyUsage=serverAuth,clientAuth subjectAltName=DNS:localhost,IP:127.0.0.1";
 const SERVER: &str = "extendedKeyUsage=serverAuth subjectAltName=IP:127.0.0.1";
@@ -20,17 +18,17 @@ const MUTUAL: &str =
 const PEER: &str = "--peer-cert-file peer.crt --peer-key-file peer.key --peer-trusted-ca-file ca.crt";
 
 /// A working directory with certificates. `server` and `stranger` are from the CA `other`, and the rest from `ca`.
-struct Pki(TempDir);
+struct Pki(Cluster);
 
 /// A running server.
 struct Member {
-    process: Child,
+    process: Process,
     client: SocketAddr,
 }
 
 impl Pki {
     fn new() -> Self {
-        let pki = Self(TempDir::new().unwrap());
+        let pki = Self(Cluster::new(0).unwrap());
         for ca in ["ca", "other"] {
             pki.openssl(ca, "");
         }
@@ -54,15 +52,9 @@ impl Pki {
             .unwrap();
     }
 
-    fn command(&self, program: &str, arguments: &str) -> Command {
-        let mut command = Command::new(program);
-        command.args(arguments.split_whitespace()).current_dir(&self.0).stdin(Stdio::null());
-        command
-    }
-
     /// Returns the standard output and error, as an error if the program has failed.
     fn run(&self, program: &str, arguments: &str) -> Result<String, String> {
-        let output = self.command(program, arguments).output().unwrap();
+        let output = self.0.command(program, arguments).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() { Ok(text) } else { Err(text) }
     }
@@ -95,26 +87,16 @@ impl Pki {
             let urls = format!("--listen-client-urls https://{client} --listen-peer-urls https://{peer}");
             let arguments =
                 format!("--name {} {urls} --initial-cluster {cluster} {PEER} {flags}", peer.port());
-            let mut command = self.command(env!("CARGO_BIN_EXE_synod-etcd"), &arguments);
+            let mut command = self.0.command(env!("CARGO_BIN_EXE_synod-etcd"), &arguments);
             // Templates of environment files leave variables empty, and etcd takes those as unset.
             command.env_clear().env("ETCD_TRUSTED_CA_FILE", "").env("ETCD_CLIENT_CERT_AUTH", "");
-            Member { process: command.stderr(Stdio::piped()).spawn().unwrap(), client }
+            let log = self.0.directory().join(format!("{}.log", peer.port()));
+            Member { process: Process::start(&mut command, &log).unwrap(), client }
         });
         for member in &mut members {
-            let mut log = BufReader::new(member.process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
-            assert!(log.any(|line| {
-                println!("{line}");
-                line.contains("serving etcd's API")
-            }));
+            member.process.wait_for_line("serving etcd's API").unwrap();
         }
         members
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
     }
 }
 
@@ -146,7 +128,7 @@ fn members_replicate_with_certificates_that_name_no_role() {
 #[test]
 fn a_trusted_ca_admits_only_its_valid_certificates_with_their_roles() {
     let pki = Pki::new();
-    let path = |name| pki.0.path().join(name);
+    let path = |name| pki.0.directory().join(name);
     let authority = Authority::from_pem_files(path("ca.crt"), path("ca.key")).unwrap();
     let expired =
         authority.issue("old", Role::Admin, &[], UNIX_EPOCH..UNIX_EPOCH + Duration::from_secs(60)).unwrap();

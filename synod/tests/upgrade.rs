@@ -2,15 +2,13 @@
 //! SIGKILL, and are upgraded one by one to a program with other types. Nothing is lost, and no node reports a difference.
 
 use std::collections::HashMap;
-use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::service::from_snapshot;
 use synod::{Admin, App, Node, Start, connect};
-use tokio::process::Child;
+use synod_kit::Cluster;
 use tokio::sync::watch;
 
 use crate::support::{rerun, role};
@@ -100,15 +98,9 @@ async fn serve<A: App + Default>(data: &str, address: &str, first: &str) {
     }
 }
 
-fn start(version: &str, data: &Path, addresses: &[String], at: usize) -> Child {
-    let role =
-        [version, data.join(at.to_string()).to_str().unwrap(), &addresses[at], &addresses[0]].join("\n");
-    rerun(NAME, &role).stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap()
-}
-
-async fn kill(node: &mut Child) {
-    assert_eq!(node.try_wait().unwrap(), None, "the node has ended by itself");
-    node.kill().await.unwrap();
+fn start(nodes: &mut Cluster, version: &str, at: usize) {
+    let role = [version, nodes.data(at).to_str().unwrap(), nodes.address(at), nodes.address(0)].join("\n");
+    nodes.start(at, rerun(NAME, &role).into_std()).unwrap();
 }
 
 /// Stores documents as long as somebody counts them. Returns all that were acknowledged.
@@ -127,9 +119,9 @@ async fn load(addresses: Vec<String>, count: watch::Sender<u64>) -> Documents {
 }
 
 async fn run() {
-    let data = tempfile::tempdir().unwrap();
-    let addresses = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
-    let mut nodes = [0, 1, 2].map(|at| start("old", data.path(), &addresses, at));
+    let mut nodes = Cluster::new(3).unwrap();
+    let addresses = nodes.addresses().to_vec();
+    (0..3).for_each(|at| start(&mut nodes, "old", at));
     let admin = Admin::connect(addresses.clone());
     for id in 1..=3 {
         admin.promote(id).await.unwrap();
@@ -143,19 +135,17 @@ async fn run() {
 
     // All at once, then one by one. The leader goes last, because an old program can't read the snapshots of a new one.
     some_snapshots().await;
-    for node in &mut nodes {
-        kill(node).await;
-    }
-    nodes = [0, 1, 2].map(|at| start("old", data.path(), &addresses, at));
+    (0..3).for_each(|at| nodes.kill(at).unwrap());
+    (0..3).for_each(|at| start(&mut nodes, "old", at));
     let members = admin.overview().await.unwrap().members;
     let id = |at: usize| members.iter().find(|it| it.address.to_string() == addresses[at]).unwrap().id;
-    for (at, node) in nodes.iter_mut().enumerate() {
+    for (at, address) in addresses.iter().enumerate() {
         admin.transfer(Some(id(2))).await.unwrap();
         some_snapshots().await;
-        kill(node).await;
+        nodes.kill(at).unwrap();
         some_snapshots().await;
-        *node = start("new", data.path(), &addresses, at);
-        let (own, goal) = (Admin::connect([&addresses[at]]), admin.overview().await.unwrap().committed);
+        start(&mut nodes, "new", at);
+        let (own, goal) = (Admin::connect([address]), admin.overview().await.unwrap().committed);
         while own.status().await.unwrap().applied < goal {}
     }
     some_snapshots().await;
@@ -167,8 +157,6 @@ async fn run() {
         let client = connect::<New>([address]).with_timeout(PATIENCE);
         assert!(client.query(&Command::List).await.unwrap() == stored, "node {} has other documents", id(at));
     }
-    for node in &mut nodes {
-        kill(node).await;
-    }
+    (0..3).for_each(|at| nodes.kill(at).unwrap());
     println!("upgrade: all {} documents are on all three nodes", stored.len());
 }

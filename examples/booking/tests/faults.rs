@@ -5,15 +5,19 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context as _, Error, Result, bail, ensure};
 use synod::CallError;
+use synod_kit::Wait;
 use synod_sqlite::Sqlite;
 use synod_sqlite::rusqlite::{self, Connection, OpenFlags};
 
-use crate::cluster::{Cluster, Program, eventually};
+use crate::cluster::{Cluster, Program};
 use crate::load::{Load, Promises};
 use crate::program::{Command, Venue};
 use crate::version_2;
 
+/// No event announces a change of readiness or of a database file, so the test polls.
+const WAIT: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 /// The number of seats tells their databases apart.
 const VENUES: [(&str, u16); 2] = [("opera", 5000), ("circus", 5001)];
 
@@ -86,7 +90,7 @@ impl Test {
 
     async fn put_back_stale_databases(&mut self) {
         let paths = self.cluster.databases(2);
-        let copy_of = |at: usize| self.cluster.data.path().join(format!("copy-{at}"));
+        let copy_of = |at: usize| self.cluster.hosts.path(format!("copy-{at}"));
         let copies = Vec::from_iter((0..paths.len()).map(copy_of));
         for (path, copy) in paths.iter().zip(&copies) {
             read_only(path).unwrap().execute("VACUUM INTO ?", [copy.to_str()]).unwrap();
@@ -105,7 +109,7 @@ impl Test {
     /// The customers pause, because a restore loses what was sold after the backup. Their last holds expire in the new cluster.
     async fn restore_a_backup(&mut self) {
         self.stop_load().await;
-        let backup = self.cluster.data.path().join("backup");
+        let backup = self.cluster.hosts.path("backup");
         self.cluster.remote().admin().backup(&backup).await.unwrap();
         for at in 0..3 {
             self.cluster.wipe(at).await;
@@ -131,24 +135,22 @@ impl Test {
             self.cluster.start(at, Program::Version2).await;
             self.recovers("an upgrade").await;
         }
-        let set_price = async || {
-            opera.call(&version_2::Command::SetPrice(20)).await.map(drop).map_err(|it| it.to_string())
-        };
-        eventually("the new command", set_price).await;
+        let set_price = async || Ok(opera.call(&version_2::Command::SetPrice(20)).await?);
+        WAIT.eventually_async("the new command", set_price).await.unwrap();
         self.recovers("a migration").await;
     }
 
     async fn check(&mut self) {
         self.stop_load().await;
         for (venue, load) in self.loads.iter_mut().enumerate() {
-            let (promises, mut replicas) = (load.promises(), Vec::new());
-            eventually("all holds end on all nodes", async || {
-                replicas = (0..3).map(|at| Tables::of(&self.cluster, at, venue)).collect::<Result<_, _>>()?;
-                let is_done = replicas.iter().all(|it| it.open_holds == 0 && *it == replicas[0]);
-                is_done.then_some(()).ok_or_else(|| format!("{replicas:?}"))
-            })
-            .await;
-            replicas[0].check(&promises);
+            let settled = async || {
+                let replicas: Vec<_> =
+                    (0..3).map(|at| Tables::of(&self.cluster, at, venue)).collect::<Result<_>>()?;
+                ensure!(replicas.iter().all(|it| it.open_holds == 0 && *it == replicas[0]), "{replicas:?}");
+                Ok(replicas)
+            };
+            let replicas = WAIT.eventually_async("the end of all holds", settled).await.unwrap();
+            replicas[0].check(&load.promises());
             assert_eq!(replicas[0].price, [Some(20), None][venue]);
         }
     }
@@ -169,19 +171,18 @@ impl Test {
     async fn sells(&mut self, situation: &str) {
         let goals = self.loads.each_mut().map(|load| load.promises().sold.len() + 3);
         for (load, goal) in self.loads.iter_mut().zip(goals) {
-            let has_sold =
-                async || (load.promises().sold.len() >= goal).then_some(()).ok_or("no sales".to_owned());
-            eventually(situation, has_sold).await;
+            let has_sold = async || (load.promises().sold.len() >= goal).then_some(()).context("no sales");
+            WAIT.eventually_async(situation, has_sold).await.unwrap();
         }
     }
 
     /// The node names the cause, and the others keep selling.
     async fn stalls(&mut self, at: usize, cause: &str) {
-        eventually(cause, async || match self.cluster.node(at).check_ready().await {
+        let names_cause = async || match self.cluster.node(at).check_ready().await {
             Err(why) if why.contains(cause) => Ok(()),
-            other => Err(format!("{other:?}")),
-        })
-        .await;
+            other => bail!("{other:?}"),
+        };
+        WAIT.eventually_async(cause, names_cause).await.unwrap();
         self.sells(cause).await;
     }
 
@@ -190,18 +191,16 @@ impl Test {
         self.sells(fault).await;
         let promises = self.loads.each_mut().map(Load::promises);
         for at in 0..3 {
-            eventually(&format!("node {at} after {fault}"), async || {
-                self.cluster.node(at).check_ready().await?;
+            let has_all = async || {
+                self.cluster.node(at).check_ready().await.map_err(Error::msg)?;
                 for (venue, promises) in promises.iter().enumerate() {
                     let sold = Tables::of(&self.cluster, at, venue)?.sold;
-                    if let Some(lost) = promises.sold.iter().find(|(seat, sale)| sold.get(seat) != Some(sale))
-                    {
-                        return Err(format!("{lost:?} is missing"));
-                    }
+                    let lost = promises.sold.iter().find(|(seat, sale)| sold.get(seat) != Some(sale));
+                    ensure!(lost.is_none(), "{lost:?} is missing");
                 }
                 Ok(())
-            })
-            .await;
+            };
+            WAIT.eventually_async(&format!("node {at} after {fault}"), has_all).await.unwrap();
         }
     }
 }
@@ -217,10 +216,10 @@ struct Tables {
 }
 
 impl Tables {
-    fn of(cluster: &Cluster, at: usize, venue: usize) -> Result<Self, String> {
+    fn of(cluster: &Cluster, at: usize, venue: usize) -> Result<Self> {
         let mut all = Vec::from_iter(cluster.databases(at).iter().map(|path| Self::read(path)));
         let found = all.iter().position(|it| it.as_ref().is_ok_and(|it| it.seats == VENUES[venue].1));
-        let found = found.ok_or_else(|| format!("the venue has no database among {all:?}"))?;
+        let found = found.with_context(|| format!("the venue has no database among {all:?}"))?;
         Ok(all.remove(found).unwrap())
     }
 

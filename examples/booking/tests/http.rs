@@ -1,54 +1,35 @@
 //! The program, as the README runs it.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
+use std::process::Stdio;
 
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
+use anyhow::ensure;
+use synod_kit::{Cluster, Piped, TIMEOUT, eventually, http};
 
 /// The status and the body. Repeats the request while the service is unavailable.
 fn request(address: SocketAddr, line: &str, body: &str) -> (u16, String) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
-        write!(stream, "{line} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
-        stream.read_to_string(&mut response).unwrap();
-        let status = response[9..12].parse().unwrap();
-        if status != 503 {
-            return (status, response.split_once("\r\n\r\n").unwrap().1.to_owned());
-        }
-        assert!(Instant::now() < deadline, "{line}: {response}");
-    }
+    let attempt = || {
+        let response = http::request(address, line, body).unwrap();
+        ensure!(response.status != 503, "{response:?}");
+        Ok((response.status, response.body))
+    };
+    eventually(line, attempt).unwrap()
 }
 
-fn await_listening(mut server: Server) -> Server {
-    let mut line = String::new();
-    BufReader::new(server.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-    assert!(line.starts_with("serving HTTP"), "the server didn't start");
+fn await_listening(mut server: Piped) -> Piped {
+    assert!(server.receive(TIMEOUT).unwrap().starts_with("serving HTTP"), "the server didn't start");
     server
 }
 
 #[test]
 fn a_sold_seat_stays_sold_when_all_processes_are_killed() {
-    let data = tempfile::tempdir().unwrap();
+    let nodes = Cluster::new(3).unwrap();
     let http = synod_kit::ports::reserve_many::<3>().unwrap();
-    let nodes = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string());
     let serve = |at: usize| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod-booking"));
-        command.arg(data.path().join(at.to_string())).args([
-            &http[at].to_string(),
-            &nodes[at],
-            &nodes.join(","),
-        ]);
-        Server(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
+        let arguments =
+            format!("data-{at} {} {} {}", http[at], nodes.address(at), nodes.addresses().join(","));
+        let mut command = nodes.command(env!("CARGO_BIN_EXE_synod-booking"), &arguments);
+        Piped::start(command.stderr(Stdio::null())).unwrap()
     };
 
     let servers = [0, 1, 2].map(serve).map(await_listening);

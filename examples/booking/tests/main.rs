@@ -11,6 +11,8 @@ mod faults;
 mod http;
 mod load;
 mod night;
+#[path = "../../../xtask/kit/nodes/mod.rs"]
+mod nodes;
 #[expect(dead_code, reason = "the routes are tested in a process of their own")]
 #[path = "../src/main.rs"]
 mod program;

@@ -110,10 +110,7 @@ async fn changes_can_be_watched_from_any_node_and_any_version() {
         let mut changes = send(Request::get(url), "").await.into_body().into_data_stream();
         let mut lines = String::new();
         while lines.lines().count() < 2 {
-            let next = std::future::poll_fn(|cx| {
-                futures_util::Stream::poll_next(std::pin::Pin::new(&mut changes), cx)
-            });
-            lines.push_str(std::str::from_utf8(&next.await.unwrap().unwrap()).unwrap());
+            lines.push_str(std::str::from_utf8(&changes.next().await.unwrap().unwrap()).unwrap());
         }
         let lines: Vec<&str> = lines.lines().collect();
         assert!(lines[0].contains("a/1") && lines[0].contains("null"), "{lines:?}");

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use lab::Lab;
-use rustix::process::Signal;
+use synod_kit::Signal;
 
 const PERIOD: Duration = Duration::from_millis(200);
 const ALL: [u64; 5] = [1, 2, 3, 4, 5];

@@ -3,38 +3,22 @@
 
 mod tutorial;
 
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use synod::{Admin, Client, connect};
+use synod_kit::Cluster;
 use synod_queue::{Command as Request, Queue};
 
 const WORKERS: usize = 4;
 
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.0.kill().expect("killed");
-        self.0.wait().expect("ended");
-    }
-}
-
-fn free_address() -> String {
-    synod_kit::ports::reserve().expect("a port").to_string()
-}
-
-fn start(data: &Path, addresses: &[String], at: usize) -> Process {
-    let folder = data.join(at.to_string());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod-queue"));
+fn arguments(nodes: &Cluster, at: usize, command: &mut Command) {
     match at {
-        0 => command.arg("bootstrap").arg(folder).arg(&addresses[0]),
-        _ => command.arg("join").arg(folder).args([&addresses[at], &addresses[0]]),
+        0 => command.arg("bootstrap").arg(nodes.data(0)).arg(nodes.address(0)),
+        _ => command.arg("join").arg(nodes.data(at)).args([nodes.address(at), nodes.address(0)]),
     };
-    Process(command.stdin(Stdio::null()).spawn().expect("started"))
 }
 
 /// Adds jobs and takes jobs until it is told to stop. Returns the jobs that it has added and taken, and the longest wait since each kill.
@@ -58,30 +42,29 @@ async fn work(
 #[tokio::test(flavor = "multi_thread")]
 async fn no_job_is_lost_or_done_twice_when_leaders_are_killed() {
     let kills: usize = std::env::var("KILLS").ok().and_then(|kills| kills.parse().ok()).unwrap_or(3);
-    let data = tempfile::tempdir().expect("a folder");
-    let addresses: Vec<String> = (0..3).map(|_| free_address()).collect();
-    let mut nodes: Vec<Option<Process>> = (0..3).map(|at| Some(start(data.path(), &addresses, at))).collect();
-    let admin = Admin::connect(addresses.clone());
+    let mut nodes = Cluster::new(3).expect("a directory");
+    nodes.start_all(env!("CARGO_BIN_EXE_synod-queue"), arguments).expect("started");
+    let admin = Admin::connect(nodes.addresses().to_vec());
     for id in 1..=3 {
         // This waits until the node has joined and caught up.
         admin.promote(id).await.expect("a voter");
     }
 
     let stop = Arc::new(AtomicBool::new(false));
-    let client = connect::<Queue>(addresses.clone()).with_timeout(Duration::from_secs(60));
+    let client = connect::<Queue>(nodes.addresses().to_vec()).with_timeout(Duration::from_secs(60));
     let workers: Vec<_> =
         (0..WORKERS).map(|me| tokio::spawn(work(client.clone(), me, Arc::clone(&stop)))).collect();
     let mut failovers = Vec::new();
     for _ in 0..kills {
         let overview = admin.overview().await.expect("a leader");
         let leader = overview.members.iter().find(|member| member.id == overview.leader).expect("a member");
-        let at = addresses.iter().position(|address| *address == leader.address.to_string()).expect("known");
-        nodes[at] = None;
+        let at = nodes.node_at(&leader.address.to_string()).expect("known");
+        nodes.kill(at).expect("killed");
         let killed = Instant::now();
         let probe = client.clone();
         probe.call(&Request::Push("probe".to_owned())).await.expect("another leader");
         failovers.push(killed.elapsed());
-        nodes[at] = Some(start(data.path(), &addresses, at));
+        nodes.restart(at).expect("started");
         // The next kill must not take the majority, so wait until this node could lead again.
         admin.transfer(Some(overview.leader)).await.expect("it has caught up");
         admin.transfer(None).await.expect("the others are there, too");

@@ -2,57 +2,19 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's failure is a panic")]
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher as _, RandomState};
-use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
-use std::process::{Child, Command as Program, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use synod::{Client, Remote, WatchError};
+use synod_kit::{Cluster, Signal, TIMEOUT};
 use synod_scheduler::{Assignment, Assignments, Command, Scheduler};
 use tokio::sync::watch;
 use tokio::time::{interval, timeout};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
-
-struct Process(Child);
-
-impl Process {
-    fn start(data: &Path, addresses: &[String], at: usize) -> Self {
-        let mut program = Program::new(env!("CARGO_BIN_EXE_synod-scheduler"));
-        program
-            .arg(if at == 0 { "bootstrap" } else { "join" })
-            .arg(data.join(at.to_string()))
-            .arg(&addresses[at]);
-        Self(
-            program
-                .args((at > 0).then(|| &addresses[0]))
-                .stdin(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .unwrap(),
-        )
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
-
-/// With an IP address of their own, nobody takes their ports in between.
-fn addresses() -> Vec<String> {
-    let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
-    let ip = if cfg!(target_os = "linux") { [127, x, y, 4] } else { [127, 0, 0, 1] };
-    let listeners = [(); 3].map(|()| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap());
-    listeners.iter().map(|it| it.local_addr().unwrap().to_string()).collect()
+fn arguments(nodes: &Cluster, at: usize, command: &mut std::process::Command) {
+    match at {
+        0 => command.arg("bootstrap").arg(nodes.data(0)).arg(nodes.address(0)),
+        _ => command.arg("join").arg(nodes.data(at)).args([nodes.address(at), nodes.address(0)]),
+    };
 }
 
 async fn submit(cluster: Remote, stop: watch::Receiver<bool>) -> Vec<u64> {
@@ -84,9 +46,9 @@ async fn follow(client: Client<Scheduler>, seen: watch::Sender<Vec<Assignment>>)
 #[tokio::test(flavor = "multi_thread")]
 async fn no_job_is_lost_and_no_stale_dispatcher_assigns_one() {
     let faults: usize = std::env::var("FAULTS").map_or(4, |faults| faults.parse().unwrap());
-    let (data, addresses) = (tempfile::tempdir().unwrap(), addresses());
-    let mut nodes: Vec<_> = (0..3).map(|at| Process::start(data.path(), &addresses, at)).collect();
-    let cluster = Remote::connect(addresses.clone());
+    let mut nodes = Cluster::new(3).unwrap();
+    nodes.start_all(env!("CARGO_BIN_EXE_synod-scheduler"), arguments).unwrap();
+    let cluster = Remote::connect(nodes.addresses().to_vec());
     let (admin, client) = (cluster.admin(), cluster.client::<Scheduler>().with_timeout(TIMEOUT));
     for id in 1..=3 {
         admin.promote(id).await.unwrap();
@@ -100,14 +62,13 @@ async fn no_job_is_lost_and_no_stale_dispatcher_assigns_one() {
         timeout(TIMEOUT, seen.changed()).await.unwrap().unwrap();
         let (overview, holder) =
             (admin.overview().await.unwrap(), cluster.locks().holders("dispatcher").await.unwrap().pop());
-        let dispatcher = nodes.iter().position(|it| {
-            holder.as_ref().is_some_and(|holder| holder.name == format!("process {}", it.0.id()))
+        let dispatcher = nodes.running().position(|(_, it)| {
+            holder.as_ref().is_some_and(|holder| holder.name == format!("process {}", it.id()))
         });
         let leader =
             overview.members.iter().find(|member| member.id == overview.leader).unwrap().address.to_string();
-        let at =
-            dispatcher.filter(|_| fault % 4 < 2).or(addresses.iter().position(|it| *it == leader)).unwrap();
-        nodes[at].signal(if fault % 2 == 0 { Signal::STOP } else { Signal::KILL });
+        let at = dispatcher.filter(|_| fault % 4 < 2).or(nodes.node_at(&leader)).unwrap();
+        nodes.signal(at, if fault % 2 == 0 { Signal::STOP } else { Signal::KILL }).unwrap();
         // The others go on without it.
         client.ask(&synod_scheduler::NextJob).await.unwrap();
         let old = holder.filter(|_| dispatcher == Some(at)).map_or(0, |holder| holder.token);
@@ -115,10 +76,9 @@ async fn no_job_is_lost_and_no_stale_dispatcher_assigns_one() {
         let goes_on = seen.wait_for(|seen| seen.len() > count && seen[seen.len() - 1].token > old);
         drop(timeout(TIMEOUT, goes_on).await.unwrap().unwrap());
         if fault % 2 == 0 {
-            nodes[at].signal(Signal::CONT);
+            nodes.signal(at, Signal::CONT).unwrap();
         } else {
-            nodes[at].0.wait().unwrap();
-            nodes[at] = Process::start(data.path(), &addresses, at);
+            nodes.restart(at).unwrap();
         }
     }
 

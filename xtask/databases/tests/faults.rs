@@ -8,7 +8,7 @@ use synod_transport::rng::Rng;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::judge::{Judge, is_valid, until};
+use crate::judge::{Judge, WAIT, is_valid};
 use crate::proxy::Proxy;
 use crate::server::{Kind, Server};
 
@@ -108,7 +108,7 @@ pub(crate) async fn contenders_take_turns_through_all_faults(kind: Kind) {
             server.restart().await;
         }
         let goal = judge.holders() + 8;
-        until(async || {
+        WAIT.until_async(async || {
             assert!(workers.try_join_next().is_none(), "a worker has failed");
             judge.holders() >= goal
         })

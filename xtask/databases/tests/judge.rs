@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use synod::Held;
 use synod::lease::fence::Gate;
+use synod_kit::Wait;
+
+const TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const WAIT: Wait = Wait::within(TIMEOUT).every(Duration::from_millis(20));
 
 #[derive(Clone, Default)]
 pub(crate) struct Judge(Arc<Mutex<(Gate, Vec<Held>)>>);
@@ -36,13 +40,5 @@ pub(crate) fn is_valid(held: &Held) -> bool {
 
 /// Fails instead of hanging.
 pub(crate) async fn soon<T>(test: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(180), Box::pin(test)).await.unwrap()
-}
-
-/// Polls for something that nobody reports.
-pub(crate) async fn until(mut is_met: impl AsyncFnMut() -> bool) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(20));
-    while !is_met().await {
-        ticks.tick().await;
-    }
+    tokio::time::timeout(TIMEOUT, Box::pin(test)).await.unwrap()
 }

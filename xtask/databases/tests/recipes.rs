@@ -8,7 +8,7 @@ use synod::lease::table::Refused;
 use synod::lock_store::conformance;
 use synod::{LockError, Locks, Snowflakes};
 
-use crate::judge::until;
+use crate::judge::WAIT;
 use crate::server::{Kind, Server};
 
 const LONG: Duration = Duration::from_secs(600);
@@ -35,7 +35,7 @@ pub(crate) async fn locks_work_as_on_a_node(kind: Kind) {
     let (first, second) = tokio::try_join!(readers[0].try_lock("page"), readers[1].try_lock("page")).unwrap();
     assert_eq!(first.token(), second.token());
     let reading = async |lock: synod::Lock| {
-        until(async || lock.renew().await == Err(Refused::Revoked.into())).await;
+        WAIT.until_async(async || lock.renew().await == Err(Refused::Revoked.into())).await;
         lock.at_risk().await;
     };
     let token = first.token();
@@ -86,14 +86,10 @@ pub(crate) async fn snowflakes_stay_unique(kind: Kind) {
     // Each generator is dropped like a crashed one, so the later ones need the numbers of earlier ones.
     let mut made = BTreeSet::new();
     for _ in 0..4 {
-        let mut ids = None;
-        until(async || {
-            ids = start("orders", Duration::from_secs(1)).await.ok();
-            ids.is_some()
-        })
-        .await;
+        let attempt = async || Ok(start("orders", Duration::from_secs(1)).await?);
+        let ids = WAIT.eventually_async("a free number", attempt).await.unwrap();
         for _ in 0..100 {
-            assert!(made.insert(ids.as_ref().unwrap().next().await.unwrap()));
+            assert!(made.insert(ids.next().await.unwrap()));
         }
     }
 }
@@ -104,12 +100,8 @@ pub(crate) async fn snowflakes_begin_above_a_lost_ceiling(kind: Kind) {
     let locks = kind.locks(server.address, Duration::from_secs(1)).await;
     let ceiling = UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(10);
     server.execute("truncate synod_locks", "FLUSHALL").await;
-    let mut id = None;
     // On a busy host, the short lease may be lost.
-    until(async || {
-        id = async { locks.snowflakes("orders").await?.next().await }.await.ok();
-        id.is_some()
-    })
-    .await;
+    let id =
+        WAIT.eventually_async("an id", async || Ok(locks.snowflakes("orders").await?.next().await?)).await;
     assert!(id.unwrap().time() > ceiling);
 }

@@ -1,17 +1,18 @@
 //! A database server of one test, on loopback.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use synod::lock_store::{LockStore, Postgres, Redis};
 use synod::{LockError, Locks};
+use synod_kit::{Process, TIMEOUT, output};
 use tempfile::TempDir;
 
-use crate::judge::until;
+use crate::judge::WAIT;
 
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65534;
@@ -53,7 +54,7 @@ pub(crate) struct Server {
     /// Further arguments of the next start.
     pub(crate) settings: Vec<String>,
     folder: TempDir,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Server {
@@ -97,7 +98,7 @@ impl Server {
         }
         replica.start().await;
         if self.kind == Kind::Redis {
-            until(async || {
+            WAIT.until_async(async || {
                 replica.redis("INFO replication").is_ok_and(|it| it.contains("master_link_status:up"))
             })
             .await;
@@ -124,13 +125,13 @@ impl Server {
             ),
         };
         let log = self.folder.path().join("log");
-        let (mut command, output) = (self.command(program), File::create(&log).unwrap());
-        command.args(arguments).args(&self.settings).stdout(output.try_clone().unwrap()).stderr(output);
-        let process = self.process.insert(command.spawn().unwrap());
-        until(async || {
-            let log = fs::read_to_string(&log).unwrap();
-            assert!(process.try_wait().unwrap().is_none(), "{log}");
-            log.contains("eady to accept")
+        // Empty the log, which may still say that the previous process was ready.
+        File::create(&log).unwrap();
+        let process = Process::start(self.command(program).args(arguments).args(&self.settings), &log);
+        let process = self.process.insert(process.unwrap());
+        WAIT.until_async(async || {
+            process.ensure_running().unwrap();
+            process.printed().unwrap().contains("eady to accept")
         })
         .await;
     }
@@ -142,7 +143,7 @@ impl Server {
             Kind::Postgres => self.run("pg_ctl", &["stop", "--pgdata=data", "--mode=immediate"]),
             Kind::Redis => process.kill().unwrap(),
         }
-        process.wait().unwrap();
+        process.wait(TIMEOUT).unwrap();
     }
 
     pub(crate) async fn restart(&mut self) {
@@ -181,8 +182,7 @@ impl Server {
     }
 
     fn run(&self, program: &str, arguments: &[&str]) {
-        let output = self.command(program).args(arguments).output().unwrap();
-        assert!(output.status.success(), "{program}: {output:?}");
+        output(self.command(program).args(arguments)).unwrap();
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod::LockError;
 use synod::lock_store::{Postgres, Redis};
 
-use crate::judge::{soon, until};
+use crate::judge::{WAIT, soon};
 use crate::server::{Kind, Server};
 
 async fn refusal(server: &Server) -> String {
@@ -80,7 +80,7 @@ async fn postgres_skips_a_host_that_is_silent() {
     let silent = listener.local_addr().unwrap();
     let _backlog = tokio::net::TcpStream::connect(silent).await.unwrap();
     let url = format!("postgres://synod@{silent},{}/postgres", server.address);
-    soon(until(async || Postgres::connect(&url).await.is_ok())).await;
+    WAIT.until_async(async || Postgres::connect(&url).await.is_ok()).await;
 }
 
 #[tokio::test]

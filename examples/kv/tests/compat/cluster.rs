@@ -1,22 +1,20 @@
 //! Server processes on a copy of a fixture.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::net::Ipv4Addr;
+use std::process::Command;
+use std::time::Duration;
 
+use anyhow::ensure;
 use serde_json::{Value, json};
-use tempfile::TempDir;
+use synod_kit::{Wait, http, output};
 
 pub(crate) struct Cluster {
-    folder: TempDir,
+    nodes: synod_kit::Cluster,
     count: u64,
     /// With an address of its own, a cluster can use fixed ports.
     host: Ipv4Addr,
     expected: Value,
-    running: BTreeMap<u64, Child>,
 }
 
 pub(crate) struct Response {
@@ -34,23 +32,17 @@ impl Response {
 impl Cluster {
     pub(crate) fn empty(count: u64) -> Self {
         let [x, y, z, ..] = RandomState::new().hash_one(()).to_le_bytes();
-        let (folder, host) = (tempfile::tempdir().unwrap(), Ipv4Addr::new(127, x | 128, y, z & 127));
-        Self { folder, count, host, expected: Value::Null, running: BTreeMap::new() }
+        let (nodes, host) = (synod_kit::Cluster::new(0).unwrap(), Ipv4Addr::new(127, x | 128, y, z & 127));
+        Self { nodes, count, host, expected: Value::Null }
     }
 
     pub(crate) fn unpack(name: &str, count: u64) -> Self {
         let mut it = Self::empty(count);
         let archive = format!("{}/tests/compat/fixtures/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-        assert!(
-            Command::new("tar")
-                .args(["-xzf", &archive, "-C"])
-                .arg(it.folder.path())
-                .status()
-                .unwrap()
-                .success()
-        );
+        output(it.nodes.command("tar", "-xzf").arg(archive)).unwrap();
         it.expected =
-            serde_json::from_slice(&std::fs::read(it.folder.path().join("expected.json")).unwrap()).unwrap();
+            serde_json::from_slice(&std::fs::read(it.nodes.directory().join("expected.json")).unwrap())
+                .unwrap();
         it
     }
 
@@ -71,7 +63,7 @@ impl Cluster {
     fn server(&self, id: u64, first: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod-kv"));
         command.args(first).args(["--exit-with-parent", "--election-timeout-ms=500", "--data"]);
-        command.arg(self.folder.path().join(id.to_string())).env("RUST_LOG", "error");
+        command.arg(self.nodes.directory().join(id.to_string())).env("RUST_LOG", "error");
         command
     }
 
@@ -86,7 +78,7 @@ impl Cluster {
             format!("[[peers]]\nid = {id}\naddress = {:?}\nhttp = {:?}\n", self.address(id), self.http(id))
         };
         let peers: String = (1..=self.count).map(peer).collect();
-        let file = self.folder.path().join(format!("{id}.toml"));
+        let file = self.nodes.directory().join(format!("{id}.toml"));
         std::fs::write(&file, format!("id = {id}\ncluster = \"5eed\"\n{peers}")).unwrap();
         self.server(id, &["--config", file.to_str().unwrap()])
     }
@@ -113,33 +105,23 @@ impl Cluster {
         self.spawn(id, command);
     }
 
-    fn spawn(&mut self, id: u64, mut command: Command) {
-        self.running.insert(id, command.spawn().unwrap());
+    fn spawn(&mut self, id: u64, command: Command) {
+        self.nodes.start(usize::try_from(id - 1).unwrap(), command).unwrap();
     }
 
     pub(crate) fn kill(&mut self, id: u64) {
-        let mut child = self.running.remove(&id).unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        self.nodes.kill(usize::try_from(id - 1).unwrap()).unwrap();
     }
 
     /// Repeats a request, such as `GET /status`, until there is a definite answer.
     pub(crate) fn request(&mut self, id: u64, line: &str, headers: &str, body: &[u8]) -> Response {
-        let head = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
-        let start = Instant::now();
-        loop {
-            if let Some(response) =
-                send(&self.http(id), &[head.as_bytes(), body].concat()).ok().filter(|it| it.status < 500)
-            {
-                return response;
-            }
-            assert!(
-                self.running.values_mut().all(|child| child.try_wait().unwrap().is_none()),
-                "a node has ended"
-            );
-            assert!(start.elapsed() < Duration::from_secs(120), "node {id} doesn't answer {line}");
-            std::thread::yield_now();
-        }
+        let (address, head) = (self.http(id), format!("{line}\n{headers}"));
+        let attempt = || {
+            let response = http::request_within(Duration::from_secs(30), &address, &head, body)?;
+            ensure!(response.status < 500, "node {id}: {response:?}");
+            Ok(Response { status: response.status, head: response.head, body: response.bytes })
+        };
+        self.nodes.eventually(Wait::within(Duration::from_secs(120)), line, attempt).unwrap()
     }
 
     /// Writes a key that [`verify`](Self::verify) expects from now on.
@@ -174,25 +156,5 @@ impl Cluster {
         }
         let count = keys.values().filter(|stored| !stored.is_null()).count();
         assert_eq!(self.request(id, "GET /status", "", b"").json()["keys"], count);
-    }
-}
-
-fn send(address: &str, request: &[u8]) -> io::Result<Response> {
-    let (mut stream, mut bytes) = (TcpStream::connect(address)?, Vec::new());
-    stream.set_read_timeout(Some(Duration::from_secs(30)))?;
-    stream.write_all(request)?;
-    stream.read_to_end(&mut bytes)?;
-    let end = bytes.windows(4).position(|it| it == b"\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-    let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
-    Ok(Response { status: head[9..12].parse().unwrap(), head, body: bytes.split_off(end + 4) })
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for child in self.running.values_mut() {
-            // It may have ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }

@@ -146,12 +146,8 @@ impl Nodes {
     /// Waits until a node has applied this value.
     pub(crate) async fn wait_for_value(&self, node: usize, key: &str, expected: &str) {
         let client = Client::new([self.addresses[node].0.to_string()], Duration::from_secs(30));
-        let look = async {
-            while client.get_stale(key).await.unwrap().is_none_or(|found| found.value != expected) {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), look).await.unwrap();
+        let has_value = async || client.get_stale(key).await.unwrap().is_some_and(|it| it.value == expected);
+        synod_kit::Wait::within(Duration::from_secs(30)).until_async(has_value).await;
     }
 }
 

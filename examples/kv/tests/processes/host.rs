@@ -1,89 +1,79 @@
 //! What a host does to `synod-kv`: signals, a log that nobody reads, and commands that run as root.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{ChildStderr, Stdio};
 use std::time::{Duration, SystemTime};
 
-use rustix::process::{Pid, Signal, kill_process};
 use synod::{Authority, Role};
+use synod_kit::{Process, Signal};
 
 use super::serve::{Site, free_ports};
 
-/// Starts a cluster of one node whose log goes into a pipe. Returns its two ports and the pipe.
-fn start(site: &mut Site, settings: &str, level: &str) -> (u16, u16, ChildStderr) {
+/// Writes the settings for a cluster of one node, and returns its two ports.
+fn configure(site: &Site, settings: &str) -> (u16, u16) {
     let [port, http] = free_ports();
     let addresses =
         format!("listen = '127.0.0.1:{port}'\nbootstrap = '127.0.0.1:{port}'\nhttp = '127.0.0.1:{http}'");
     site.write("synod.toml", &format!("data = 'data'\n{addresses}\n{settings}"));
-    let mut command = site.server("serve --config synod.toml");
-    let mut child = command.env("RUST_LOG", level).stderr(Stdio::piped()).spawn().unwrap();
-    let log = child.stderr.take().unwrap();
-    site.children.push(child);
-    (port, http, log)
+    (port, http)
 }
 
-fn signal(site: &Site, signal: Signal) {
-    kill_process(Pid::from_child(&site.children[0]), signal).unwrap();
-}
-
-fn stop(site: &mut Site) {
-    signal(site, Signal::TERM);
-    assert!(site.children[0].wait().unwrap().success());
+fn start(site: &mut Site, settings: &str, level: &str) -> (u16, u16, Process) {
+    let (port, http) = configure(site, settings);
+    site.spawn("serve --config synod.toml", &[("RUST_LOG", level)]);
+    (port, http, site.nodes.take(0).unwrap())
 }
 
 #[test]
 fn sighup_reloads_the_credentials_and_says_whether_they_were_taken() {
     let mut site = Site::new();
-    let (_, http, log) =
+    let (_, http, mut node) =
         start(&mut site, "[tls]\ncert = 'peer.pem'\nkey = 'peer.pem'\nca = 'ca.pem'", "info");
-    let mut lines = BufReader::new(log).lines().map(Result::unwrap);
-    let mut expect =
-        |text: &str| assert!(lines.any(|line| line.contains(text)), "the log ends without {text}");
     let ready = format!("--cert read-only.pem https://localhost:{http}/readyz");
     site.wait_for(200, &ready);
 
     site.write("peer.pem", "not a certificate");
-    signal(&site, Signal::HUP);
-    expect("SIGHUP: keeping the previous TLS credentials");
+    node.signal(Signal::HUP).unwrap();
+    node.wait_for_line("SIGHUP: keeping the previous TLS credentials").unwrap();
     site.wait_for(200, &ready);
 
-    let authority = Authority::from_secret_file(site.directory.path().join("secret")).unwrap();
+    let authority = Authority::from_secret_file(site.nodes.directory().join("secret")).unwrap();
     let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
     let hosts = ["localhost", "renewed.test"].map(String::from);
     let renewed = authority.issue("renewed", Role::Peer, &hosts, now - hour..now + hour).unwrap();
     site.write("peer.pem", &format!("{}{}", renewed.certificate_pem(), renewed.key_pem()));
-    signal(&site, Signal::HUP);
-    expect("SIGHUP: the TLS credentials are those of the files");
+    node.signal(Signal::HUP).unwrap();
+    node.wait_for_line("SIGHUP: the TLS credentials are those of the files").unwrap();
     let by_new_name = format!("--resolve renewed.test:{http}:127.0.0.1 https://renewed.test:{http}/livez");
     assert_ne!(site.curl(&format!("--cert read-only.pem {by_new_name}")).0, 0);
-    stop(&mut site);
+    node.terminate().unwrap();
 }
 
 #[test]
 fn a_log_that_nobody_reads_stops_neither_writes_nor_the_end_of_the_process() {
-    let mut site = Site::new();
-    let (_, http, log) = start(&mut site, "", "info");
+    let site = Site::new();
+    let (_, http) = configure(&site, "");
+    let (log, pipe) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).unwrap();
+    let mut command = site.server("serve --config synod.toml");
+    let mut node = Process::spawn(command.env("RUST_LOG", "info").stderr(pipe)).unwrap();
     let capacity = rustix::pipe::fcntl_setpipe_size(&log, 1).unwrap();
     site.wait_for(200, &format!("http://localhost:{http}/readyz"));
     // Each signal adds a line of over 100 bytes, so these overflow the pipe.
     for key in 0..capacity / 100 + 4 {
-        signal(&site, Signal::HUP);
+        node.signal(Signal::HUP).unwrap();
         assert_eq!(site.curl(&format!("-X PUT -d v http://localhost:{http}/kv/{key}")).0, 200);
     }
     assert!(rustix::io::ioctl_fionread(&log).unwrap() + 500 > capacity as u64);
     assert!(
         site.curl(&format!("http://localhost:{http}/metrics")).1.contains("\nsynod_log_lines_dropped_total ")
     );
-    stop(&mut site);
+    node.terminate().unwrap();
 }
 
 #[test]
 fn the_client_says_which_kind_of_address_it_expects() {
     for settings in ["", "tls.secret_file = 'secret'"] {
         let mut site = Site::new();
-        let (port, _, log) = start(&mut site, settings, "info");
-        let mut lines = BufReader::new(log).lines();
-        assert!(lines.any(|line| line.unwrap().contains("opened the log")));
+        let (port, _, mut node) = start(&mut site, settings, "info");
+        node.wait_for_line("opened the log").unwrap();
         let output = site.client(&format!("--node http://127.0.0.1:{port} --timeout 0 get k"));
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2));
@@ -94,11 +84,11 @@ fn the_client_says_which_kind_of_address_it_expects() {
 #[test]
 fn inspect_changes_nothing() {
     let mut site = Site::new();
-    let (_, http, _log) = start(&mut site, "", "error");
+    let (_, http, mut node) = start(&mut site, "", "error");
     site.wait_for(200, &format!("-X PUT -d v http://localhost:{http}/kv/k"));
-    stop(&mut site);
-    std::fs::create_dir(site.directory.path().join("empty")).unwrap();
-    let files = || site.command("find", r"data empty -printf %p:%i:%s:%C@\n").output().unwrap().stdout;
+    node.terminate().unwrap();
+    std::fs::create_dir(site.nodes.directory().join("empty")).unwrap();
+    let files = || site.nodes.command("find", r"data empty -printf %p:%i:%s:%C@\n").output().unwrap().stdout;
     let before = files();
     let inspect = |data: &str| site.server(&format!("inspect --data {data}")).output().unwrap().stdout;
     assert!(inspect("data").starts_with(b"term 1, index "));
@@ -107,7 +97,7 @@ fn inspect_changes_nothing() {
 
     // After a disaster, the survivors must be comparable even if some of their other files are damaged.
     let intact = inspect("data");
-    std::fs::create_dir_all(site.directory.path().join("data/groups-snapshots")).unwrap();
+    std::fs::create_dir_all(site.nodes.directory().join("data/groups-snapshots")).unwrap();
     site.write(&format!("data/groups-snapshots/{:020}.snapshot", 1), "damaged");
     let output = site.server("inspect --data data").env("RUST_LOG", "warn").output().unwrap();
     assert!(output.status.success() && output.stdout == intact, "{output:?}");
@@ -132,11 +122,11 @@ fn a_port_that_is_taken_is_reported_once() {
 #[test]
 fn the_commands_in_the_page_on_backups_recover_a_stopped_node() {
     let mut site = Site::new();
-    let (_, http, _log) = start(&mut site, "", "error");
+    let (_, http, mut node) = start(&mut site, "", "error");
     site.wait_for(200, &format!("-X PUT -d v http://localhost:{http}/kv/k"));
     let running = site.server("recover --data data").output().unwrap();
     assert!(String::from_utf8_lossy(&running.stderr).contains("stop the node"), "{running:?}");
-    stop(&mut site);
+    node.terminate().unwrap();
 
     let page = include_str!("../../../../docs/backups.md");
     let commands = Vec::from_iter(page.split('`').filter_map(|code| code.strip_prefix("synod-kv ")));
@@ -147,7 +137,7 @@ fn the_commands_in_the_page_on_backups_recover_a_stopped_node() {
         let output = site.server(&arguments).output().unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
     }
-    let (_, http, _log) = start(&mut site, "", "error");
+    let (_, http, _node) = start(&mut site, "", "error");
     site.wait_for(200, &format!("http://localhost:{http}/readyz"));
     assert_eq!(site.curl(&format!("http://localhost:{http}/kv/k")), (200, "v".to_owned()));
 }

@@ -2,24 +2,24 @@
 
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant, SystemTime};
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, SystemTime};
 
+use anyhow::ensure;
 use synod::{Authority, Role};
-use tempfile::TempDir;
+use synod_kit::{Cluster, Piped, TIMEOUT, Wait};
 
 /// A directory with credentials, and the nodes that run in it.
 pub(super) struct Site {
-    pub(super) directory: TempDir,
-    pub(super) children: Vec<Child>,
+    pub(super) nodes: Cluster,
 }
 
 impl Site {
     /// Writes `secret`, `ca.pem`, and a certificate with its key for each role and for some callers that must be refused.
     pub(super) fn new() -> Self {
-        let site = Self { directory: tempfile::tempdir().unwrap(), children: Vec::new() };
+        let site = Self { nodes: Cluster::new(0).unwrap() };
         site.write("secret", &Authority::new_secret().unwrap());
-        let own = Authority::from_secret_file(site.directory.path().join("secret")).unwrap();
+        let own = Authority::from_secret_file(site.nodes.directory().join("secret")).unwrap();
         site.write("ca.pem", own.certificate_pem());
         let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
         let issue = |authority: &Authority, name: &str, role, end| {
@@ -35,22 +35,17 @@ impl Site {
     }
 
     pub(super) fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.directory.path().join(name), text).unwrap();
-    }
-
-    pub(super) fn command(&self, program: &str, arguments: &str) -> Command {
-        let mut command = Command::new(program);
-        command.args(arguments.split_whitespace()).current_dir(&self.directory);
-        command
+        std::fs::write(self.nodes.directory().join(name), text).unwrap();
     }
 
     pub(super) fn server(&self, arguments: &str) -> Command {
-        self.command(env!("CARGO_BIN_EXE_synod-kv"), &format!("{arguments} --exit-with-parent"))
+        self.nodes.command(env!("CARGO_BIN_EXE_synod-kv"), &format!("{arguments} --exit-with-parent"))
     }
 
-    fn spawn(&mut self, arguments: &str, variables: &[(&str, &str)]) {
-        let child = self.server(arguments).envs(variables.iter().copied()).stderr(Stdio::null()).spawn();
-        self.children.push(child.unwrap());
+    pub(super) fn spawn(&mut self, arguments: &str, variables: &[(&str, &str)]) {
+        let (node, mut command) = (self.nodes.running().count(), self.server(arguments));
+        command.envs(variables.iter().copied());
+        self.nodes.start(node, command).unwrap();
     }
 
     /// Starts a cluster of one node with these further settings, and returns its two ports.
@@ -65,34 +60,26 @@ impl Site {
     }
 
     pub(super) fn client(&self, arguments: &str) -> Output {
-        self.command(env!("CARGO_BIN_EXE_synod-kv-client"), arguments).output().unwrap()
+        self.nodes.command(env!("CARGO_BIN_EXE_synod-kv-client"), arguments).output().unwrap()
     }
 
     /// The status, which is 0 without a response, and the body.
     pub(super) fn curl(&self, arguments: &str) -> (u16, String) {
         let common =
             "-q --silent --globoff --noproxy * --max-time 20 --cacert ca.pem --write-out %{http_code}";
-        let output = self.command("curl", &format!("{common} {arguments}")).output().unwrap();
+        let output = self.nodes.command("curl", &format!("{common} {arguments}")).output().unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
         let (body, status) = output.split_at(output.len() - 3);
         (status.parse().unwrap(), body.to_owned())
     }
 
     pub(super) fn wait_for(&self, status: u16, arguments: &str) {
-        let start = Instant::now();
-        while self.curl(arguments).0 != status {
-            assert!(start.elapsed() < Duration::from_secs(30), "{arguments}: {:?}", self.curl(arguments));
-        }
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            // It may have ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let attempt = || {
+            let response = self.curl(arguments);
+            ensure!(response.0 == status, "{response:?}");
+            Ok(())
+        };
+        Wait::within(Duration::from_secs(30)).eventually(arguments, attempt).unwrap();
     }
 }
 
@@ -195,12 +182,11 @@ fn openssl_and_curl_verify_the_names_of_a_node() {
     let mut site = Site::new();
     let (_, http) = site.single("tls.secret_file = 'secret'");
     let flags = "-quiet -verify_return_error -verify_hostname kv.test -CAfile ca.pem -cert read-only.pem";
-    let mut openssl = site.command("openssl", &format!("s_client -connect 127.0.0.1:{http} {flags}"));
-    let mut openssl =
-        openssl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    openssl.stdin.take().unwrap().write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
-    let output = openssl.wait_with_output().unwrap();
-    assert!(output.status.success() && output.stdout.starts_with(b"HTTP/1.0 200"), "{output:?}");
+    let mut openssl = site.nodes.command("openssl", &format!("s_client -connect 127.0.0.1:{http} {flags}"));
+    let mut openssl = Piped::start(openssl.stderr(Stdio::null())).unwrap();
+    openssl.send("GET /status HTTP/1.0\r\n\r").unwrap();
+    assert_eq!(openssl.receive(TIMEOUT).unwrap(), "HTTP/1.0 200 OK");
+    openssl.process.finish().unwrap();
     for (name, status) in [("kv.test", 200), ("other.test", 0)] {
         let target = format!("--resolve {name}:{http}:127.0.0.1 https://{name}:{http}/status");
         assert_eq!(site.curl(&format!("--cert client.pem {target}")).0, status, "{name}");
@@ -242,7 +228,7 @@ fn the_environment_alone_configures_a_node_on_ipv6() {
         [("SYNOD_DATA", "data"), ("SYNOD_LISTEN", &own), ("SYNOD_BOOTSTRAP", &own), ("SYNOD_HTTP", &http)];
     site.spawn("serve", &variables);
     site.wait_for(200, &format!("-X PUT -d v http://{http}/kv/k"));
-    let mut client = site.command(env!("CARGO_BIN_EXE_synod-kv-client"), "get k");
+    let mut client = site.nodes.command(env!("CARGO_BIN_EXE_synod-kv-client"), "get k");
     assert_eq!(client.envs(variables).output().unwrap().stdout, b"v\n");
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use anyhow::Result;
+use synod_kit::{Process, Signal};
 
 /// How long a busy computer may delay what the test waits for.
 const BUSY: Duration = Duration::from_secs(5);
@@ -18,7 +19,7 @@ pub(crate) struct Lab {
     name: String,
     count: u64,
     period: Duration,
-    running: BTreeMap<u64, (Child, JoinHandle<()>)>,
+    running: BTreeMap<u64, (Process, JoinHandle<()>)>,
     sender: Sender<Seen>,
     events: Receiver<Seen>,
     /// What the running members have reported.
@@ -37,7 +38,7 @@ struct Seen {
 
 impl Lab {
     /// Creates the network and starts members with the ids 1 to `count`. Returns the reason if this system doesn't allow it.
-    pub(crate) fn start(count: u64, period: Duration) -> Result<Self, String> {
+    pub(crate) fn start(count: u64, period: Duration) -> Result<Self> {
         static LABS: AtomicU32 = AtomicU32::new(0);
         let name = format!("synod-{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = channel();
@@ -48,7 +49,7 @@ impl Lab {
         Ok(lab)
     }
 
-    fn connect(&self) -> Result<(), String> {
+    fn connect(&self) -> Result<()> {
         let switch = &self.name;
         ip(&format!("netns add {switch}"))?;
         ip(&format!("-n {switch} link add switch type bridge"))?;
@@ -74,8 +75,8 @@ impl Lab {
             command.args(["--seed", &format!("10.0.0.{other}:7000")]);
         }
         command.env("MEMBERS_KEY", "only for tests, 32 bytes or more");
-        let mut member = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
-        let (output, sender) = (member.stdout.take().unwrap(), self.sender.clone());
+        let (member, _, output) = Process::with_pipes(&mut command).unwrap();
+        let sender = self.sender.clone();
         let reader = thread::spawn(move || read_events(id, output, &sender));
         self.running.insert(id, (member, reader));
     }
@@ -84,16 +85,14 @@ impl Lab {
     pub(crate) fn kill(&mut self, id: u64) {
         let (mut member, reader) = self.running.remove(&id).unwrap();
         member.kill().unwrap();
-        member.wait().unwrap();
         reader.join().unwrap();
         self.seen.extend(self.events.try_iter());
         self.seen.retain(|seen| seen.by != id);
     }
 
     /// Stops a member without ending it, or lets it continue.
-    pub(crate) fn signal(&self, id: u64, signal: Signal) {
-        let (member, _) = &self.running[&id];
-        kill_process(Pid::from_child(member), signal).unwrap();
+    pub(crate) fn signal(&mut self, id: u64, signal: Signal) {
+        self.running.get_mut(&id).unwrap().0.signal(signal).unwrap();
     }
 
     /// From now on, nothing that one member sends arrives at the other. To do so, it gets a wrong hardware address.
@@ -161,11 +160,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        for (member, _) in self.running.values_mut() {
-            // It may have ended already.
-            let _ = member.kill();
-            let _ = member.wait();
-        }
+        self.running.clear();
         // If the network could not be created, some of them are missing.
         (1..=self.count).for_each(|id| drop(ip(&format!("netns delete {}", self.computer(id)))));
         let _ = ip(&format!("netns delete {}", self.name));
@@ -182,9 +177,6 @@ fn read_events(by: u64, output: ChildStdout, sender: &Sender<Seen>) {
 }
 
 /// Runs the command `ip` with these arguments.
-fn ip(arguments: &str) -> Result<(), String> {
-    let output = Command::new("ip").args(arguments.split(' ')).output();
-    let output = output.map_err(|error| format!("ip: {error}"))?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() { Ok(()) } else { Err(format!("ip {arguments}: {}", error.trim())) }
+fn ip(arguments: &str) -> Result<()> {
+    synod_kit::output(Command::new("ip").args(arguments.split(' '))).map(drop)
 }

@@ -2,7 +2,8 @@
 #![cfg(unix)]
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+
+use synod_kit::{Cluster, output};
 
 const TUTORIAL: &str = include_str!("../../../../docs/tutorial.md");
 
@@ -20,21 +21,15 @@ fn the_commands_of_the_tutorial_print_what_it_says() {
     let expected: Vec<_> = lines.iter().filter_map(|line| Some(line.split_once("# prints ")?.1)).collect();
     assert!(expected.len() >= 3, "{expected:?}");
     let mut script = lines.join("\n");
-    for port in 7001..=7005 {
-        script = script.replace(&format!("127.0.0.1:{port}"), &super::free_address());
+    let nodes = Cluster::new(5).expect("a directory");
+    for (port, address) in (7001..).zip(nodes.addresses()) {
+        script = script.replace(&format!("127.0.0.1:{port}"), address);
     }
 
     let programs = Path::new(env!("CARGO_BIN_EXE_synod-queue")).parent().expect("a folder");
-    let data = tempfile::tempdir().expect("a folder");
-    let output = Command::new("bash")
-        .args(["-c", &format!("{PRELUDE}{script}")])
-        .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("a path")))
-        .current_dir(data.path())
-        .stdin(Stdio::null())
-        .output()
-        .expect("bash runs");
-    let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    let mut bash = nodes.command("bash", "-c");
+    bash.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("a path")));
+    let printed = output(bash.arg(format!("{PRELUDE}{script}"))).expect("all commands succeed");
     let popped: Vec<_> =
         printed.lines().filter(|line| line.starts_with("Some(") || *line == "None").collect();
     assert_eq!(popped, expected);
