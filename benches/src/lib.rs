@@ -10,7 +10,7 @@
 pub mod case;
 #[cfg(feature = "clock")]
 pub mod clock;
-#[cfg(any(feature = "cluster", feature = "footprint"))]
+#[cfg(feature = "processes")]
 pub mod cluster;
 pub mod figure;
 #[cfg(feature = "idgen")]

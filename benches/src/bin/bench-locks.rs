@@ -1,7 +1,6 @@
 //! Grants and keep-alives of a replicated lock service, next to etcd: three processes each, on the same disk.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,10 +9,11 @@ use clap::Parser;
 use etcd_client::{LeaseClient, LeaseKeepAliveStream, LeaseKeeper};
 use synod::{Lock, LockTable, Locks, Node, Start};
 use synod_benches::cluster::etcd::Etcd;
-use synod_benches::cluster::load::{self, Caller, Sample};
-use synod_benches::cluster::processes::{Processes, data_directory, free_addresses};
+use synod_benches::cluster::load;
+use synod_benches::cluster::processes::{Processes, data_directory};
 use synod_benches::figure::{Row, write_all};
 use synod_benches::measure::Effort;
+use synod_kit::load::{Caller, Round, Sample};
 use tokio::task::JoinSet;
 
 const TTL_SECONDS: u8 = 60;
@@ -58,7 +58,7 @@ async fn main() -> Result<()> {
         node.stopped().await;
         return Ok(());
     }
-    let directory = data_directory(Path::new("."))?;
+    let directory = data_directory(".")?;
     let (locks, nodes) = start(directory.path()).await?;
     let etcd = Etcd::start(args.etcd.as_deref(), directory.path()).await?;
     let (rounds, time) = load::rounds(args.effort);
@@ -85,13 +85,12 @@ async fn main() -> Result<()> {
 }
 
 async fn start(directory: &Path) -> Result<(Locks, Processes)> {
-    let (addresses, mut nodes) = (free_addresses(3)?, Processes::default());
-    for (node, address) in addresses.iter().enumerate() {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg("--node").arg(directory.join(format!("ours-{node}"))).arg(address);
+    let mut nodes = Processes::new(directory)?;
+    let addresses = nodes.cluster.addresses().to_vec();
+    nodes.cluster.start_all(std::env::current_exe()?, |cluster, node, command| {
+        command.arg("--node").arg(cluster.data(node)).arg(cluster.address(node));
         command.args(addresses.first().filter(|_| node > 0));
-        nodes.start(&mut command, directory.join(format!("ours-{node}.log")))?;
-    }
+    })?;
     let admin = synod::Admin::connect(&addresses);
     let all_vote = async || {
         ensure!(
@@ -114,7 +113,7 @@ async fn round(
     for _ in 0..clients {
         users.push(user().await?);
     }
-    let (sample, users) = load::round(users, servers, time.into(), None).await?;
+    let (sample, users) = Round::new(time).run(users, || servers.cpu_ns()).await?;
     for lock in users.into_iter().flat_map(User::into_locks) {
         releases.spawn(lock.release());
     }
@@ -150,7 +149,7 @@ impl User {
 }
 
 impl Caller for User {
-    async fn call(&mut self) -> Result<()> {
+    async fn call(&mut self) -> Result<bool> {
         match self {
             Self::OurGrants(locks, granted) => granted.push(new_lock(locks).await?),
             Self::OurKeepAlives(lock) => lock.renew().await?,
@@ -160,7 +159,7 @@ impl Caller for User {
                 streams.1.message().await?.context("etcd has closed the stream")?;
             }
         }
-        Ok(())
+        Ok(true)
     }
 }
 

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 use synod::{App, Authority, Client, Consistency, Node, Remote, Replica, Start, Tls};
+use synod_benches::cluster::processes::data_directory;
 use synod_benches::figure::{Row, write_all};
 use synod_benches::measure::{Effort, median};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use synod_kit::load::{self, Caller};
 
 /// Prints each figure as a line of JSON.
 #[derive(Parser, Debug)]
@@ -50,7 +48,7 @@ struct Round {
 #[tokio::main]
 async fn main() -> Result<()> {
     let args = Args::parse();
-    let data = tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::env::current_dir()?)?;
+    let data = data_directory(".")?;
     let secret = data.path().join("secret");
     std::fs::write(&secret, Authority::new_secret()?)?;
     let (mut nodes, mut clients) = (Vec::new(), Vec::new());
@@ -129,32 +127,30 @@ async fn measure(
         ))
     };
     let (before, first) = state().await?;
-    let (done, stop, mut tasks) =
-        (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)), JoinSet::new());
-    for _ in 0..callers {
-        let (client, done, stop) = (client.clone(), Arc::clone(&done), Arc::clone(&stop));
-        tasks.spawn(async move {
-            let mut errors = 0;
-            while !stop.load(Ordering::Relaxed) {
-                match client.call(&1).await {
-                    Ok(_) => drop(done.fetch_add(1, Ordering::Relaxed)),
-                    Err(_) => errors += 1,
-                }
-            }
-            errors
-        });
-    }
-    sleep(time / 4).await;
-    let (begun, warm) = (Instant::now(), done.load(Ordering::Relaxed));
-    sleep(time).await;
-    let rate = (done.load(Ordering::Relaxed) - warm) as f64 / begun.elapsed().as_secs_f64();
-    stop.store(true, Ordering::Relaxed);
-    let errors: u64 = tasks.join_all().await.into_iter().sum();
-    let (commands, (after, last)) = (done.load(Ordering::Relaxed), state().await.context("the final read")?);
+    let users = (0..callers).map(|_| User { client: client.clone(), commands: 0, errors: 0 });
+    let round = load::Round { requests: 0, has_latencies: false, ..load::Round::new(time) };
+    let (sample, users) = round.run(users, || Ok([])).await?;
+    let (commands, errors) = users.iter().fold((0, 0), |sum, it| (sum.0 + it.commands, sum.1 + it.errors));
+    let (rate, (after, last)) = (sample.throughput(), state().await.context("the final read")?);
     ensure!(
         (commands..=commands + errors).contains(&(after - before)),
         "{commands} commands have added {}",
         after - before
     );
     Ok(Round { rate, entries_per_command: (last - first) as f64 / commands as f64, errors })
+}
+
+struct User {
+    client: Client<Counter>,
+    commands: u64,
+    errors: u64,
+}
+
+impl Caller for User {
+    async fn call(&mut self) -> Result<bool> {
+        let is_ok = self.client.call(&1).await.is_ok();
+        self.commands += u64::from(is_ok);
+        self.errors += u64::from(!is_ok);
+        Ok(is_ok)
+    }
 }

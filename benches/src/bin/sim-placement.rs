@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
 use synod_benches::measure::thread_cpu_ns;
+use synod_kit::proc::peak_kib;
 use synod_membership::placement::{Group, Node, Placement, State, Step};
 use synod_transport::ids::NodeId;
 
@@ -113,7 +114,7 @@ impl Cluster {
             show(&leaders),
             (times.iter().sum::<f64>() + at_rest) / (times.len() + 1) as f64,
             times.iter().copied().fold(at_rest, f64::max),
-            peak_mib().map_or("unknown".into(), |mib| format!("{mib} MiB")),
+            peak_kib(std::process::id()).map_or("unknown".into(), |kib| format!("{} MiB", kib >> 10)),
         );
         ensure!(violations == 0, "{phase}: groups have two replicas in a zone");
         ensure!(self.stranded() == 0, "{phase}: replicas remain on nodes that aren't up");
@@ -187,11 +188,4 @@ fn at<T>(items: &mut [T], id: u64) -> Result<&mut T> {
 
 fn range(loads: impl Iterator<Item = usize>) -> (usize, usize) {
     loads.fold((usize::MAX, 0), |(low, high), load| (low.min(load), high.max(load)))
-}
-
-/// The peak resident memory of this process so far, on Linux.
-fn peak_mib() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"))?;
-    Some(peak.trim().parse::<u64>().ok()? / 1024)
 }

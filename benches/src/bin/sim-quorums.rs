@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Parser;
+use synod_kit::load::percentile;
 use synod_membership::quorum::{Analysis, Expression, Flexible};
 use synod_paxos::log::MultiPaxos;
 use synod_transport::host::Host;
@@ -253,13 +254,6 @@ impl Cluster {
     }
 }
 
-/// The value that this percentage of all values doesn't exceed.
-fn percentile(values: &[f64], percent: usize) -> f64 {
-    let mut sorted = values.to_vec();
-    sorted.sort_unstable_by(f64::total_cmp);
-    sorted.get(sorted.len() * percent / 100).copied().unwrap_or_default()
-}
-
 fn report(choices: &[Choice]) -> String {
     let mut out = String::from(INTRODUCTION);
     for Choice { name, writes, elections, load, may_fail, .. } in choices {
@@ -269,15 +263,16 @@ fn report(choices: &[Choice]) -> String {
     out.push_str(TIMES);
     for Choice { name, times, .. } in choices {
         let column = |pick: fn(&Times) -> &[f64], percent| {
-            let zones = times.iter().map(|it| format!("{:.0}", percentile(pick(it), percent)));
+            let zones =
+                times.iter().map(|it| format!("{:.0}", percentile(pick(it), percent).unwrap_or(&0.0)));
             zones.collect::<Vec<_>>().join(" / ")
         };
         let columns = [
-            column(|it| &it.writes, 50),
-            column(|it| &it.writes, 99),
-            column(|it| &it.later_writes, 50),
-            column(|it| &it.promises, 50),
-            column(|it| &it.reads, 50),
+            column(|it| &it.writes, 50.0),
+            column(|it| &it.writes, 99.0),
+            column(|it| &it.later_writes, 50.0),
+            column(|it| &it.promises, 50.0),
+            column(|it| &it.reads, 50.0),
         ];
         let _ = writeln!(out, "| {name} | {} |", columns.join(" | "));
     }

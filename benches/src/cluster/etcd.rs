@@ -1,20 +1,17 @@
 //! Three processes of etcd.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use etcd_client::{Client, CompactionOptions};
 
-use super::processes::{Processes, free_addresses};
+use super::processes::Processes;
 
 /// A running cluster.
 #[derive(Debug)]
 pub struct Etcd {
     /// With its version, such as `etcd 3.5.16`.
     pub name: String,
-    /// Where each member serves gRPC.
-    pub endpoints: Vec<String>,
     /// The members.
     pub processes: Processes,
 }
@@ -23,31 +20,20 @@ impl Etcd {
     /// Without a program, it unpacks version 3.5 from Debian 13.
     pub async fn start(program: Option<&Path>, directory: &Path) -> Result<Self> {
         let program = program.map_or_else(xtask::tools::etcd, |it| Ok(it.to_owned()))?;
-        let urls: Vec<_> = free_addresses(6)?.iter().map(|address| format!("http://{address}")).collect();
-        let (peers, endpoints) = urls.split_at(3);
-        let all: Vec<_> = peers.iter().enumerate().map(|(node, peer)| format!("{node}={peer}")).collect();
-        let mut processes = Processes::default();
-        for (node, (peer, endpoint)) in peers.iter().zip(endpoints).enumerate() {
-            let mut command = Command::new(&program);
-            command.args(["--name", &node.to_string(), "--logger", "zap", "--log-level", "error"]);
-            command.arg("--data-dir").arg(directory.join(format!("etcd-{node}")));
-            command.args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]);
-            command.args(["--listen-client-urls", endpoint, "--advertise-client-urls", endpoint]);
-            command.args(["--initial-cluster", &all.join(","), "--initial-cluster-state", "new"]);
-            // It needn't compact its history during a round, and keeps as few entries in memory as version 3.6 does by default.
-            command.args(["--quota-backend-bytes", "8589934592", "--snapshot-count", "10000"]);
-            processes.start(&mut command, directory.join(format!("etcd-{node}.log")))?;
-        }
+        let mut processes = Processes::new(&directory.join("etcd"))?;
+        // It needn't compact its history during a round, and keeps as few entries in memory as version 3.6 does by default.
+        let flags = ["--quota-backend-bytes=8589934592", "--snapshot-count=10000", "--logger=zap"];
+        processes.start_etcd(&program, &flags)?;
         let mut version = String::new();
-        for endpoint in endpoints {
+        for (_, endpoint) in &processes.running() {
             let ready = async || {
-                let mut client = Client::connect([endpoint], None).await?;
+                let mut client = Client::connect([format!("http://{endpoint}")], None).await?;
                 client.get("ready", None).await?;
                 Ok(client.status().await?.version().to_owned())
             };
             version = processes.until_ready(ready).await?;
         }
-        Ok(Self { name: format!("etcd {version}"), endpoints: endpoints.to_vec(), processes })
+        Ok(Self { name: format!("etcd {version}"), processes })
     }
 
     /// Removes all old revisions, so that its history doesn't count as its memory.
@@ -61,8 +47,8 @@ impl Etcd {
 
     /// A client that talks only to the leader, or only to a follower.
     pub async fn client(&self, of_leader: bool) -> Result<Client> {
-        for endpoint in &self.endpoints {
-            let mut client = Client::connect([endpoint], None).await?;
+        for endpoint in &self.processes.endpoints {
+            let mut client = Client::connect([format!("http://{endpoint}")], None).await?;
             let status = client.status().await?;
             if (status.header().context("etcd names no member")?.member_id() == status.leader()) == of_leader
             {

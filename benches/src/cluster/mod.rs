@@ -2,7 +2,7 @@
 
 #[cfg(feature = "cluster")]
 pub mod etcd;
+#[cfg(any(feature = "cluster", feature = "footprint"))]
 pub mod http;
-#[cfg(feature = "cluster")]
 pub mod load;
 pub mod processes;

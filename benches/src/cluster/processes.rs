@@ -1,45 +1,75 @@
 //! The server processes of one system.
 
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use synod_kit::proc::{self, CLOCK_TICK};
+use synod_kit::{Cluster, Wait, ports};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The unit of CPU times in `/proc`.
-const CLOCK_TICK: Duration = Duration::from_millis(10);
+use crate::measure::process_cpu_ns;
+
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Dropping it kills them.
-#[derive(Default, Debug)]
-pub struct Processes(Vec<(Child, PathBuf)>);
+/// Three servers. Dropping it kills them.
+#[derive(Debug)]
+pub struct Processes {
+    /// Its addresses are those for peers.
+    pub cluster: Cluster,
+    /// Where each node serves HTTP or gRPC.
+    pub endpoints: Vec<String>,
+}
 
 impl Processes {
-    /// Starts another one, whose standard error goes to `log`.
-    pub fn start(&mut self, command: &mut Command, log: PathBuf) -> Result<()> {
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?).spawn();
-        self.0.push((child.with_context(|| format!("can't start {:?}", command.get_program()))?, log));
-        Ok(())
+    /// Starts no process.
+    pub fn new(directory: &Path) -> Result<Self> {
+        Ok(Self { cluster: Cluster::in_directory(directory, 3)?, endpoints: free_addresses(3)? })
+    }
+
+    /// Starts `synod-kv` with its default settings.
+    pub fn start_kv(&mut self, program: &Path) -> Result<()> {
+        self.cluster.start_all(program, |cluster, node, command| {
+            command.args(["serve", "--exit-with-parent"]).env("SYNOD_DATA", cluster.data(node).join("data"));
+            command.env("SYNOD_BOOTSTRAP", cluster.addresses().join(","));
+            command.env("SYNOD_LISTEN", cluster.address(node));
+            command.envs(self.endpoints.get(node).map(|endpoint| ("SYNOD_HTTP", endpoint)));
+        })
+    }
+
+    /// Starts etcd with these additional flags.
+    pub fn start_etcd(&mut self, program: &Path, flags: &[&str]) -> Result<()> {
+        let all = [0, 1, 2].map(|node| format!("{node}=http://{}", self.cluster.address(node))).join(",");
+        self.endpoints.iter().enumerate().try_for_each(|(node, endpoint)| {
+            let [peer, endpoint] = [self.cluster.address(node), endpoint].map(|it| format!("http://{it}"));
+            let mut command = Command::new(program);
+            command.args(["--name", &node.to_string(), "--log-level", "error", "--initial-cluster", &all]);
+            command.arg("--data-dir").arg(self.cluster.data(node).join("data")).args(flags);
+            command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+            command.args(["--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint]);
+            self.cluster.start(node, command)
+        })
+    }
+
+    /// The peer address and the endpoint of each node that runs.
+    pub fn running(&self) -> Vec<(String, String)> {
+        let both =
+            |(node, _)| Some((self.cluster.address(node).to_owned(), self.endpoints.get(node)?.clone()));
+        self.cluster.running().filter_map(both).collect()
     }
 
     /// Repeats an attempt until it succeeds. Fails at once if a process has ended.
     pub async fn until_ready<T>(&mut self, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
-        let end = Instant::now() + START_TIMEOUT;
-        loop {
-            for (child, log) in &mut self.0 {
-                if let Some(status) = child.try_wait()? {
-                    bail!("a server has ended ({status}):\n{}", fs::read_to_string(log)?);
-                }
-            }
-            match timeout(Duration::from_secs(5), attempt()).await.unwrap_or_else(|late| Err(late.into())) {
-                Err(_) if Instant::now() < end => sleep(Duration::from_millis(50)).await,
-                result => return result.context("the servers don't start"),
-            }
-        }
+        let attempt = async || match self.cluster.ensure_running() {
+            Ok(()) => timeout(Duration::from_secs(5), attempt()).await?.map(Ok),
+            Err(ended) => Ok(Err(ended)),
+        };
+        Wait::within(START_TIMEOUT)
+            .every(Duration::from_millis(50))
+            .eventually_async("the servers", attempt)
+            .await?
     }
 
     /// Waits until they have finished their work in the background, such as a snapshot, so that it doesn't slow down the next contender.
@@ -57,49 +87,29 @@ impl Processes {
 
     /// The largest resident set that any of them has had, in bytes. Of the kernel's page cache, it includes only mapped files.
     pub fn peak_memory(&self) -> Result<u64> {
-        self.0.iter().try_fold(0, |most, (child, _)| {
-            let status =
-                fs::read_to_string(format!("/proc/{}/status", child.id())).context("this needs Linux")?;
-            let kib = status.split_once("VmHWM:").and_then(|(_, rest)| rest.split_whitespace().next());
-            Ok((kib.context("a server has ended")?.parse::<u64>()? << 10).max(most))
-        })
+        self.cluster.running().try_fold(0, |most, (_, it)| Ok((proc::peak_kib(it.id())? << 10).max(most)))
     }
 
-    /// The user and system time of all of them.
-    pub fn cpu_time(&self) -> Result<Duration> {
-        let mut ticks = 0;
-        for (child, _) in &self.0 {
-            let stat =
-                fs::read_to_string(format!("/proc/{}/stat", child.id())).context("this needs Linux")?;
-            // Fields 14 and 15. The second is the name, which may contain spaces.
-            let (_, fields) = stat.rsplit_once(") ").context("unexpected format of /proc")?;
-            ticks += fields.split(' ').skip(11).take(2).map(str::parse::<u32>).sum::<Result<u32, _>>()?;
-        }
-        Ok(CLOCK_TICK * ticks)
+    /// The counters for a round of load: the CPU time of all servers, and that of this process.
+    pub fn cpu_ns(&self) -> Result<[f64; 2]> {
+        Ok([self.cpu_time()?.as_secs_f64() * 1e9, process_cpu_ns()])
     }
-}
 
-impl Drop for Processes {
-    fn drop(&mut self) {
-        for (child, _) in &mut self.0 {
-            if let Err(error) = child.kill().and_then(|()| child.wait()) {
-                eprintln!("can't end process {}: {error}", child.id());
-            }
-        }
+    fn cpu_time(&self) -> Result<Duration> {
+        self.cluster.running().map(|(_, process)| proc::cpu_time(process.id())).sum()
     }
 }
 
 /// A directory for the data of all systems. `/tmp` may be in memory, so it is in `parent`.
-pub fn data_directory(parent: &Path) -> Result<TempDir> {
+pub fn data_directory(parent: impl AsRef<Path>) -> Result<TempDir> {
+    let parent = parent.as_ref();
     let directory = tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::path::absolute(parent)?);
     directory.with_context(|| format!("can't create a directory in {}", parent.display()))
 }
 
-/// Distinct loopback addresses that were free just now.
+/// Reserves loopback addresses.
 pub fn free_addresses(count: usize) -> Result<Vec<String>> {
-    let held =
-        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
+    (0..count).map(|_| Ok(ports::reserve()?.to_string())).collect()
 }
 
 /// Builds `synod-kv` with the profile of the benchmarks.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use synod_kit::load::percentile;
 
 use crate::case::{Case, Column};
 use crate::figure::Row;
@@ -52,14 +53,12 @@ pub(crate) struct Outcome {
 
 impl Outcome {
     /// The samples that the columns of [`case`] refer to.
-    fn samples(mut self) -> Vec<f64> {
-        let Tally { entries, syncs, waits } = &mut self.tally;
-        waits.sort_unstable();
-        let wait_us =
-            |percent: usize| waits.get(waits.len() * percent / 100).map_or(0.0, |it| it.as_secs_f64() * 1e6);
+    fn samples(self) -> Vec<f64> {
+        let Tally { entries, syncs, waits } = &self.tally;
+        let wait_us = |percent| percentile(waits, percent).map_or(0.0, |it| it.as_secs_f64() * 1e6);
         let per_second = |count: u64| number(count) / self.elapsed.as_secs_f64();
         let cpu_ns = self.cpu_ns / number(*entries).max(1.0);
-        vec![per_second(*entries), per_second(*syncs), cpu_ns, wait_us(50), wait_us(99)]
+        vec![per_second(*entries), per_second(*syncs), cpu_ns, wait_us(50.0), wait_us(99.0)]
     }
 }
 

@@ -8,8 +8,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use synod_benches::cluster::load::{Sample, figures};
+use synod_benches::cluster::load::figures;
 use synod_benches::figure::{Figure, Row};
+use synod_kit::load::Sample;
 
 use crate::workload::VALUE_BYTES;
 

@@ -1,12 +1,11 @@
 //! Three processes of `synod-kv`, with its default settings.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use synod::Admin;
-use synod_benches::cluster::processes::{Processes, build_kv, free_addresses};
+use synod_benches::cluster::processes::{Processes, build_kv};
 use synod_kv::client::Client;
 
 pub(crate) struct Kv {
@@ -28,21 +27,10 @@ impl Node {
 impl Kv {
     pub(crate) async fn start(program: Option<&Path>, directory: &Path) -> Result<Self> {
         let program = program.map_or_else(build_kv, |it| Ok(it.to_owned()))?;
-        let addresses = free_addresses(6)?;
-        let (peers, https) = addresses.split_at(3);
-        let (mut processes, mut nodes) = (Processes::default(), Vec::new());
-        for (node, (address, http)) in peers.iter().zip(https).enumerate() {
-            let mut command = Command::new(&program);
-            command
-                .args(["serve", "--exit-with-parent"])
-                .env("SYNOD_DATA", directory.join(format!("kv-{node}")));
-            command
-                .env("SYNOD_BOOTSTRAP", peers.join(","))
-                .env("SYNOD_LISTEN", address)
-                .env("SYNOD_HTTP", http);
-            processes.start(&mut command, directory.join(format!("kv-{node}.log")))?;
-            nodes.push(Node { address: address.clone(), http: http.clone() });
-        }
+        let mut processes = Processes::new(&directory.join("kv"))?;
+        processes.start_kv(&program)?;
+        let nodes =
+            Vec::from_iter(processes.running().into_iter().map(|(address, http)| Node { address, http }));
         for node in &nodes {
             let put =
                 async || crate::http::Client::connect(&node.http).await?.request("PUT", "ready", &[]).await;

@@ -10,10 +10,11 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use synod_benches::cluster::etcd::Etcd;
 use synod_benches::cluster::http;
-use synod_benches::cluster::load::{self, Length, Sample};
+use synod_benches::cluster::load;
 use synod_benches::cluster::processes::{Processes, data_directory};
 use synod_benches::figure::{Figure, Row, write_all};
 use synod_benches::measure::{Effort, number};
+use synod_kit::load::{Round, Sample};
 
 use kv::Kv;
 use workload::{Connection, Operation, Workload};
@@ -216,7 +217,7 @@ impl Systems {
                     client.kv_client().get("ready", None).await?.take_header().context("no header")?;
                 Ok((header.raft_term(), header.revision().try_into()?))
             };
-            let sample = workload.round(&etcd.processes, Length::from(time), connect, progress).await?;
+            let sample = workload.round(&etcd.processes, Round::new(time), connect, progress).await?;
             return etcd.compact().await.map(|()| sample);
         }
         let kv = self.kv.as_ref().context("synod-kv doesn't run")?;
@@ -226,8 +227,8 @@ impl Systems {
             Contender::Http => Ok(Connection::Http(http::Client::connect(&node.http).await?)),
             _ => Ok(Connection::Remote(client.clone())),
         };
-        let length = if effort.quick { Length::from(time) } else { workload.with_snapshot(time) };
-        workload.round(&kv.processes, length, connect, async || kv.progress().await).await
+        let round = if effort.quick { Round::new(time) } else { workload.with_snapshot(time) };
+        workload.round(&kv.processes, round, connect, async || kv.progress().await).await
     }
 
     fn peak_memory(&self, keys: u64) -> Result<Vec<Figure>> {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use synod::transport::rng::Rng;
-use synod_benches::cluster::load::{self, Caller, Length, Sample};
 use synod_benches::cluster::processes::Processes;
+use synod_kit::load::{Caller, Round, Sample};
 use synod_kv::service::Expect;
 use tokio::task::JoinSet;
 
@@ -77,16 +77,17 @@ pub(crate) async fn fill(keys: u64, connect: impl AsyncFn() -> Result<Connection
 impl Workload {
     /// A round of `synod-kv` with many writers lasts until each node has begun a snapshot. That is due after 64 MiB of commands, or after as many
     /// bytes as the state has. A command is longer than its value, and than its entry in the state.
-    pub(crate) fn with_snapshot(self, time: Duration) -> Length {
+    pub(crate) fn with_snapshot(self, time: Duration) -> Round {
         let is_busy = self.operation == Operation::Put && self.callers >= 64 && self.rate.is_none();
-        Length { time, requests: if is_busy { self.keys.max((64 << 20) / VALUE_BYTES as u64) } else { 1 } }
+        let requests = if is_busy { self.keys.max((64 << 20) / VALUE_BYTES as u64) } else { 1 };
+        Round { requests, ..Round::new(time) }
     }
 
     /// `progress` returns the system's term, and a counter that grows with each put.
     pub(crate) async fn round(
         self,
         servers: &Processes,
-        length: Length,
+        round: Round,
         connect: impl AsyncFn() -> Result<Connection>,
         progress: impl AsyncFn() -> Result<(u64, u64)>,
     ) -> Result<Sample> {
@@ -98,8 +99,8 @@ impl Workload {
                 User { connection, workload: self, number, rng, puts: 0, last: Default::default() };
             preparing.spawn(async move { user.put().await.map(|()| user) });
         }
-        let users = preparing.join_all().await.into_iter().collect::<Result<_>>()?;
-        let (sample, users) = load::round(users, servers, length, self.rate).await?;
+        let users = preparing.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
+        let (sample, users) = Round { rate: self.rate, ..round }.run(users, || servers.cpu_ns()).await?;
         let (puts, mut checks) = (users.iter().map(|user| user.puts).sum::<u64>(), JoinSet::new());
         for mut user in users {
             checks.spawn(async move { user.check_last_put().await });
@@ -117,13 +118,13 @@ impl Workload {
 }
 
 impl Caller for User {
-    async fn call(&mut self) -> Result<()> {
+    async fn call(&mut self) -> Result<bool> {
         if self.workload.operation == Operation::Put {
-            return self.put().await;
+            return self.put().await.map(|()| true);
         }
         let key = self.random_key();
         ensure!(self.connection.get(&key).await?.len() == VALUE_BYTES, "{key} has a value of another length");
-        Ok(())
+        Ok(true)
     }
 }
 

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use futures_util::future::try_join_all;
-use synod_benches::cluster::processes::{build_kv, data_directory};
+use synod_benches::cluster::processes::{Processes, build_kv, data_directory};
 use synod_benches::figure::{Figure, Row, write_all};
 use synod_benches::measure::{Effort, number};
+use synod_kit::output;
 
 use nodes::Nodes;
 use system::System;
@@ -106,10 +107,11 @@ struct Goal {
 
 async fn run(args: &Args, system: System, is_small: bool) -> Result<Vec<Goal>> {
     let (directory, scale) = (data_directory(&args.data)?, if args.effort.quick { 8 } else { 1 });
-    let volumes = [0, 1, 2].map(|node| directory.path().join(node.to_string()));
+    let processes = Processes::new(directory.path())?;
+    let volumes = [0, 1, 2].map(|node| processes.cluster.data(node));
     let _mounts = volumes.iter().map(|it| Mount::new(it, is_small)).collect::<Result<Vec<_>>>()?;
     let name = system.name();
-    let mut nodes = Nodes::start(system, volumes).await?;
+    let mut nodes = Nodes::start(system, processes, volumes).await?;
 
     let begun = Instant::now();
     write_with_restarts(&mut nodes, 1024 * MIB / scale).await?;
@@ -195,8 +197,7 @@ impl Mount {
         std::fs::create_dir(path)?;
         if is_small {
             let size = format!("size={SMALL_VOLUME}");
-            let status = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(path).status();
-            ensure!(status.context("can't start mount")?.success(), "can't mount {}", path.display());
+            output(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(path))?;
         }
         Ok(Self(is_small.then(|| path.to_owned())))
     }
@@ -204,10 +205,8 @@ impl Mount {
 
 impl Drop for Mount {
     fn drop(&mut self) {
-        let is_gone =
-            |path: &&PathBuf| Command::new("umount").arg(path).status().is_ok_and(|it| it.success());
-        if let Some(path) = self.0.as_ref().filter(|path| !is_gone(path)) {
-            eprintln!("can't unmount {}", path.display());
+        if let Some(Err(error)) = self.0.as_ref().map(|path| output(Command::new("umount").arg(path))) {
+            eprintln!("{error:#}");
         }
     }
 }

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use synod_benches::cluster::processes::{Processes, free_addresses};
+use synod_benches::cluster::processes::Processes;
 
 use crate::system::{Connection, System};
 
@@ -18,10 +18,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct Nodes {
     system: System,
     volumes: [PathBuf; 3],
-    peers: Vec<String>,
-    /// Where each serves HTTP.
-    endpoints: Vec<String>,
-    running: [Option<Processes>; 3],
+    processes: Processes,
     /// Of the processes that were killed.
     peak_memory: u64,
     /// The sampler ends when this is dropped.
@@ -30,9 +27,13 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub(crate) async fn start(system: System, volumes: [PathBuf; 3]) -> Result<Self> {
-        let (mut peers, peak_disk) = (free_addresses(6)?, Arc::new(AtomicU64::new(0)));
-        let (endpoints, peak, sampled) = (peers.split_off(3), Arc::downgrade(&peak_disk), volumes.clone());
+    pub(crate) async fn start(
+        system: System,
+        mut processes: Processes,
+        volumes: [PathBuf; 3],
+    ) -> Result<Self> {
+        let peak_disk = Arc::new(AtomicU64::new(0));
+        let (peak, sampled) = (Arc::downgrade(&peak_disk), volumes.clone());
         let sampler = thread::spawn(move || {
             while let Some(peak) = peak.upgrade() {
                 peak.fetch_max(most_allocated(&sampled)?, Relaxed);
@@ -40,19 +41,16 @@ impl Nodes {
             }
             Ok(())
         });
-        let running = Default::default();
-        let mut nodes =
-            Self { system, volumes, peers, endpoints, running, peak_memory: 0, peak_disk, sampler };
-        nodes.start_missing().await.map(|()| nodes)
+        system.start(&mut processes)?;
+        let mut nodes = Self { system, volumes, processes, peak_memory: 0, peak_disk, sampler };
+        nodes.until_ready().await.map(|()| nodes)
     }
 
     /// Returns once all serve.
     pub(crate) async fn start_missing(&mut self) -> Result<()> {
-        for (at, (running, volume)) in self.running.iter_mut().zip(&self.volumes).enumerate() {
-            if running.is_none() {
-                let mut command =
-                    self.system.command(at, &volume.join("data"), &self.peers, &self.endpoints)?;
-                running.insert(Processes::default()).start(&mut command, volume.with_extension("log"))?;
+        for node in 0..3 {
+            if self.processes.cluster.running().all(|(other, _)| other != node) {
+                self.processes.cluster.restart(node)?;
             }
         }
         self.until_ready().await
@@ -61,22 +59,23 @@ impl Nodes {
     /// Returns once the others serve again.
     pub(crate) async fn kill(&mut self, at: usize) -> Result<()> {
         self.peak_memory = self.peaks()?.0;
-        self.running.get_mut(at).and_then(Option::take);
+        self.processes.cluster.kill(at)?;
         self.until_ready().await
     }
 
     /// Returns the most memory that a node has needed until it served again.
     pub(crate) async fn restart_all(&mut self) -> Result<u64> {
         self.peak_memory = self.peaks()?.0;
-        self.running = Default::default();
+        let running = Vec::from_iter(self.processes.cluster.running().map(|(node, _)| node));
+        running.into_iter().try_for_each(|node| self.processes.cluster.kill(node))?;
         self.start_missing().await?;
-        self.running_memory()
+        self.processes.peak_memory()
     }
 
     /// The most memory and disk space that any node has ever used, in bytes.
     pub(crate) fn peaks(&self) -> Result<(u64, u64)> {
         ensure!(!self.sampler.is_finished(), "the data directories can't be measured");
-        Ok((self.peak_memory.max(self.running_memory()?), self.peak_disk.load(Relaxed)))
+        Ok((self.peak_memory.max(self.processes.peak_memory()?), self.peak_disk.load(Relaxed)))
     }
 
     /// The most disk space that any node uses now.
@@ -86,22 +85,15 @@ impl Nodes {
 
     /// The callers take turns among the nodes that run.
     pub(crate) async fn connect(&self, caller: u64) -> Result<Connection> {
-        let running =
-            self.running.iter().zip(self.peers.iter().zip(&self.endpoints)).filter(|it| it.0.is_some());
-        let (_, (peer, endpoint)) = running.cycle().nth(usize::try_from(caller)?).context("no node runs")?;
+        let running = self.processes.running();
+        let (peer, endpoint) =
+            running.iter().cycle().nth(usize::try_from(caller)?).context("no node runs")?;
         self.system.connect(peer, endpoint, caller).await
     }
 
-    fn running_memory(&self) -> Result<u64> {
-        self.running.iter().flatten().try_fold(0, |most, it| Ok(it.peak_memory()?.max(most)))
-    }
-
     async fn until_ready(&mut self) -> Result<()> {
-        for (running, (peer, endpoint)) in self.running.iter_mut().zip(self.peers.iter().zip(&self.endpoints))
-        {
-            if let Some(running) = running {
-                running.until_ready(async || self.system.check_ready(peer, endpoint).await).await?;
-            }
+        for (peer, endpoint) in &self.processes.running() {
+            self.processes.until_ready(async || self.system.check_ready(peer, endpoint).await).await?;
         }
         Ok(())
     }

@@ -1,13 +1,13 @@
 //! How each system is started and written to. All have their default settings.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use synod::{Node, Remote};
 use synod_benches::cluster::http;
+use synod_benches::cluster::processes::Processes;
 use synod_kv::service::{self, Expect, KeyValue};
 
 use crate::KEYS;
@@ -38,38 +38,17 @@ impl System {
         }
     }
 
-    pub(crate) fn command(
-        &self,
-        at: usize,
-        data: &Path,
-        peers: &[String],
-        endpoints: &[String],
-    ) -> Result<Command> {
-        let (peer, endpoint) = peers.iter().zip(endpoints).nth(at).context("no such node")?;
-        let mut command = match self {
-            Self::Kv(program) | Self::Etcd(program) => Command::new(program),
-            Self::Groups => Command::new(std::env::current_exe()?),
-        };
+    pub(crate) fn start(&self, processes: &mut Processes) -> Result<()> {
         match self {
-            Self::Kv(_) => {
-                command.args(["serve", "--exit-with-parent"]).env("SYNOD_DATA", data);
-                command
-                    .env("SYNOD_BOOTSTRAP", peers.join(","))
-                    .env("SYNOD_LISTEN", peer)
-                    .env("SYNOD_HTTP", endpoint)
+            Self::Kv(program) => processes.start_kv(program),
+            Self::Groups => {
+                processes.cluster.start_all(std::env::current_exe()?, |cluster, node, command| {
+                    command.arg("--node").arg(cluster.data(node).join("data"));
+                    command.args([cluster.address(node), &cluster.addresses().join(",")]);
+                })
             }
-            Self::Groups => command.arg("--node").arg(data).args([peer, &peers.join(",")]),
-            Self::Etcd(_) => {
-                let all =
-                    Vec::from_iter(peers.iter().enumerate().map(|(at, peer)| format!("{at}=http://{peer}")));
-                let (peer, endpoint) = (format!("http://{peer}"), format!("http://{endpoint}"));
-                command.args(["--name", &at.to_string(), "--log-level", "error", "--data-dir"]).arg(data);
-                command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-                command.args(["--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint]);
-                command.args(["--initial-cluster", &all.join(",")])
-            }
-        };
-        Ok(command)
+            Self::Etcd(program) => processes.start_etcd(program, &[]),
+        }
     }
 
     /// Succeeds once a write through this node does, in every group.

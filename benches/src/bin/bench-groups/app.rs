@@ -1,12 +1,10 @@
 //! What all parts use: an application, and a node that hosts it.
 
-use std::net::TcpListener;
 use std::path::Path;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use synod::{App, Node, Replica};
-use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 pub(crate) const KIND: &str = "counter";
@@ -38,15 +36,4 @@ pub(crate) async fn start(data: &Path, address: &str, peers: &str) -> Result<Nod
 
 pub(crate) fn runtime() -> Result<Runtime> {
     Ok(Builder::new_multi_thread().enable_all().build()?)
-}
-
-/// Not in `/tmp`, which may be in memory.
-pub(crate) fn directory() -> Result<TempDir> {
-    Ok(tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::env::current_dir()?)?)
-}
-
-/// Three addresses that were free a moment ago.
-pub(crate) fn addresses() -> Result<Vec<String>> {
-    let listeners = (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    listeners.iter().map(|it| Ok(it.local_addr()?.to_string())).collect()
 }

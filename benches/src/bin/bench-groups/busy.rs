@@ -2,15 +2,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use futures_util::future::try_join_all;
 use synod::{Client, Node, Replica};
+use synod_benches::cluster::processes::{data_directory, free_addresses};
 use synod_benches::figure::{Figure, Row};
-use synod_benches::measure::{median, number, process_cpu_ns};
-use tokio::task::JoinSet;
+use synod_benches::measure::{median, process_cpu_ns};
+use synod_kit::load::{self, Caller};
 
 use crate::app::{self, COMMAND_BYTES, Counter, KIND};
 use crate::parts::{Logs, Parts};
@@ -43,7 +43,7 @@ pub(crate) fn run(rows: &str, rounds: usize, time: Duration) -> Result<Vec<Figur
     let mut results = vec![Vec::new(); cases.len()];
     for _ in 0..rounds {
         for ((.., case), results) in cases.iter().zip(&mut results) {
-            let data = app::directory()?;
+            let data = data_directory(".")?;
             results.push(app::runtime()?.block_on(round(*case, data.path(), time))?);
         }
     }
@@ -58,24 +58,19 @@ pub(crate) fn run(rows: &str, rounds: usize, time: Duration) -> Result<Vec<Figur
 async fn round(case: Case, data: &Path, time: Duration) -> Result<Round> {
     match case {
         Case::Facade(groups) => {
-            let addresses = app::addresses()?;
+            let addresses = free_addresses(3)?;
             let peers = addresses.join(",");
             let start = async |(at, address): (usize, &String)| {
                 app::start(&data.join(at.to_string()), address, &peers).await
             };
             let nodes = try_join_all(addresses.iter().enumerate().map(start)).await?;
-            let call =
-                |client: Client<Counter>| async move { Ok(client.call(&app::command()).await.map(drop)?) };
-            let measured = measure(&clients(&nodes, groups).await?, call, time).await;
+            let measured = measure(&clients(&nodes, groups).await?, time).await;
             futures_util::future::join_all(nodes.iter().map(Node::stop)).await;
             measured
         }
         Case::Parts(groups, logs) => {
             let parts = Parts::start(data, groups, logs).await?;
-            let call = |leader: Arc<synod::Handle<()>>| async move {
-                Ok(leader.propose(vec![0; COMMAND_BYTES].into()).await.map(drop)?)
-            };
-            let measured = measure(&parts.leaders().await?, call, time).await;
+            let measured = measure(&parts.leaders().await?, time).await;
             parts.stop().await.and(measured)
         }
     }
@@ -95,28 +90,26 @@ async fn clients(nodes: &[Node<Replica<Counter>>], count: u64) -> Result<Vec<Cli
 }
 
 /// The callers take the targets in turn. The warm-up takes as long again, because the buffers of many groups fill slowly.
-async fn measure<T, F>(targets: &[T], call: fn(T) -> F, time: Duration) -> Result<Round>
+async fn measure<T: Clone>(targets: &[T], time: Duration) -> Result<Round>
 where
-    T: Clone + Send + 'static,
-    F: Future<Output = Result<()>> + Send + 'static,
+    User<T>: Caller,
 {
-    let (done, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::<Result<()>>::new());
-    for target in targets.iter().cycle().take(CALLERS) {
-        let (done, target) = (Arc::clone(&done), target.clone());
-        callers.spawn(async move {
-            loop {
-                call(target.clone()).await?;
-                done.fetch_add(1, Relaxed);
-            }
-        });
+    let users = targets.iter().cycle().take(CALLERS).cloned().map(User);
+    let round = load::Round { warm_up: time, has_latencies: false, ..load::Round::new(time) };
+    let (sample, _) = round.run(users, || Ok([process_cpu_ns() / 1e3])).await?;
+    Ok((sample.throughput(), *sample.costs.first().context("no CPU time")?))
+}
+
+struct User<T>(T);
+
+impl Caller for User<Client<Counter>> {
+    async fn call(&mut self) -> Result<bool> {
+        Ok(self.0.clone().call(&app::command()).await.map(|_| true)?)
     }
-    tokio::time::sleep(time).await;
-    let (begun, before, cpu) = (Instant::now(), done.load(Relaxed), process_cpu_ns());
-    if let Ok(ended) = tokio::time::timeout(time, callers.join_next()).await {
-        bail!("a caller has failed: {ended:?}");
+}
+
+impl Caller for User<Arc<synod::Handle<()>>> {
+    async fn call(&mut self) -> Result<bool> {
+        Ok(self.0.propose(vec![0; COMMAND_BYTES].into()).await.map(|_| true)?)
     }
-    let count = number(done.load(Relaxed) - before);
-    let round = (count / begun.elapsed().as_secs_f64(), (process_cpu_ns() - cpu) / count / 1e3);
-    callers.shutdown().await;
-    Ok(round)
 }

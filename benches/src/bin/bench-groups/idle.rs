@@ -2,15 +2,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use synod::groups::Groups;
 use synod::{Client, Remote};
+use synod_benches::cluster::processes::{data_directory, free_addresses};
 use synod_benches::figure::{Figure, Row};
 use synod_benches::measure::number;
+use synod_kit::{Process, proc};
 use tokio::time::sleep;
 
 use crate::app::{self, Counter, KIND};
@@ -27,15 +29,9 @@ pub(crate) async fn serve(data: &str, address: &str, peers: &str) -> Result<()> 
     Err(anyhow!("the node has stopped: {reason:?}"))
 }
 
-struct Process {
-    child: Child,
-    data: PathBuf,
-}
-
 /// What a process uses.
-#[derive(Clone, Copy, Default)]
 struct Usage {
-    cpu_ns: u64,
+    cpu: Duration,
     resident_kib: u64,
     threads: u64,
     /// Files and sockets.
@@ -43,47 +39,25 @@ struct Usage {
     files_on_disk: u64,
 }
 
-impl Process {
-    fn start(data: PathBuf, address: &str, peers: &str) -> Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
-        let child = command.arg("--node").arg(&data).args([address, peers]).stdin(Stdio::null()).spawn()?;
-        Ok(Self { child, data })
-    }
-
-    fn usage(&self) -> Result<Usage> {
-        let root = PathBuf::from(format!("/proc/{}", self.child.id()));
-        let first = |text: &str| {
-            Ok::<u64, anyhow::Error>(text.split_whitespace().next().context("no number")?.parse()?)
-        };
-        let status = fs::read_to_string(root.join("status"))?;
-        let field = |name| first(status.split_once(name).with_context(|| format!("no {name}"))?.1);
-        let mut usage =
-            Usage { resident_kib: field("VmRSS:")?, threads: field("Threads:")?, ..Usage::default() };
-        // In ticks of 10 ms. Unlike `schedstat`, it includes threads that have ended.
-        let stat = fs::read_to_string(root.join("stat"))?;
-        for ticks in stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2) {
-            usage.cpu_ns += first(ticks)? * 10_000_000;
-        }
-        usage.descriptors = fs::read_dir(root.join("fd"))?.count() as u64;
-        for folder in fs::read_dir(&self.data)? {
-            usage.files_on_disk += fs::read_dir(folder?.path())?.count() as u64;
-        }
-        Ok(usage)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
-            eprintln!("cannot end node {}: {error}", self.child.id());
-        }
+impl Usage {
+    fn of(pid: u32, data: &Path) -> Result<Self> {
+        let files = fs::read_dir(data)?.map(|folder| Ok(fs::read_dir(folder?.path())?.count() as u64));
+        Ok(Self {
+            cpu: proc::cpu_time(pid)?,
+            resident_kib: proc::resident_kib(pid)?,
+            threads: proc::status(pid, "Threads")?,
+            descriptors: proc::descriptors(pid)?,
+            files_on_disk: files.sum::<Result<_>>()?,
+        })
     }
 }
 
 pub(crate) async fn run(count: u64, time: Duration) -> Result<Vec<Figure>> {
-    let (data, addresses) = (app::directory()?, app::addresses()?);
+    let (data, addresses) = (data_directory(".")?, free_addresses(3)?);
     let start = |(at, address): (usize, &String)| {
-        Process::start(data.path().join(at.to_string()), address, &addresses.join(","))
+        let (mut command, data) = (Command::new(std::env::current_exe()?), data.path().join(at.to_string()));
+        command.arg("--node").arg(&data).args([address, &addresses.join(",")]).stdin(Stdio::null());
+        Ok((Process::spawn(&mut command)?, data))
     };
     let mut nodes = addresses.iter().enumerate().map(start).collect::<Result<Vec<_>>>()?;
     let remote = Remote::connect(&addresses);
@@ -140,18 +114,22 @@ async fn write(client: &Client<Counter>, expected: u64) -> Result<()> {
 }
 
 /// Each figure is that of the node that uses most.
-async fn idle(nodes: &[Process], groups: u64, time: Duration) -> Result<(Vec<Usage>, Vec<Figure>)> {
-    let usages = || nodes.iter().map(Process::usage).collect::<Result<Vec<_>>>();
+async fn idle(
+    nodes: &[(Process, PathBuf)],
+    groups: u64,
+    time: Duration,
+) -> Result<(Vec<Usage>, Vec<Figure>)> {
+    let usages = || nodes.iter().map(|(node, data)| Usage::of(node.id(), data)).collect::<Result<Vec<_>>>();
     sleep(SETTLE.min(time * 2)).await;
     let before = usages()?;
     sleep(time).await;
     let after = usages()?;
     let cpu =
-        before.iter().zip(&after).map(|(before, after)| after.cpu_ns - before.cpu_ns).max().unwrap_or(0);
+        before.iter().zip(&after).map(|(before, after)| after.cpu - before.cpu).max().unwrap_or_default();
     let most = |field: fn(&Usage) -> u64| number(after.iter().map(field).max().unwrap_or(0));
     let row = Row::new("idle groups", "synod-node").with("groups", groups);
     let figures = vec![
-        row.figure("CPU", number(cpu) / 1e7 / time.as_secs_f64(), "% of a core"),
+        row.figure("CPU", 100.0 * cpu.div_duration_f64(time), "% of a core"),
         row.figure("memory", most(|it| it.resident_kib) / 1024.0, "MiB"),
         row.figure("threads", most(|it| it.threads), "count"),
         row.figure("open files and sockets", most(|it| it.descriptors), "count"),

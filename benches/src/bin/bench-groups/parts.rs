@@ -1,12 +1,12 @@
 //! Groups without the `synod` package's node: Raft, `synod-node`, `synod-mux` and `synod-wal`.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
+use synod_kit::{Wait, ports};
 use synod_membership::configuration::{Configuration, History, Member, StoreId};
 use synod_mux::{Multiplexer, Quiescent};
 use synod_node::{Handle, Workers};
@@ -38,8 +38,7 @@ pub(crate) struct Parts {
 
 impl Parts {
     pub(crate) async fn start(data: &Path, groups: u64, logs: Logs) -> Result<Self> {
-        let addresses: Vec<SocketAddr> =
-            crate::app::addresses()?.iter().map(|it| it.parse()).collect::<Result<_, _>>()?;
+        let addresses = ports::reserve_many::<3>()?;
         let members =
             NODES.into_iter().zip(addresses).map(|(id, at)| (id, Member::voter(StoreId(id.get()), at)));
         let (members, mut parts) = (Configuration::new(members)?, Self::default());
@@ -111,15 +110,9 @@ impl Parts {
     /// Waits until each group has a leader.
     pub(crate) async fn leaders(&self) -> Result<Vec<Arc<Handle<()>>>> {
         let leads = |it: &&Handle<()>| it.status().leader == Some(it.status().id);
-        for _ in 0..600 {
-            let leaders =
-                self.groups.iter().map(|replicas| replicas.iter().find(leads).cloned().map(Arc::new));
-            if let Some(leaders) = leaders.collect() {
-                return Ok(leaders);
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Err(anyhow!("a group has no leader after a minute"))
+        let leader = |replicas: &Vec<_>| replicas.iter().find(leads).cloned().map(Arc::new);
+        let all = async || self.groups.iter().map(|it| leader(it).context("a group has none")).collect();
+        Wait::within(Duration::from_secs(60)).eventually_async("leaders", all).await
     }
 
     pub(crate) async fn stop(mut self) -> Result<()> {

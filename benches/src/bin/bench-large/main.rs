@@ -11,13 +11,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use synod::{Admin, Client, Lock, Locks};
+use synod_benches::cluster::processes::data_directory;
 use synod_benches::figure::{Figure, Row, write_all};
 use synod_benches::measure::Effort;
+use synod_kit::Piped;
 use synod_kv::service::{Command, Expect};
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
-use node::{Batched, Process, Report};
+use node::{Batched, Report};
 
 /// How many keys a command writes, and how many tasks send such commands.
 const BATCH: u64 = 500;
@@ -66,7 +68,7 @@ fn main() -> Result<()> {
         loads = vec![Load::Keys(unit), Load::Keys(10 * unit), Load::Locks(unit)];
     }
     for load in loads {
-        let data = tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::env::current_dir()?)?;
+        let data = data_directory(".")?;
         write_all(&run(data.path(), load)?, &mut std::io::stdout().lock())?;
     }
     Ok(())
@@ -95,7 +97,7 @@ fn run(data: &Path, load: Load) -> Result<Vec<Figure>> {
 struct Cluster<'a> {
     data: &'a Path,
     load: Load,
-    nodes: Vec<Process>,
+    nodes: Vec<Piped>,
     addresses: Vec<String>,
     figures: Vec<Figure>,
 }
@@ -142,12 +144,16 @@ impl Cluster<'_> {
 
     /// Starts another node, and waits until it has the whole state and votes.
     fn add(&mut self) -> Result<()> {
-        let data = self.data.join(self.nodes.len().to_string());
-        let mut node = Process::start(&data, "127.0.0.1:0", &self.addresses)?;
-        let report = node.ask("report")?;
-        self.nodes.push(node);
+        let report = self.start(self.nodes.len(), "127.0.0.1:0")?;
         self.addresses.push(report.address);
         block_on(async { Ok(self.admin().promote(report.id).await?) })
+    }
+
+    fn start(&mut self, at: usize, address: &str) -> Result<Report> {
+        let mut command = std::process::Command::new(std::env::current_exe()?);
+        command.arg("--node").arg(self.data.join(at.to_string())).arg(address).args(&self.addresses);
+        self.nodes.insert(at, Piped::start(&mut command)?);
+        self.ask(at, "report")
     }
 
     fn admin(&self) -> Admin {
@@ -169,9 +175,8 @@ impl Cluster<'_> {
     fn restart(&mut self) -> Result<()> {
         let at = self.node_where(false)?;
         drop(self.nodes.remove(at));
-        let address = self.addresses.get(at).context("no such node")?;
-        self.nodes.insert(at, Process::start(&self.data.join(at.to_string()), address, &self.addresses)?);
-        self.ask(at, "report").map(drop)
+        let address = self.addresses.get(at).context("no such node")?.clone();
+        self.start(at, &address).map(drop)
     }
 
     fn node_where(&mut self, is_leader: bool) -> Result<usize> {
@@ -179,14 +184,19 @@ impl Cluster<'_> {
     }
 
     fn ask(&mut self, at: usize, request: &str) -> Result<Report> {
-        self.nodes.get_mut(at).context("no such node")?.ask(request)
+        let node = self.nodes.get_mut(at).context("no such node")?;
+        node.send(request).and_then(|()| receive(node))
     }
 
     /// The nodes work at the same time.
     fn ask_all(&mut self, request: &str) -> Result<Vec<Report>> {
         self.nodes.iter_mut().try_for_each(|node| node.send(request))?;
-        self.nodes.iter_mut().map(Process::receive).collect()
+        self.nodes.iter_mut().map(receive).collect()
     }
+}
+
+fn receive(node: &mut Piped) -> Result<Report> {
+    Ok(serde_json::from_str(&node.receive(Duration::MAX)?)?)
 }
 
 async fn write_keys(addresses: &[String], count: u64) -> Result<()> {

@@ -1,8 +1,5 @@
 //! A node in a process of its own, set up like `synod-kv`. It gets requests as lines on its input, and ends with that.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -72,7 +69,7 @@ pub(crate) async fn serve(data: &str, address: &str, seeds: &[String]) -> Result
             keys: node.read(Consistency::Linearizable, |map| map.0.len()).await?,
             cpu: cpu_time(ClockId::ProcessCPUTime) - cpu_before,
             longest_step: Duration::from_micros(longest_step.load(Ordering::Relaxed)),
-            peak_kib: peak_kib()?,
+            peak_kib: synod_kit::proc::peak_kib(std::process::id())?,
         };
         println!("{}", serde_json::to_string(&report)?);
     }
@@ -101,49 +98,4 @@ async fn time_steps(longest_us: Arc<AtomicU64>) {
 
 fn cpu_time(clock: ClockId) -> Duration {
     clock_gettime(clock).try_into().unwrap_or_default()
-}
-
-fn peak_kib() -> Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").context("this benchmark needs Linux")?;
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    Ok(peak.context("the peak of memory is unknown")?.trim().parse()?)
-}
-
-/// The other end. All methods block, and dropping it kills the node.
-pub(crate) struct Process {
-    child: Child,
-    requests: ChildStdin,
-    reports: BufReader<ChildStdout>,
-}
-
-impl Process {
-    pub(crate) fn start(data: &Path, address: &str, seeds: &[String]) -> Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg("--node").arg(data).arg(address).args(seeds);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let (requests, reports) = child.stdin.take().zip(child.stdout.take()).context("no pipes")?;
-        Ok(Self { child, requests, reports: BufReader::new(reports) })
-    }
-
-    pub(crate) fn send(&mut self, request: &str) -> Result<()> {
-        Ok(writeln!(self.requests, "{request}")?)
-    }
-
-    pub(crate) fn receive(&mut self) -> Result<Report> {
-        let mut line = String::new();
-        self.reports.read_line(&mut line)?;
-        serde_json::from_str(&line).context("a node has failed")
-    }
-
-    pub(crate) fn ask(&mut self, request: &str) -> Result<Report> {
-        self.send(request).and_then(|()| self.receive())
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
-            eprintln!("can't end a node: {error}");
-        }
-    }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use synod_benches::measure::{number, process_cpu_ns};
+use synod_kit::Wait;
 use tokio::task::JoinSet;
 
 const PAYLOAD: [u8; 64] = [7; 64];
@@ -64,16 +65,10 @@ async fn load(cluster: &impl Cluster, callers: u64, each: u64) -> Result<()> {
 
 /// Followers may learn of the last commit only with the next heartbeat.
 async fn wait_until_applied(cluster: &impl Cluster, bytes: u64) -> Result<()> {
-    let (begun, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(10)));
-    loop {
-        ticks.tick().await;
+    let check = async || {
         let applied = cluster.applied().await?;
-        if applied == [bytes; 3] {
-            return Ok(());
-        }
-        ensure!(
-            begun.elapsed().as_secs() < 10,
-            "the nodes have applied {applied:?} bytes instead of {bytes}"
-        );
-    }
+        ensure!(applied == [bytes; 3], "the nodes have applied {applied:?} bytes instead of {bytes}");
+        Ok(())
+    };
+    Wait::within(Duration::from_secs(10)).eventually_async("the followers", check).await
 }

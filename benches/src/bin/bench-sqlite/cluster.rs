@@ -1,12 +1,12 @@
 //! The processes of one cluster, as the benchmark sees them.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use synod_benches::cluster::processes::free_addresses;
+use synod_kit::{Piped, proc};
 
 use crate::workload::{Report, Request};
 
@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Dropping it kills the nodes.
 #[derive(Default)]
 pub(crate) struct Cluster {
-    nodes: Vec<Process>,
+    nodes: Vec<Piped>,
     /// The address of the first Synod node.
     seed: Option<String>,
     /// How many rows every node must have.
@@ -28,7 +28,7 @@ impl Cluster {
     pub(crate) fn hiqlite(program: &Path, data: &Path, settings: &[&str]) -> Result<Self> {
         let addresses = free_addresses(6)?;
         let start = |id: &str| {
-            Process::start(Command::new(program).arg(data.join(id)).arg(id).args(settings).args(&addresses))
+            Piped::start(Command::new(program).arg(data.join(id)).arg(id).args(settings).args(&addresses))
         };
         let nodes = ["1", "2", "3"].into_iter().map(start).collect::<Result<_>>()?;
         let mut cluster = Self { nodes, ..Self::default() };
@@ -49,8 +49,8 @@ impl Cluster {
         let address = free_addresses(1)?.concat();
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("node").arg(data.join(self.nodes.len().to_string())).arg(&address).args(flags);
-        let mut node = Process::start(command.args(self.seed.iter().flat_map(|seed| ["--join", seed])))?;
-        let rows = node.ask(Request::default())?.rows;
+        let mut node = Piped::start(command.args(self.seed.iter().flat_map(|seed| ["--join", seed])))?;
+        let rows = ask(&mut node, Request::default())?.rows;
         if self.seed.is_none() {
             (self.seed, self.rows) = (Some(address), rows);
         }
@@ -58,11 +58,16 @@ impl Cluster {
         self.settle()?.pop().context("there is no node")
     }
 
+    /// The most memory that the newest node has had resident.
+    pub(crate) fn peak_bytes_of_newest(&self) -> Result<u64> {
+        Ok(proc::peak_kib(self.nodes.last().context("there is no node")?.process.id())? << 10)
+    }
+
     /// Runs callers in the leader's process. Returns the inserts per second, and the CPU time of all nodes per insert, in microseconds.
     pub(crate) fn round(&mut self, request: Request) -> Result<(f64, f64)> {
         let before = self.reports()?;
         let leader = self.nodes.iter_mut().zip(&before).find(|(_, report)| report.is_leader);
-        let Report { inserted, time, .. } = leader.context("there is no leader")?.0.ask(request)?;
+        let Report { inserted, time, .. } = ask(leader.context("there is no leader")?.0, request)?;
         self.rows += inserted;
         let cpu = total_cpu(&self.settle()?) - total_cpu(&before);
         Ok((inserted as f64 / time.as_secs_f64(), cpu.as_secs_f64() * 1e6 / inserted as f64))
@@ -85,7 +90,7 @@ impl Cluster {
     }
 
     fn reports(&mut self) -> Result<Vec<Report>> {
-        self.nodes.iter_mut().map(|node| node.ask(Request::default())).collect()
+        self.nodes.iter_mut().map(|node| ask(node, Request::default())).collect()
     }
 }
 
@@ -93,39 +98,7 @@ fn total_cpu(reports: &[Report]) -> Duration {
     reports.iter().map(|it| it.cpu).sum()
 }
 
-/// Distinct loopback addresses that were free just now.
-fn free_addresses(count: usize) -> Result<Vec<String>> {
-    let held =
-        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
-}
-
-struct Process {
-    child: Child,
-    requests: ChildStdin,
-    reports: BufReader<ChildStdout>,
-}
-
-impl Process {
-    fn start(command: &mut Command) -> Result<Self> {
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut child = child.with_context(|| format!("can't start {:?}", command.get_program()))?;
-        let (requests, reports) = child.stdin.take().zip(child.stdout.take()).context("no pipes")?;
-        Ok(Self { child, requests, reports: BufReader::new(reports) })
-    }
-
-    fn ask(&mut self, request: Request) -> Result<Report> {
-        writeln!(self.requests, "{}", serde_json::to_string(&request)?).context("a node has ended")?;
-        let mut line = String::new();
-        self.reports.read_line(&mut line)?;
-        serde_json::from_str(&line).context("a node has failed")
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
-            eprintln!("can't end a node: {error}");
-        }
-    }
+fn ask(node: &mut Piped, request: Request) -> Result<Report> {
+    node.send(&serde_json::to_string(&request)?).context("a node has ended")?;
+    Ok(serde_json::from_str(&node.receive(Duration::MAX)?)?)
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
+use synod_benches::cluster::processes::data_directory;
 use synod_benches::figure::{Figure, Row, write_all};
 use synod_benches::measure::{Effort, median};
 
@@ -48,7 +49,7 @@ fn main() -> Result<()> {
     }
     let part = |name: &str, measure: &dyn Fn(&Path) -> Result<Vec<Figure>>| {
         if args.only.is_empty() || args.only.iter().any(|it| it == name) {
-            let data = tempfile::Builder::new().prefix("synod-bench-").tempdir_in(std::env::current_dir()?)?;
+            let data = data_directory(".")?;
             write_all(&measure(data.path())?, &mut std::io::stdout().lock())?;
         }
         anyhow::Ok(())
@@ -140,7 +141,7 @@ fn join(data: &Path, megabytes: u32) -> Result<Vec<Figure>> {
     let report = cluster.add_synod(data, &[])?;
     let row = Row::new("join", "joining node").with("rows", report.rows);
     Ok(vec![
-        row.figure("peak memory", report.peak_bytes as f64 / 1e6, "MB"),
+        row.figure("peak memory", cluster.peak_bytes_of_newest()? as f64 / 1e6, "MB"),
         row.figure("database", database_bytes(&data.join("0"))? as f64 / 1e6, "MB"),
         row.figure("time", start.elapsed().as_secs_f64(), "s"),
         row.figure("CPU", report.cpu.as_secs_f64(), "s"),

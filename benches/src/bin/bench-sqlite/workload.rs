@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -67,7 +67,6 @@ pub(crate) struct Report {
     pub(crate) is_leader: bool,
     /// Of the whole process, since it started.
     pub(crate) cpu: Duration,
-    pub(crate) peak_bytes: u64,
 }
 
 pub(crate) async fn serve(database: impl Database) -> Result<()> {
@@ -76,7 +75,7 @@ pub(crate) async fn serve(database: impl Database) -> Result<()> {
         let (inserted, time) = insert(&database, request).await?;
         let (rows, is_leader) = (database.rows().await?, database.is_leader().await?);
         let cpu = clock_gettime(ClockId::ProcessCPUTime).try_into()?;
-        let report = Report { inserted, time, rows, is_leader, cpu, peak_bytes: peak_bytes()? };
+        let report = Report { inserted, time, rows, is_leader, cpu };
         println!("{}", serde_json::to_string(&report)?);
     }
     Ok(())
@@ -96,11 +95,4 @@ async fn insert(database: &impl Database, Request { callers, time }: Request) ->
     }
     tasks.join_all().await.into_iter().collect::<Result<()>>()?;
     Ok((next.load(Ordering::Relaxed) - first, start.elapsed()))
-}
-
-/// The most memory that this process has had resident.
-fn peak_bytes() -> Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").context("this benchmark needs Linux")?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    Ok(kib.context("the peak of memory is unknown")?.trim().parse::<u64>()? << 10)
 }
