@@ -12,7 +12,7 @@ const PROGRAMS: [(&str, &str); 2] = [("chromium", "chromium"), ("chromedriver", 
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Where to save screenshots, a printed page and a table of times [default: target/browser].
+    /// Where to save screenshots [default: target/browser].
     #[arg(long, value_name = "DIR")]
     artefacts: Option<PathBuf>,
     /// Only run tests whose name contains this.
@@ -46,7 +46,6 @@ fn command(root: &Path, artefacts: &Path, only: Option<&str>) -> Command {
     command
         .current_dir(root)
         .args(["--package=synod-picture", "--quiet", "--locked", "--test", "browser"])
-        .args(["--features", "synod-picture/chromium"])
         .args(only)
         .env("SYNOD_ARTEFACTS", artefacts)
         .stdin(Stdio::null());

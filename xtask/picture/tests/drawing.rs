@@ -3,7 +3,7 @@
 use rquickjs::{Context, Function, Runtime};
 use synod_picture::{Frame, Look, Run, data, page, read_lines, svg};
 
-use crate::expected::Causes;
+use crate::causes::Causes;
 use synod_transport::trace::read;
 use synod_verify::raft::script;
 

@@ -8,7 +8,7 @@ use synod_transport::trace::{Line, Value, read};
 use synod_verify::raft::registry::Plant;
 use synod_verify::raft::simulate_traced;
 
-use crate::expected::Causes;
+use crate::causes::Causes;
 
 fn trace(seed: u64, nodes: u64, plant: Option<&str>) -> Vec<Line> {
     let out = SharedBuffer::default();

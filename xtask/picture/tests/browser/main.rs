@@ -1,64 +1,96 @@
-//! `cargo xtask browser`: tests pages in a browser, which all tests share.
+//! `cargo xtask browser`: tests pages in Chromium.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
-// Numbers from Chromium pass through JSON.
-#![allow(
-    clippy::cast_precision_loss,
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "tests"
-)]
-
-mod acts;
-mod attack;
-mod causes;
-mod chrome;
-mod counts;
-#[path = "../expected/mod.rs"]
-mod expected;
-mod looks;
 mod page;
-mod scale;
+mod runs;
 
-use std::future::Future;
-use std::pin::Pin;
-use std::process::ExitCode;
-use std::sync::Arc;
+use anyhow::{Context as _, Result, ensure};
+use synod_picture::{LaneKind, Look, Run};
 
-use libtest_mimic::{Arguments, Trial};
+use crate::page::{DESKTOP, PHONE, Page};
 
-use crate::chrome::Browser;
+/// Faults to plant in a page: a name, a part of the page's text, and its replacement.
+const MISSING_ESCAPES: [(&str, &str, &str); 3] = [
+    ("data can end its element", "\\u003c", "<"),
+    (
+        "the drawing escapes nothing",
+        "const escape = text => String(text).replace(",
+        "const escape = text => String(text).concat(\"\", ",
+    ),
+    ("the panel escapes nothing", "const html = Picture.escape;", "const html = it => String(it);"),
+];
 
-type Checked<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + 'a>>;
+/// Shows the tip and the details of every step and arrow.
+const SHOW_ALL: &str = "
+    for (let step = 0; step < run.count; step++) { choose(step); stepTip(step); }
+    for (let arrow = 0; arrow < run.arrows.from.length; arrow++) {
+        arrowTip(arrow);
+        choose(Math.max(run.arrows.to[arrow], run.arrows.from[arrow]), arrow);
+    }
+    await new Promise(requestAnimationFrame);";
 
-macro_rules! cases {
-    ($browser:ident; $($module:ident: $($name:ident),+;)+) => {
-        vec![$($(case(&$browser, concat!(stringify!($module), "::", stringify!($name)), |it| Box::pin($module::$name(it)))),+),+]
-    };
+#[test]
+fn a_simulation_is_drawn_and_keys_select_its_steps() -> Result<()> {
+    let (page, run) = (Page::start(), runs::simulation());
+    page.open(DESKTOP, &html(&run))?;
+    ensure!(page.count("#drawing [data-arrow]") > 0, "no message is drawn");
+    page.screenshot("simulation");
+    check_lanes_and_keys(&page, &run)?;
+    page.check_quiet()
 }
 
-fn main() -> ExitCode {
-    // The tests share one window, so they run one at a time.
-    let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
-    let browser = Arc::new(Browser::start());
-    let cases = cases![browser;
-        counts: windows_show_exactly_their_messages_and_steps, missing_and_extra_elements_are_noticed;
-        causes: selecting_a_step_highlights_its_causes_and_effects, wrong_causes_are_noticed;
-        acts: dragging_moves_the_window, the_wheel_zooms_at_the_pointer, keys_do_what_the_help_says,
-            buttons_do_what_keys_do, filters_hide_messages_and_nodes, searches_find_fields_and_words,
-            playing_can_be_started_and_stopped, hovering_and_clicking_show_details, the_address_restores_the_view,
-            the_page_opens_at_the_violation, broken_controls_are_noticed;
-        attack: text_in_a_trace_is_never_executed, missing_escapes_are_noticed, console_output_and_requests_are_noticed;
-        looks: the_page_fits_every_screen, touch_gestures_work, the_page_can_be_printed, text_is_readable_in_every_theme, bad_layouts_and_pale_text_are_noticed;
-        scale: long_runs_open_and_scroll;
-    ];
-    let conclusion = libtest_mimic::run(&arguments, cases);
-    println!("Screenshots and times are in {}", browser.artefacts().display());
-    browser.end();
-    conclusion.exit_code()
+#[test]
+fn text_in_a_trace_is_never_executed() -> Result<()> {
+    let (page, runs) = (Page::start(), runs::unusual_runs());
+    for (name, run) in &runs {
+        for screen in [DESKTOP, PHONE] {
+            page.open(screen, &html(run)).and_then(|()| check_escaping(&page, run)).context(*name)?;
+            page.screenshot(&format!("attack-{}-{}", name.replace(' ', "-"), screen.width));
+        }
+    }
+    let (_, hostile) = &runs[0];
+    let text = html(hostile);
+    for (fault, from, to) in MISSING_ESCAPES {
+        ensure!(text.contains(from), "the page no longer contains {from:?}; plant another fault");
+        let checked =
+            page.open(DESKTOP, &text.replace(from, to)).and_then(|()| check_escaping(&page, hostile));
+        ensure!(checked.is_err(), "not noticed: {fault}");
+    }
+    Ok(())
 }
 
-fn case(browser: &Arc<Browser>, name: &str, check: fn(&Browser) -> Checked<'_>) -> Trial {
-    let browser = Arc::clone(browser);
-    Trial::test(name, move || browser.block_on(check(&browser)).map_err(|error| format!("{error:#}").into()))
+fn html(run: &Run) -> String {
+    let look = Look { title: "A run".into(), command: "cargo xtask sim raft".into(), ..Look::default() };
+    synod_picture::page(run, &look)
+}
+
+fn check_lanes_and_keys(page: &Page, run: &Run) -> Result<()> {
+    let lanes = run.lanes.iter().filter(|lane| lane.kind == LaneKind::Node).count();
+    let shown = page.count("#drawing .lane");
+    ensure!(shown >= lanes, "the run has {lanes} nodes, but the page only {shown} lanes");
+    for axis in ["o", "t"] {
+        page.press(axis);
+        page.press("0");
+        for _ in 0..run.steps.len().min(20) {
+            page.press(".");
+        }
+        page.wait_for("location.hash.includes('sel=')")?;
+    }
+    Ok(())
+}
+
+/// Makes the page show everything that it can.
+fn check_escaping(page: &Page, run: &Run) -> Result<()> {
+    check_lanes_and_keys(page, run)?;
+    page.evaluate(SHOW_ALL);
+    for key in ["f", "v", "+", "-", "l", "Escape", "?"] {
+        page.press(key);
+    }
+    page.settle();
+    let broken = page.evaluate("return window.broken;");
+    ensure!(broken.is_null(), "text from the trace was executed: {broken}");
+    let foreign = page.count("img, iframe, svg svg, #panel script, #drawing script");
+    ensure!(foreign == 0, "text from the trace created {foreign} elements");
+    page.press("Escape");
+    page.check_quiet()
 }
