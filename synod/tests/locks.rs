@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::support::{free_address, voters};
+use crate::support::{assert_says, free_address, voters};
 
 type LockNode = Node<Replica<LockTable>>;
 
@@ -550,8 +550,7 @@ mod machine_ids {
             });
             let nodes = MachineIds::new(locks.clone(), "orders", runtime.handle().clone());
             let started = Granted::<OneNode, _, _, _>::start(nodes, System, System, GrantOptions::default());
-            let error = started.unwrap_err().to_string();
-            assert!(error.contains("the ceiling of \"orders/0\""), "{error}");
+            assert_says(started.unwrap_err(), "the ceiling of \"orders/0\"");
         }
     }
 }

@@ -9,12 +9,22 @@ mod data_directory;
 mod databases;
 mod defaults;
 mod deploy;
+#[path = "../../xtask/kit/nodes/files.rs"]
+mod files;
+#[path = "../../xtask/kit/nodes/journal.rs"]
+mod journal;
 mod lock_example;
 mod locks;
+#[path = "../../xtask/kit/nodes/log.rs"]
+mod log;
 mod members;
 mod node;
+#[path = "../../xtask/kit/nodes/mod.rs"]
+mod nodes;
 mod observe;
 mod open;
 mod registers;
+#[path = "../../xtask/kit/nodes/sum.rs"]
+mod sum;
 mod support;
 mod upgrade;

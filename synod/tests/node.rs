@@ -1,49 +1,19 @@
 //! Nodes that are created, restarted and recovered, and folders that can't be used.
 #![cfg(feature = "raft")]
 
-use std::io::Read;
 use std::path::Path;
 
-use bytes::Bytes;
-use synod::transport::log::Entry;
-use synod::transport::service::Frozen;
-use synod::transport::store::StoreError;
-use synod::{Consistency, DataDirectory, Node, NodeOptions, Service, StartError};
+use synod::{Consistency, DataDirectory, Node, NodeOptions, StartError};
 
+use crate::journal::Journal;
 use crate::support::free_address;
 
-/// Counts commands.
-#[derive(Default, Clone)]
-struct Counter(u64);
-
-impl Service for Counter {
-    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        for _ in commands {
-            self.0 += 1;
-            replies.push(self.0.to_string().into());
-        }
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Result<Frozen, StoreError> {
-        let count = self.0;
-        Ok(Box::new(move |out| out.write_all(&count.to_le_bytes())))
-    }
-
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let mut count = [0; 8];
-        snapshot.read_exact(&mut count)?;
-        self.0 = u64::from_le_bytes(count);
-        Ok(())
-    }
-}
-
-async fn start(folder: DataDirectory, change: impl FnOnce(&mut NodeOptions)) -> Node<Counter> {
+async fn start(folder: DataDirectory, change: impl FnOnce(&mut NodeOptions)) -> Node<Journal> {
     let mut options = NodeOptions::new(free_address());
     // A leader whose disk stalls for longer steps down, and a busy computer has slow disks.
     options.consensus.election_timeout = std::time::Duration::from_millis(500);
     change(&mut options);
-    let node = Node::start(folder, Counter::default(), options).await.unwrap();
+    let node = Node::start(folder, Journal::default(), options).await.unwrap();
     node.handle().watch().wait_for(|status| status.leader.is_some()).await.unwrap();
     node
 }
@@ -54,8 +24,8 @@ fn founded(path: &Path) -> DataDirectory {
     folder
 }
 
-async fn count(node: &Node<Counter>) -> u64 {
-    node.handle().read(Consistency::Linearizable, |counter| counter.0).await.unwrap()
+async fn count(node: &Node<Journal>) -> usize {
+    node.handle().read(Consistency::Linearizable, |journal| journal.0.len()).await.unwrap()
 }
 
 #[tokio::test]
@@ -97,7 +67,7 @@ async fn a_recovered_node_has_everything_and_never_uses_an_index_again() {
     let mut ends = Vec::new();
     for _ in 0..2 {
         let recovered =
-            DataDirectory::open(&path).unwrap().recover(Counter::default(), free_address()).unwrap();
+            DataDirectory::open(&path).unwrap().recover(Journal::default(), free_address()).unwrap();
         assert_ne!(recovered.place.cluster, old.cluster);
         assert!(recovered.next > recovered.last.index);
         assert_eq!(recovered.certain, recovered.last.index, "the node was stopped properly");
@@ -116,7 +86,7 @@ async fn folders_that_cannot_be_used_say_why() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().join("1");
     let options = || NodeOptions::new(free_address());
-    let new = Node::start(DataDirectory::open(&path).unwrap(), Counter::default(), options()).await;
+    let new = Node::start(DataDirectory::open(&path).unwrap(), Journal::default(), options()).await;
     assert!(matches!(new, Err(StartError::New)), "{new:?}");
     let mut folder = founded(&path);
     assert!(matches!(folder.bootstrap(free_address()), Err(StartError::Taken(_))));
@@ -127,7 +97,7 @@ async fn folders_that_cannot_be_used_say_why() {
     for lost in ["identity", "log", "snapshot"] {
         std::fs::rename(path.join(lost), &aside).unwrap();
         let error = match DataDirectory::open(&path) {
-            Ok(folder) => Node::start(folder, Counter::default(), options()).await.unwrap_err(),
+            Ok(folder) => Node::start(folder, Journal::default(), options()).await.unwrap_err(),
             Err(error) => error,
         };
         match lost {

@@ -11,20 +11,14 @@ use synod::transport::ids::NodeId;
 use synod::{Admin, AdminError, App, Consistency, Node, NodeOptions, Protocol, Start, StartError, connect};
 use tokio::time::timeout;
 
-use crate::support::{Sum, SumNode};
-
-fn quick(options: &mut NodeOptions) {
-    options.consensus.election_timeout = Duration::from_millis(200);
-    options.consensus.heartbeat_interval = Duration::from_millis(40);
-}
+use crate::support::{Sum, SumNode, open};
 
 async fn start(path: &Path, start: Start) -> SumNode {
     start_with(Protocol::Raft, path, start).await
 }
 
 async fn start_with(protocol: Protocol, path: &Path, start: Start) -> SumNode {
-    let opening = Node::open(path, Sum::default()).listen("127.0.0.1:0").options(quick);
-    opening.options(|options| options.protocol = protocol).start(start).await.unwrap()
+    open::<Sum>(path).options(|options| options.protocol = protocol).start(start).await.unwrap()
 }
 
 /// Waits until a node knows that these members vote, and no others.
@@ -69,12 +63,7 @@ async fn join_vote_and_replace(protocol: Protocol) {
     // Node 1 loses its disk. Its address is new, and it joins again as another node.
     first.stop().await;
     drop((first, client));
-    let fourth = start_with(
-        protocol,
-        &folder("4"),
-        Start::join([second.address().to_string(), third.address().to_string()]),
-    )
-    .await;
+    let fourth = start_with(protocol, &folder("4"), seeds_of(&[&second, &third])).await;
     voters(&fourth, &[1, 2, 3, 4]).await;
     fourth.admin().replace(1, 4).await.unwrap();
     voters(&fourth, &[2, 3, 4]).await;
@@ -134,16 +123,8 @@ impl App for Unordered {
 #[tokio::test]
 async fn nodes_notice_that_their_states_differ_and_readers_follow_changes() {
     let data = tempfile::tempdir().unwrap();
-    let open = |name: &str, start| {
-        let often = |options: &mut NodeOptions| {
-            quick(options);
-            options.compare_every = Duration::from_millis(50);
-        };
-        Node::open(data.path().join(name), Unordered::default())
-            .listen("127.0.0.1:0")
-            .options(often)
-            .start(start)
-    };
+    let often = |it: &mut NodeOptions| it.compare_every = Duration::from_millis(50);
+    let open = |name: &str, start| open::<Unordered>(&data.path().join(name)).options(often).start(start);
     let first = open("1", Start::Bootstrap).await.unwrap();
     let second = open("2", Start::join([first.address().to_string()])).await.unwrap();
     let (keys, mut watch) = second.read_and_watch(Consistency::Stale, |map| map.0.len()).await.unwrap();
@@ -177,10 +158,7 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
     let data = tempfile::tempdir().unwrap();
     let addresses = synod_kit::ports::reserve_many::<3>().unwrap().map(|it| it.to_string()).to_vec();
     let open = |at: usize, start| {
-        Node::open(data.path().join(at.to_string()), Sum::default())
-            .listen(&*addresses[at])
-            .options(quick)
-            .start(start)
+        open::<Sum>(&data.path().join(at.to_string())).listen(&*addresses[at]).start(start)
     };
     let first = open(0, Start::Bootstrap).await.unwrap();
     let join = || Start::join(addresses.clone());
@@ -213,13 +191,9 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
 #[tokio::test]
 async fn with_an_autopilot_a_spare_node_takes_the_place_of_a_dead_one() {
     let data = tempfile::tempdir().unwrap();
-    let open = |name: &str, start| {
-        let healing = |options: &mut NodeOptions| {
-            quick(options);
-            options.autopilot = Some(Goal { voters: 3, settling: Duration::from_secs(1) });
-        };
-        Node::open(data.path().join(name), Sum::default()).listen("127.0.0.1:0").options(healing).start(start)
-    };
+    let healing =
+        |it: &mut NodeOptions| it.autopilot = Some(Goal { voters: 3, settling: Duration::from_secs(1) });
+    let open = |name: &str, start| open::<Sum>(&data.path().join(name)).options(healing).start(start);
     let first = open("1", Start::Bootstrap).await.unwrap();
     let second = open("2", seeds_of(&[&first])).await.unwrap();
     let third = open("3", seeds_of(&[&first])).await.unwrap();

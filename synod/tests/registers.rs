@@ -1,21 +1,13 @@
 //! Registers on real sockets and disks.
 #![cfg(feature = "registers")]
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
 use bytes::Bytes;
 use synod::{ChangeError, NodesError, Registers, RegistersError};
 
-fn addresses() -> Vec<SocketAddr> {
-    // Nodes stop and start again. With an IP address of their own, nobody takes their ports in between.
-    let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
-    let ip = if cfg!(target_os = "linux") { [127, x, y, 2] } else { [127, 0, 0, 1] };
-    // All are in use at the same time, so they are different.
-    let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap()).collect()
-}
+use crate::support::{assert_says, private_addresses};
 
 async fn open(folder: &Path, number: u64, nodes: &[SocketAddr]) -> Registers {
     Registers::open(folder.join(number.to_string()), number, nodes).await.unwrap()
@@ -23,7 +15,7 @@ async fn open(folder: &Path, number: u64, nodes: &[SocketAddr]) -> Registers {
 
 #[tokio::test]
 async fn every_node_changes_registers_and_a_node_without_its_disk_is_refused() {
-    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
     let (one, two, three) = tokio::join!(
         open(data.path(), 1, &nodes),
         open(data.path(), 2, &nodes),
@@ -60,10 +52,10 @@ async fn every_node_changes_registers_and_a_node_without_its_disk_is_refused() {
 
 #[tokio::test]
 async fn registers_survive_when_every_node_is_replaced() {
-    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
     let join =
         |number: u64, address| Registers::join(data.path().join(number.to_string()), number, address, &nodes);
-    let anywhere = SocketAddr::new(addresses()[0].ip(), 0);
+    let anywhere = SocketAddr::new(private_addresses::<3>()[0].ip(), 0);
     // Node 3 never starts.
     let (one, two) = tokio::join!(open(data.path(), 1, &nodes), open(data.path(), 2, &nodes));
     for key in 0..20 {
@@ -107,16 +99,15 @@ async fn a_failed_first_start_does_not_spoil_the_folder() {
 
 #[tokio::test]
 async fn a_node_of_another_cluster_is_not_added() {
-    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
     let foreign = Registers::join(data.path().join("2"), 2, "127.0.0.1:0", ["gone.invalid:1"]).await.unwrap();
     let one = open(data.path(), 1, &nodes[..1]).await;
-    let error = one.add_node(2, foreign.address()).await.unwrap_err().to_string();
-    assert!(error.contains("belongs to another cluster"), "{error}");
+    assert_says(one.add_node(2, foreign.address()).await.unwrap_err(), "belongs to another cluster");
 }
 
 #[tokio::test]
 async fn a_new_node_refuses_a_wiped_one_that_it_has_never_met() {
-    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
     let start = |number| open(data.path(), number, &nodes);
     let (one, two) = tokio::join!(start(1), start(2));
     // Every change of the members makes a node store whom it has met.
@@ -137,7 +128,7 @@ async fn a_new_node_refuses_a_wiped_one_that_it_has_never_met() {
 
 #[tokio::test]
 async fn a_wiped_node_cannot_form_a_majority_with_one_that_has_never_met_it() {
-    let (data, nodes) = (tempfile::tempdir().unwrap(), addresses());
+    let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
     let (_one, two) = tokio::join!(open(data.path(), 1, &nodes), open(data.path(), 2, &nodes));
     two.stop().await;
     let _three = open(data.path(), 3, &nodes).await;

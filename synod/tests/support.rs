@@ -1,79 +1,75 @@
 //! What several groups of tests share.
 
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use synod::{App, Node, Queries, Query, Replica};
+use synod::{App, Node, Opening, Protocol, Replica};
 use tokio::process::Command;
-use tokio::time::timeout;
 
+pub(crate) use crate::files::*;
+pub(crate) use crate::nodes::*;
+pub(crate) use crate::sum::*;
+
+pub(crate) const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
+/// [`Fragile`] panics on this command.
+pub(crate) const POISON: u64 = 13;
 const ROLE: &str = "SYNOD_TEST_ROLE";
 
-/// Adds numbers, and replies with the sum.
+/// A [`Sum`] with a bug.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Sum(pub(crate) u64);
+pub(crate) struct Fragile(pub(crate) u64);
 
-pub(crate) type SumNode = Node<Replica<Sum>>;
-
-impl App for Sum {
+impl App for Fragile {
     type Command = u64;
     type Reply = u64;
 
     fn apply(&mut self, number: u64, _index: u64) -> u64 {
+        assert!(number != POISON, "the test wants this panic");
         self.0 += number;
         self.0
     }
-
-    fn query(&self, _question: u64) -> Option<u64> {
-        Some(self.0)
-    }
-
-    fn queries(queries: &mut Queries<Self>) {
-        queries.add::<Total>().add::<Padding>();
-    }
 }
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Total;
-
-impl Query<Sum> for Total {
-    const NAME: &str = "total";
-    type Reply = u64;
-
-    fn run(self, sum: &Sum) -> u64 {
-        sum.0
-    }
+/// The entry on which [`Fragile`] has panicked, according to an error.
+pub(crate) fn poisoned_entry(error: &str) -> u64 {
+    let (_, index) = error.split_once("panicked on entry ").expect(error);
+    index.split_once(": the test wants this panic").expect(error).0.parse().unwrap()
 }
 
-/// Replies with this many bytes.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Padding(pub(crate) usize);
+/// Appends texts. An empty one deletes all of them.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Texts(pub(crate) Vec<String>);
 
-impl Query<Sum> for Padding {
-    const NAME: &str = "padding";
-    type Reply = String;
+pub(crate) type TextNode = Node<Replica<Texts>>;
 
-    fn run(self, _: &Sum) -> String {
-        " ".repeat(self.0)
+impl App for Texts {
+    type Command = String;
+    /// The number of texts, and the log index.
+    type Reply = (usize, u64);
+
+    fn apply(&mut self, text: String, index: u64) -> (usize, u64) {
+        if text.is_empty() {
+            self.0.clear();
+        } else {
+            self.0.push(text);
+        }
+        (self.0.len(), index)
+    }
+
+    fn frees_space(text: &String) -> bool {
+        text.is_empty()
     }
 }
 
-/// Fails instead of hanging.
-pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_secs(90), future).await.unwrap()
-}
-
-/// Lets paused time pass.
-pub(crate) async fn pass(time: Duration) {
-    timeout(time, std::future::pending::<()>()).await.unwrap_err();
-}
-
-/// Waits until a node knows that this many members vote.
-pub(crate) async fn voters<A: App>(node: &Node<Replica<A>>, count: usize) {
-    let wait = node
-        .wait_for_members(|it| !it.is_joint() && it.iter().filter(|(id, _)| it.votes(*id)).count() == count);
-    soon(wait).await;
+/// For nodes that restart much later. With an IP address of their own, nobody takes their ports in between.
+pub(crate) fn private_addresses<const N: usize>() -> [SocketAddr; N] {
+    let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
+    let ip = if cfg!(target_os = "linux") { [127, x, y, 2] } else { [127, 0, 0, 1] };
+    // All are in use at the same time, so they are different.
+    let listeners = [(); N].map(|()| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap());
+    listeners.map(|it| it.local_addr().unwrap())
 }
 
 pub(crate) fn free_address() -> SocketAddr {
@@ -90,4 +86,14 @@ pub(crate) fn rerun(test: &str, role: &str) -> Command {
 /// What this process is for, if [`rerun`] has started it.
 pub(crate) fn role() -> Option<String> {
     std::env::var(ROLE).ok()
+}
+
+#[track_caller]
+pub(crate) fn assert_says(error: impl std::fmt::Display, expected: &str) {
+    assert!(error.to_string().contains(expected), "{error} doesn't contain {expected:?}");
+}
+
+/// A node with short timeouts, through `Node::open` instead of the builder.
+pub(crate) fn open<A: App + Default>(path: &Path) -> Opening<A> {
+    Node::open(path, A::default()).listen("127.0.0.1:0").options(|it| set_timeouts(it, 200, 40))
 }

@@ -3,10 +3,16 @@
 
 #[path = "cli/backups.rs"]
 mod backups;
+#[path = "../../../xtask/kit/nodes/files.rs"]
+mod files;
 #[path = "cli/groups.rs"]
 mod groups;
 #[path = "cli/manual/mod.rs"]
 mod manual;
+#[path = "../../../xtask/kit/nodes/mod.rs"]
+mod nodes;
+#[path = "../../../xtask/kit/nodes/sum.rs"]
+mod sum;
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -15,27 +21,15 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::service::Format;
-use synod::{App, Authority, Node, NodeBuilder, PemFiles, Replica, Role, Start, StartError, Tls};
+use synod::{Authority, NodeBuilder, PemFiles, Role, Start, StartError, Tls};
+use synod_kit::until_async;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sum(u64);
-
-type SumNode = Node<Replica<Sum>>;
-
-impl App for Sum {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, number: u64, _index: u64) -> u64 {
-        self.0 += number;
-        self.0
-    }
-}
+use crate::nodes::{join, local, start_all, voters};
+use crate::sum::{Sum, SumNode};
 
 /// A working directory and an environment.
 struct Shell {
@@ -53,16 +47,13 @@ impl Shell {
     }
 
     fn node(&self, name: &str) -> NodeBuilder<Sum> {
-        Node::builder(self.path(name), Sum::default()).listen("127.0.0.1:0")
+        local::<Sum>(self.path(name))
     }
 
     /// Starts a cluster, and points the environment at it.
     async fn cluster(&mut self, size: usize) -> Vec<SumNode> {
-        let mut nodes = vec![self.node("1").start(Start::Bootstrap).await.unwrap()];
-        for id in 2..=size {
-            nodes.push(self.node(&id.to_string()).start(join(&nodes[0])).await.unwrap());
-        }
-        nodes[0].wait_for_members(|it| !it.is_joint() && it.iter().all(|(id, _)| it.votes(id))).await;
+        let nodes = start_all(size, &|at| self.node(&(at + 1).to_string())).await;
+        voters(&nodes[0], size).await;
         self.point_at(&nodes);
         nodes
     }
@@ -114,10 +105,6 @@ impl Shell {
     }
 }
 
-fn join(node: &SumNode) -> Start {
-    Start::join([node.address().to_string()])
-}
-
 /// The user's end of a new terminal, and the program's.
 fn terminal() -> (File, File) {
     use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -167,10 +154,7 @@ async fn a_transfer_says_that_a_preferred_leader_will_return() {
     let first = shell.node("1").options(|it| it.leader_priority = 1).start(Start::Bootstrap).await.unwrap();
     let nodes = [shell.node("2").start(join(&first)).await.unwrap(), first];
     shell.point_at(&nodes);
-    let mut ticks = tokio::time::interval(Duration::from_millis(10));
-    while nodes[0].admin().details().await.unwrap().preferred_leaders.is_empty() {
-        ticks.tick().await;
-    }
+    until_async(async || !nodes[0].admin().details().await.unwrap().preferred_leaders.is_empty()).await;
     assert!(shell.ok("transfer 2").await.contains("the leadership returns to node 1"));
     assert_eq!(shell.ok("transfer 1").await, "node 1 is the leader\n");
 }
@@ -188,9 +172,7 @@ async fn status_shows_the_members_and_without_a_leader_each_seed() {
     nodes[2].stop().await;
     nodes[1].call(&1).await.unwrap();
     let written = nodes[1].admin().overview().await.unwrap().committed;
-    while nodes[1].admin().overview().await.unwrap().members[1].matched < written {
-        tokio::task::yield_now().await;
-    }
+    until_async(async || nodes[1].admin().overview().await.unwrap().members[1].matched >= written).await;
     let table = shell.ok("status").await;
     assert_eq!(cells(&table, 3)[..6], ["2", &nodes[1].address().to_string(), "voter", "yes", "0", "up"]);
     assert!(matches!(cells(&table, 4)[..6], ["3", _, "voter", "no", lag, "unreachable"] if lag != "0"));

@@ -40,7 +40,7 @@ async fn run(storage: &MemoryStorage, protocol: Protocol, backup: Option<&Path>)
     if let Some(file) = backup {
         node.admin().backup(file).await.unwrap();
     }
-    let index = node.call(&"last".to_owned()).await.unwrap();
+    let index = node.call(&"last".to_owned()).await.unwrap().1;
     node.stop().await;
     index
 }
@@ -64,7 +64,7 @@ async fn a_backup_from_the_future_is_restored_with_the_option_that_its_error_nam
         let storage = restore(&file, true, Duration::ZERO).unwrap();
         let node = in_memory(&storage, protocol).start(Start::Existing).await.unwrap();
         assert_eq!(texts(&node).await, ["kept"]);
-        let index = node.call(&"new".to_owned()).await.unwrap();
+        let index = node.call(&"new".to_owned()).await.unwrap().1;
         assert!(index > last && index < micros(SystemTime::now()), "later restores need no option");
 
         // The lost cluster may have made ids with the wrong clock.
@@ -117,7 +117,7 @@ async fn groups_continue_with_the_offset_of_their_cluster() {
     for protocol in [Protocol::Raft, Protocol::Paxos] {
         let (data, survivor) = (tempfile::tempdir().unwrap(), MemoryStorage::new());
         let file = data.path().join("backup");
-        let host = |storage| in_memory(storage, protocol).group_kind("list", super::List::default);
+        let host = |storage| in_memory(storage, protocol).group_kind("list", super::Texts::default);
         let node = host(&survivor).start(Start::Bootstrap).await.unwrap();
         node.groups()
             .create("group", synod::groups::GroupSpec::new("list").protocol(protocol))
@@ -129,8 +129,10 @@ async fn groups_continue_with_the_offset_of_their_cluster() {
         let restored = restore(&file, false, MONTH).unwrap();
         for storage in [&restored, &survivor] {
             let node = host(storage).start(Start::Existing).await.unwrap();
-            let client = node.groups().open::<super::List>("group").await.unwrap();
-            assert!(client.call(&"new".to_owned()).await.unwrap() > micros(SystemTime::now() + MONTH - DAY));
+            let client = node.groups().open::<super::Texts>("group").await.unwrap();
+            assert!(
+                client.call(&"new".to_owned()).await.unwrap().1 > micros(SystemTime::now() + MONTH - DAY)
+            );
         }
     }
 }

@@ -101,7 +101,7 @@ async fn inspecting_a_directory_finds_damage_and_changes_nothing() {
     let node = start(&directory, Start::Bootstrap).await;
     node.call(&"in the snapshot".to_owned()).await.unwrap();
     let snapshot = node.handle().snapshot().await.unwrap();
-    let last = node.call(&"in the log".to_owned()).await.unwrap();
+    let last = node.call(&"in the log".to_owned()).await.unwrap().1;
     assert!(matches!(inspect(&directory, |_, _| ()), Err(BackupError::InUse(_))));
     assert!(matches!(inspect(data.path(), |_, _| ()), Err(BackupError::NotADataDirectory(_))));
     assert!(matches!(inspect(data.path().join("none"), |_, _| ()), Err(BackupError::Io(..))));

@@ -8,35 +8,19 @@ use synod::testing::MemoryNetwork;
 use synod::{App, DataDirectory, LockError, LockTable, Locks, MemoryStorage, Node, Protocol, Replica, Start};
 use tokio::time::Instant;
 
-use super::{List, builder, in_memory, join, next_seed, restore, voters};
+use super::{Texts, builder, in_memory, join, next_seed, restore, voters};
+use crate::support::{Hosts, PROTOCOLS};
 
-const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
 const TTL: Duration = Duration::from_secs(600);
 
-/// Three hosts on one network.
-struct Hosts {
-    network: MemoryNetwork,
-    storages: [MemoryStorage; 3],
-    protocol: Protocol,
+fn new_hosts(protocol: Protocol) -> Hosts {
+    Hosts::in_memory(&MemoryNetwork::seeded(next_seed()), move |it| it.protocol = protocol)
 }
 
-impl Hosts {
-    fn new(protocol: Protocol) -> Self {
-        let storages = std::array::from_fn(|_| MemoryStorage::new());
-        Self { network: MemoryNetwork::seeded(next_seed()), storages, protocol }
-    }
-
-    fn restored(protocol: Protocol, file: &Path) -> Self {
-        let hosts = Self::new(protocol);
-        synod::backup::restore(file, hosts.storages[0].clone(), |_, _| ()).unwrap();
-        hosts
-    }
-
-    async fn start<A: App + Default>(&self, at: usize, start: Start) -> Node<Replica<A>> {
-        let builder = Node::builder(self.storages[at].clone(), A::default()).network(self.network.host());
-        let builder = builder.listen(format!("127.0.0.1:{}", 7000 + at));
-        builder.options(|it| it.protocol = self.protocol).start(start).await.unwrap()
-    }
+fn restored(protocol: Protocol, file: &Path) -> Hosts {
+    let hosts = new_hosts(protocol);
+    synod::backup::restore(file, hosts.memories[0].clone(), |_, _| ()).unwrap();
+    hosts
 }
 
 async fn assert_suspended(locks: Locks) {
@@ -58,12 +42,12 @@ async fn granted(locks: Locks) -> synod::Lock {
 async fn a_lease_from_after_the_backup_is_outwaited<A: App + Default>(protocol: Protocol) {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("backup");
-    let old = Hosts::new(protocol).start::<A>(0, Start::Bootstrap).await;
+    let old = new_hosts(protocol).start::<A>(0, Start::Bootstrap).await;
     old.admin().backup(&file).await.unwrap();
     let earlier = old.locks().with_ttl(TTL).lock("job").await.unwrap();
     old.stop().await;
 
-    let node = Hosts::restored(protocol, &file).start::<A>(0, Start::Existing).await;
+    let node = restored(protocol, &file).start::<A>(0, Start::Existing).await;
     assert_suspended(node.locks()).await;
     assert!(matches!(node.locks().lock("other").await, Err(LockError::Unavailable(_))));
     assert_eq!(node.locks().list(None, 10).await.unwrap().locks, []);
@@ -82,7 +66,7 @@ async fn a_lease_from_after_the_backup_is_outwaited<A: App + Default>(protocol: 
 #[tokio::test(start_paused = true)]
 async fn a_restored_application_grants_no_lock_until_earlier_leases_have_ended() {
     for protocol in PROTOCOLS {
-        a_lease_from_after_the_backup_is_outwaited::<List>(protocol).await;
+        a_lease_from_after_the_backup_is_outwaited::<Texts>(protocol).await;
     }
 }
 
@@ -96,25 +80,25 @@ async fn a_restored_lock_service_grants_no_lock_until_earlier_leases_have_ended(
 #[tokio::test(start_paused = true)]
 async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
     for protocol in PROTOCOLS {
-        let old = Hosts::new(protocol);
-        let first = old.start::<List>(0, Start::Bootstrap).await;
+        let old = new_hosts(protocol);
+        let first = old.start::<Texts>(0, Start::Bootstrap).await;
         let (_second, survivor) =
-            (old.start::<List>(1, join(&first)).await, old.start::<List>(2, join(&first)).await);
+            (old.start::<Texts>(1, join(&first)).await, old.start::<Texts>(2, join(&first)).await);
         voters(&first, 3).await;
         survivor.stop().await;
         let _earlier = first.locks().with_ttl(TTL).lock("job").await.unwrap();
-        let mut hosts = Hosts::new(protocol);
-        hosts.storages[0] = old.storages[2].clone();
-        in_memory(&hosts.storages[0], protocol).recover().await.unwrap();
+        let mut hosts = new_hosts(protocol);
+        hosts.memories[0] = old.memories[2].clone();
+        in_memory(&hosts.memories[0], protocol).recover().await.unwrap();
 
         // The recovered node never sees a request for a lock while it leads.
-        let first = hosts.start::<List>(0, Start::Existing).await;
-        let mut nodes = vec![hosts.start::<List>(1, join(&first)).await, hosts.start(2, join(&first)).await];
+        let first = hosts.start::<Texts>(0, Start::Existing).await;
+        let mut nodes = vec![hosts.start::<Texts>(1, join(&first)).await, hosts.start(2, join(&first)).await];
         voters(&first, 3).await;
         nodes.insert(0, first);
         let lead =
             async |node: &Node<_>| node.admin().transfer(Some(node.identity().id.get())).await.unwrap();
-        let restart = async |nodes: &mut Vec<Node<Replica<List>>>| {
+        let restart = async |nodes: &mut Vec<Node<Replica<Texts>>>| {
             for (at, node) in nodes.iter_mut().enumerate() {
                 node.handle().snapshot().await.unwrap();
                 node.stop().await;
@@ -144,7 +128,7 @@ async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
 async fn each_restore_needs_a_decision_of_its_own() {
     for protocol in PROTOCOLS {
         let data = tempfile::tempdir().unwrap();
-        let mut node = Hosts::new(protocol).start::<List>(0, Start::Bootstrap).await;
+        let mut node = new_hosts(protocol).start::<Texts>(0, Start::Bootstrap).await;
         node.admin().resume_locks(TTL).await.unwrap();
         node.locks().try_lock("job").await.unwrap().release().await;
         // The second backup is taken during a suspension, which ends early, and the third one after it.
@@ -152,7 +136,7 @@ async fn each_restore_needs_a_decision_of_its_own() {
             let file = data.path().join(name);
             node.admin().backup(&file).await.unwrap();
             node.stop().await;
-            node = Hosts::restored(protocol, &file).start(0, Start::Existing).await;
+            node = restored(protocol, &file).start(0, Start::Existing).await;
             assert_suspended(node.locks()).await;
             assert_suspended(node.locks()).await;
             node.admin().resume_locks(Duration::from_secs(after)).await.unwrap();
@@ -166,10 +150,10 @@ async fn each_restore_needs_a_decision_of_its_own() {
 #[tokio::test(start_paused = true)]
 async fn a_node_number_is_granted_and_renewed_during_a_suspension() {
     for protocol in PROTOCOLS {
-        let hosts = Hosts::new(protocol);
-        hosts.start::<List>(0, Start::Bootstrap).await.stop().await;
-        in_memory(&hosts.storages[0], protocol).recover().await.unwrap();
-        let node = hosts.start::<List>(0, Start::Existing).await;
+        let hosts = new_hosts(protocol);
+        hosts.start::<Texts>(0, Start::Bootstrap).await.stop().await;
+        in_memory(&hosts.memories[0], protocol).recover().await.unwrap();
+        let node = hosts.start::<Texts>(0, Start::Existing).await;
         let _ids = node.snowflakes("jobs").await.unwrap();
         let held = node.locks().list(None, 10).await.unwrap().locks;
         for _ in 0..2 {
@@ -185,13 +169,13 @@ async fn a_restored_cluster_without_locks_stores_nothing_about_them() {
     for format in [Format::Cbor, Format::Postcard] {
         let data = tempfile::tempdir().unwrap();
         let (file, directory) = (data.path().join("backup"), data.path().join("new"));
-        let old = builder(MemoryStorage::new(), List::default()).options(|it| it.format = format);
+        let old = builder(MemoryStorage::new(), Texts::default()).options(|it| it.format = format);
         old.start(Start::Bootstrap).await.unwrap().admin().backup(&file).await.unwrap();
         restore(&file, &directory).unwrap();
         let node = super::start(&directory, Start::Existing).await;
         node.call(&"text".to_owned()).await.unwrap();
         node.stop().await;
-        let bare = Replica::new(List::default()).unwrap();
+        let bare = Replica::new(Texts::default()).unwrap();
         DataDirectory::open(&directory).unwrap().recover(bare, node.address()).unwrap();
     }
 }

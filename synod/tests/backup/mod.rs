@@ -10,43 +10,20 @@ mod transfers;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use synod::backup::{BackupError, DirectoryInfo, Inspection, inspect};
 use synod::testing::MemoryNetwork;
-use synod::{
-    App, Consistency, MemoryStorage, Node, NodeBuilder, Protocol, Recovered, Replica, Start, Storage,
-};
+use synod::{App, Consistency, MemoryStorage, Node, NodeBuilder, Protocol, Recovered, Start, Storage};
 
-use crate::support::{soon, voters};
-
-/// Appends texts, and replies with the log index.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct List(Vec<String>);
-
-type ListNode = Node<Replica<List>>;
-
-impl App for List {
-    type Command = String;
-    type Reply = u64;
-
-    fn apply(&mut self, text: String, index: u64) -> u64 {
-        self.0.push(text);
-        index
-    }
-}
+use crate::support::{TextNode, Texts, join, set_timeouts, soon, voters};
 
 fn builder<A: App>(storage: impl Into<Storage>, app: A) -> NodeBuilder<A> {
-    Node::builder(storage, app).listen("127.0.0.1:0").options(|options| {
-        options.consensus.election_timeout = Duration::from_millis(500);
-        options.consensus.heartbeat_interval = Duration::from_millis(50);
-    })
+    Node::builder(storage, app).listen("127.0.0.1:0").options(|it| set_timeouts(it, 500, 50))
 }
 
 /// A node on a seeded network of its own, for paused time.
-fn in_memory(storage: &MemoryStorage, protocol: Protocol) -> NodeBuilder<List> {
-    let builder = Node::builder(storage.clone(), List::default()).options(|it| it.protocol = protocol);
+fn in_memory(storage: &MemoryStorage, protocol: Protocol) -> NodeBuilder<Texts> {
+    let builder = Node::builder(storage.clone(), Texts::default()).options(|it| it.protocol = protocol);
     builder.network(MemoryNetwork::seeded(next_seed()))
 }
 
@@ -56,15 +33,11 @@ fn next_seed() -> u64 {
     SEED.replace(SEED.get() + 1)
 }
 
-async fn start(storage: impl Into<Storage>, start: Start) -> ListNode {
-    soon(builder(storage, List::default()).start(start)).await.unwrap()
+async fn start(storage: impl Into<Storage>, start: Start) -> TextNode {
+    soon(builder(storage, Texts::default()).start(start)).await.unwrap()
 }
 
-fn join<A: App>(node: &Node<Replica<A>>) -> Start {
-    Start::join([node.address().to_string()])
-}
-
-async fn texts(node: &ListNode) -> Vec<String> {
+async fn texts(node: &TextNode) -> Vec<String> {
     node.read(Consistency::Linearizable, |list| list.0.clone()).await.unwrap()
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use synod::Start;
 
-use super::{List, builder, restore, soon, start, tree};
+use super::{Texts, builder, restore, soon, start, tree};
 
 /// Gives a directory to another user if this process is root's. Returns its owner.
 fn give_away(directory: &Path) -> (u32, u32) {
@@ -33,7 +33,7 @@ async fn a_restore_and_a_recovery_leave_files_of_the_directorys_owner() {
     restore(&file, &data).unwrap();
     assert!(data.join("identity/node.state").exists());
     assert!(strangers().is_empty(), "{:?}", strangers());
-    soon(builder(&data, List::default()).recover()).await.unwrap();
+    soon(builder(&data, Texts::default()).recover()).await.unwrap();
     assert!(strangers().is_empty(), "{:?}", strangers());
 }
 

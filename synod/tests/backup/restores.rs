@@ -10,14 +10,14 @@ use synod::{Admin, Locks, MemoryStorage, Protocol, Remote, Snowflakes, Start, St
 use synod_redb::RedbStore;
 use tokio::task::JoinSet;
 
-use super::{List, builder, inspect_directory, join, restore, soon, start, texts, voters};
+use super::{Texts, builder, inspect_directory, join, restore, soon, start, texts, voters};
 
 async fn restores_what_was_acknowledged_under_load(protocol: Protocol, format: Format) {
     let data = tempfile::tempdir().unwrap();
     let (file, path) = (data.path().join("backup"), |name: &str| data.path().join(name));
     let start = async |name: &str, start: Start| {
         let builder =
-            builder(path(name), List::default()).options(|it| (it.protocol, it.format) = (protocol, format));
+            builder(path(name), Texts::default()).options(|it| (it.protocol, it.format) = (protocol, format));
         soon(builder.start(start)).await.unwrap()
     };
     let first = start("1", Start::Bootstrap).await;
@@ -28,7 +28,7 @@ async fn restores_what_was_acknowledged_under_load(protocol: Protocol, format: F
     let (count, mut counted) = tokio::sync::watch::channel(0);
     for writer in 0..8 {
         let (client, acknowledged, count) =
-            (remote.client::<List>(), Arc::clone(&acknowledged), count.clone());
+            (remote.client::<Texts>(), Arc::clone(&acknowledged), count.clone());
         writers.spawn(async move {
             for number in 0.. {
                 let text = format!("{writer}/{number} {}", "x".repeat(4000));
@@ -58,7 +58,7 @@ async fn restores_what_was_acknowledged_under_load(protocol: Protocol, format: F
     let (second, third) = (start("b", join(&first)).await, start("c", join(&first)).await);
     voters(&first, 3).await;
     first.stop().await;
-    assert!(soon(second.call(&"after".to_owned())).await.unwrap() >= restored.next.get());
+    assert!(soon(second.call(&"after".to_owned())).await.unwrap().1 >= restored.next.get());
     let found = texts(&third).await;
     let unique: BTreeSet<_> = found.iter().cloned().collect();
     assert!(unique.is_superset(&before) && unique.contains("after") && unique.len() == found.len());
@@ -84,11 +84,8 @@ async fn a_backup_of_format_version_2_under_load_has_every_acknowledged_write() 
 async fn locks_expire_and_tokens_grow(protocol: Protocol) {
     let data = tempfile::tempdir().unwrap();
     let (file, path) = (data.path().join("backup"), |name: &str| data.path().join(name));
-    let start = async |name: &str, start: Start| {
-        soon(builder(path(name), List::default()).options(|it| it.protocol = protocol).start(start))
-            .await
-            .unwrap()
-    };
+    let node = |name: &str| builder(path(name), Texts::default()).options(|it| it.protocol = protocol);
+    let start = async |name: &str, start: Start| soon(node(name).start(start)).await.unwrap();
     for _ in 0..4 {
         start("old", Start::Bootstrap).await.stop().await;
     }
@@ -112,7 +109,7 @@ async fn locks_expire_and_tokens_grow(protocol: Protocol) {
         node.admin().resume_locks(Duration::ZERO).await.unwrap();
         let token = soon(node.locks().lock("held")).await.unwrap().token();
         assert!(token > highest);
-        highest = node.call(&"more".to_owned()).await.unwrap();
+        highest = node.call(&"more".to_owned()).await.unwrap().1;
         node.stop().await;
     }
 }
@@ -166,7 +163,7 @@ async fn a_builder_restores_into_replaced_stores_but_not_into_used_ones() {
     old.admin().backup(&file).await.unwrap();
     let with_redb = |name: &str| {
         let log = path("elsewhere.redb");
-        builder(path(name), List::default())
+        builder(path(name), Texts::default())
             .log_store(move |store| Ok(RedbStore::open(log, &Default::default(), |work| store.spawn(work))?))
     };
     with_redb("new").restore(&file).await.unwrap();
@@ -188,7 +185,7 @@ async fn an_interrupted_restore_starts_no_node_and_can_be_repeated() {
     old.admin().backup(&file).await.unwrap();
     for step in 0..3 {
         let directory = data.path().join(step.to_string());
-        let builder = || builder(&directory, List::default());
+        let builder = || builder(&directory, Texts::default());
         let full = "the disk is full";
         match step {
             // Before anything is written, in the middle of the snapshot, and after it.

@@ -13,6 +13,7 @@ use synod::{Admin, AdminError, App, MemoryStorage, Node, Replica, Start, State};
 use tokio::sync::{Notify, watch};
 
 use super::{builder, join, restore, soon, tree, voters};
+use crate::support::assert_says;
 
 const BLOCK: usize = 64 << 10;
 
@@ -177,8 +178,7 @@ async fn a_failure_in_the_middle_is_an_error_and_leaves_no_file() {
     let (file, node) = (data.path().join("backup"), Database::default().node(Start::Bootstrap).await);
     let admin = Admin::connect([node.address().to_string()]).with_timeout(Duration::from_secs(3));
     node.call(&UNREADABLE).await.unwrap();
-    let error = admin.backup(&file).await.unwrap_err();
-    assert!(error.to_string().contains("a bad sector"), "{error}");
+    assert_says(admin.backup(&file).await.unwrap_err(), "a bad sector");
     node.call(&100).await.unwrap();
     let backup = begun(&admin, &file).await;
     node.stop().await;

@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 use synod::service::Format;
 use synod::testing::{Cluster, MemoryNetwork};
 use synod::{
-    App, CallError, Client, Consistency, Listener, MemoryStorage, Network, Node, Queries, Query, Remote,
-    Start, Stream, WatchError,
+    App, CallError, Client, Consistency, Listener, MemoryStorage, Network, Queries, Query, Remote, Stream,
+    WatchError,
 };
 
 use super::{Above, Length, List, ListNode, Slow, soon, stays_pending};
+use crate::support::{Padding, Sum, Texts, assert_says, join, local, pass, simulate_with, single};
 
 async fn call_at_once(client: &Client<List>, callers: u64) -> Vec<usize> {
     let call = |(number, client): (u64, Client<List>)| {
@@ -71,22 +72,18 @@ async fn a_silent_node_does_not_cost_a_client_its_working_connection_to_another(
     stays_pending(pause, remote.admin().status()).await;
     for _ in 0..20 {
         client.call(&0).await.unwrap();
-        stays_pending(pause, std::future::pending::<()>()).await;
+        pass(pause).await;
     }
     assert_eq!(connections.load(Ordering::Relaxed), 2, "one to the seed, and one to the leader");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_of_format_version_2_serves_concurrent_callers_before_and_after_its_migration() {
-    let old = |storage| {
-        Node::builder(storage, List::default()).options(|options| options.format = Format::Postcard)
-    };
-    let cluster = Cluster::start_with(1, old).await.unwrap();
+    let cluster = simulate_with::<List>(1, |it| it.format = Format::Postcard).await;
     let (node, client) = (cluster.node(0), cluster.remote().client());
     assert_eq!(call_at_once(&client, 5000).await, Vec::from_iter(1..=5000));
     assert_eq!(client.ask(&Length).await, Ok(5000));
-    let refused = node.locks().lock("a").await.unwrap_err().to_string();
-    assert!(refused.contains("Admin::migrate"), "{refused}");
+    assert_says(node.locks().lock("a").await.unwrap_err(), "Admin::migrate");
     let opened = sessions(node).await;
     assert!(opened <= 1025, "{opened} sessions");
 
@@ -106,17 +103,13 @@ async fn a_cancelled_call_holds_up_nobody_and_has_no_effect_after_the_next_one()
         assert!(client.call(&0).now_or_never().is_none());
     }
     let length = client.call(&1).await.unwrap();
-    stays_pending(Duration::from_secs(5), std::future::pending::<()>()).await;
+    pass(Duration::from_secs(5)).await;
     assert_eq!((client.ask(&Length).await, sessions(cluster.node(0)).await), (Ok(length), 1));
 }
 
 #[tokio::test]
 async fn the_callers_timeout_is_the_only_deadline() {
-    let node = Node::builder(MemoryStorage::new(), List::default())
-        .listen("127.0.0.1:0")
-        .start(Start::Bootstrap)
-        .await
-        .unwrap();
+    let node = single(local::<List>(MemoryStorage::new())).await;
     let (client, slow) = (synod::connect::<List>([node.address().to_string()]), Slow(Duration::from_secs(3)));
     let mut watch = client.watch_from_now().await.unwrap();
     assert_eq!(client.ask(&slow).await, Ok(slow.0));
@@ -125,18 +118,6 @@ async fn the_callers_timeout_is_the_only_deadline() {
     assert!(matches!(impatient, Err(CallError::Unknown(_))), "{impatient:?}");
     client.call(&5).await.unwrap();
     assert_eq!(soon(watch.next()).await.unwrap().command, 5);
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Texts;
-
-impl App for Texts {
-    type Command = String;
-    type Reply = usize;
-
-    fn apply(&mut self, text: String, _index: u64) -> usize {
-        text.len()
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -148,55 +129,24 @@ async fn a_command_that_is_too_long_is_refused_and_disturbs_no_other() {
         matches!(&refused, Err(CallError::Refused(why)) if why.contains("over the limit")),
         "{refused:?}"
     );
-    assert_eq!((before, after), (Ok(1), Ok(1)));
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Blob;
-
-#[derive(Serialize, Deserialize)]
-struct Megabyte;
-
-impl Query<Blob> for Megabyte {
-    const NAME: &str = "megabyte";
-    type Reply = String;
-
-    fn run(self, _: &Blob) -> String {
-        "x".repeat(1 << 20)
-    }
-}
-
-impl App for Blob {
-    type Command = ();
-    type Reply = ();
-
-    fn apply(&mut self, (): (), _index: u64) {}
-
-    fn queries(queries: &mut Queries<Self>) {
-        queries.add::<Megabyte>();
-    }
+    assert!(matches!((before.unwrap().0, after.unwrap().0), (1, 2) | (2, 1)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_long_replies_does_not_break_the_connection() {
-    let (cluster, connections) = (Cluster::start(1, Blob::default).await.unwrap(), Arc::default());
+    let (cluster, connections) = (Cluster::start(1, Sum::default).await.unwrap(), Arc::default());
     let network = Counting(cluster.network(0).host(), Arc::clone(&connections));
-    let client = Remote::connect_on(network, [cluster.node(0).address().to_string()]).client::<Blob>();
+    let client = Remote::connect_on(network, [cluster.node(0).address().to_string()]).client::<Sum>();
     let lengths =
-        try_join_all((0..300).map(|_| client.ask(&Megabyte).map(|it| it.map(|text| text.len())))).await;
+        try_join_all((0..300).map(|_| client.ask(&Padding(1 << 20)).map(|it| it.map(|text| text.len()))))
+            .await;
     assert_eq!((lengths, connections.load(Ordering::Relaxed)), (Ok(vec![1 << 20; 300]), 1));
 }
 
 #[test]
 fn clones_work_on_runtimes_that_nobody_drives_between_calls() {
     let server = tokio::runtime::Runtime::new().unwrap();
-    let node = server
-        .block_on(
-            Node::builder(MemoryStorage::new(), List::default())
-                .listen("127.0.0.1:0")
-                .start(Start::Bootstrap),
-        )
-        .unwrap();
+    let node = server.block_on(single(local::<List>(MemoryStorage::new())));
     let client = synod::connect::<List>([node.address().to_string()]);
     let runtimes =
         [(); 2].map(|()| tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
@@ -207,10 +157,8 @@ fn clones_work_on_runtimes_that_nobody_drives_between_calls() {
 
 #[tokio::test]
 async fn a_reader_leaves_a_node_that_is_alive_but_stuck() {
-    let node =
-        |start| Node::builder(MemoryStorage::new(), List::default()).listen("127.0.0.1:0").start(start);
-    let first = node(Start::Bootstrap).await.unwrap();
-    let second = node(Start::join([first.address().to_string()])).await.unwrap();
+    let first = single(local::<List>(MemoryStorage::new())).await;
+    let second = local::<List>(MemoryStorage::new()).start(join(&first)).await.unwrap();
     let client = synod::connect::<List>([&second, &first].map(|node| node.address().to_string()));
     assert_eq!(client.ask(&Length).await, Ok(0));
     let ((release, stuck), impatient) =
@@ -261,8 +209,7 @@ async fn a_query_has_its_own_reply_type_and_a_mistake_is_named() {
         matches!(&unlisted, Err(CallError::Refused(why)) if why.contains("App::queries")),
         "{unlisted:?}"
     );
-    let twice = Cluster::start(1, Twice::default).await.unwrap_err().to_string();
-    assert!(twice.contains("\"unlisted\""), "{twice}");
+    assert_says(Cluster::start(1, Twice::default).await.unwrap_err(), "\"unlisted\"");
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use synod::Node;
+use synod::NodeOptions;
 use synod::testing::Cluster;
 use tokio::time::Instant;
 
-use super::{List, PROTOCOLS, cluster_of, stays_pending};
+use super::{List, PROTOCOLS, cluster_of};
+use crate::support::{pass, simulate_with};
 
 /// Kills the leader, and returns how long the next write takes.
 async fn outage(cluster: &mut Cluster<List>) -> Duration {
@@ -17,13 +18,13 @@ async fn outage(cluster: &mut Cluster<List>) -> Duration {
     client.call(&2).await.unwrap();
     let outage = start.elapsed();
     cluster.restart(leader).await.unwrap();
-    stays_pending(Duration::from_secs(2), std::future::pending::<()>()).await;
+    pass(Duration::from_secs(2)).await;
     outage
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_leader_is_replaced_at_once() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         for nodes in [3, 5] {
             let mut cluster = cluster_of(nodes, protocol).await;
             cluster.network(0).set_latency(Duration::from_millis(1));
@@ -37,14 +38,10 @@ async fn a_killed_leader_is_replaced_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_lease_is_waited_out_but_no_longer() {
-    for &protocol in PROTOCOLS {
-        let build = move |storage| {
-            Node::builder(storage, List::default()).options(|it| {
-                it.protocol = protocol;
-                it.consensus.lease_drift_ppm = Some(1000);
-            })
-        };
-        let mut cluster = Cluster::start_with(3, build).await.unwrap();
+    for protocol in PROTOCOLS {
+        let options =
+            move |it: &mut NodeOptions| (it.protocol, it.consensus.lease_drift_ppm) = (protocol, Some(1000));
+        let mut cluster = simulate_with(3, options).await;
         for _ in 0..5 {
             let outage = outage(&mut cluster).await.as_millis();
             assert!((900..1250).contains(&outage), "{protocol:?}: {outage} ms");
@@ -54,12 +51,12 @@ async fn a_leader_lease_is_waited_out_but_no_longer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_follower_disturbs_nobody() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_of::<List>(3, protocol).await;
         let leader = cluster.leader().await;
         let before = cluster.node(leader).status();
         cluster.crash((leader + 1) % 3);
-        stays_pending(Duration::from_secs(5), std::future::pending::<()>()).await;
+        pass(Duration::from_secs(5)).await;
         let after = cluster.node((leader + 2) % 3).status();
         assert_eq!((after.term, after.leader), (before.term, before.leader), "{protocol:?}");
     }
@@ -67,7 +64,7 @@ async fn a_killed_follower_disturbs_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn a_running_voter_is_not_removed_right_after_another_has_crashed() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_of::<List>(3, protocol).await;
         let leader = cluster.leader().await;
         let (running, crashed) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -86,18 +83,18 @@ async fn a_running_voter_is_not_removed_right_after_another_has_crashed() {
 /// To the follower, this looks exactly like the leader's death.
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_loses_its_connections_does_not_disturb_a_healthy_leader() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         for nodes in [3, 5] {
             let cluster = cluster_of::<List>(nodes, protocol).await;
             let leader = cluster.leader().await;
             let before = cluster.node(leader).status();
             (1..=nodes / 2)
                 .for_each(|at| cluster.network((leader + at) % nodes).reject(cluster.network(leader)));
-            stays_pending(Duration::from_millis(100), std::future::pending::<()>()).await;
+            pass(Duration::from_millis(100)).await;
             assert_eq!(cluster.node((leader + 1) % nodes).status().leader, None, "it has noticed");
-            stays_pending(Duration::from_secs(3), std::future::pending::<()>()).await;
+            pass(Duration::from_secs(3)).await;
             cluster.network(0).heal();
-            stays_pending(Duration::from_secs(2), std::future::pending::<()>()).await;
+            pass(Duration::from_secs(2)).await;
             for at in 0..nodes {
                 let after = cluster.node(at).status();
                 assert_eq!(

@@ -1,6 +1,5 @@
 //! A firewall silently drops all open connections, while new ones work. Time is virtual.
 
-use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -10,6 +9,7 @@ use synod::{Client, Node, Protocol};
 use tokio::time::{Instant, timeout};
 
 use super::{Length, List, PROTOCOLS, stays_pending};
+use crate::support::{pass, simulate};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -21,7 +21,7 @@ async fn cluster(protocol: Protocol, election_timeout: Duration) -> Cluster<List
             it.consensus.heartbeat_interval = election_timeout / 10;
         })
     };
-    let cluster = Cluster::start_with(3, build).await.unwrap();
+    let cluster = simulate(3, build).await;
     cluster.network(0).set_latency(Duration::from_millis(1));
     cluster
 }
@@ -33,7 +33,7 @@ async fn all_write(clients: &[Client<List>]) {
 
 #[tokio::test(start_paused = true)]
 async fn clients_forwarded_calls_sleeping_groups_watches_and_locks_go_on() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let cluster = cluster(protocol, ELECTION_TIMEOUT).await;
         let remote = cluster.remote();
         remote.groups().create("sleeper", GroupSpec::new("list").protocol(protocol)).await.unwrap();
@@ -45,7 +45,7 @@ async fn clients_forwarded_calls_sleeping_groups_watches_and_locks_go_on() {
             ]);
         }
         all_write(&clients).await;
-        stays_pending(5 * ELECTION_TIMEOUT, pending::<()>()).await;
+        pass(5 * ELECTION_TIMEOUT).await;
         let lock = cluster.remote().locks().with_ttl(4 * ELECTION_TIMEOUT).lock("held").await.unwrap();
         let mut watch = cluster.remote().client::<List>().watch_from_now().await.unwrap();
         stays_pending(ELECTION_TIMEOUT / 10, watch.next()).await;
@@ -62,7 +62,7 @@ async fn clients_forwarded_calls_sleeping_groups_watches_and_locks_go_on() {
 
 #[tokio::test(start_paused = true)]
 async fn an_election_finds_the_idle_connections_between_followers_working() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster(protocol, ELECTION_TIMEOUT).await;
         let leader = cluster.leader().await;
         let clients = [cluster.remote().client(), cluster.node((leader + 1) % 3).client()];
@@ -90,7 +90,7 @@ async fn a_follower_gives_up_an_idle_connection_before_a_call_needs_it() {
     let follower = cluster.node((cluster.leader().await + 1) % 3);
     follower.call(&0).await.unwrap();
     cluster.network(0).forget_connections();
-    stays_pending(2 * ELECTION_TIMEOUT, pending::<()>()).await;
+    pass(2 * ELECTION_TIMEOUT).await;
     timeout(ELECTION_TIMEOUT / 10, follower.call(&0)).await.unwrap().unwrap();
 }
 

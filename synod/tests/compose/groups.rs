@@ -14,16 +14,17 @@ use std::time::Duration;
 use synod::groups::{GroupInfo, GroupOptions, GroupSpec, Groups, ReplicaState};
 use synod::testing::Cluster;
 use synod::{Client, Node, NodeBuilder, Storage};
-use tokio::time::interval;
+use synod_kit::Wait;
 
-use super::{Length, List, PROTOCOLS, soon};
+use super::{Length, List, PROTOCOLS};
+use crate::support::simulate;
 
 fn builder(storage: impl Into<Storage>) -> NodeBuilder<List> {
     Node::builder(storage, List::default()).group_kind("list", List::default)
 }
 
 async fn cluster_with(nodes: usize, change: fn(&mut GroupOptions)) -> Cluster<List> {
-    Cluster::start_with(nodes, move |it| builder(it).options(|it| change(&mut it.groups))).await.unwrap()
+    simulate(nodes, move |it| builder(it).options(|it| change(&mut it.groups))).await
 }
 
 async fn cluster(nodes: usize) -> Cluster<List> {
@@ -54,14 +55,8 @@ async fn all_grow_to(clients: &[Client<List>], length: usize) {
     }
 }
 
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let mut ticks = interval(Duration::from_millis(250));
-    soon(async {
-        while !holds().await {
-            ticks.tick().await;
-        }
-    })
-    .await;
+async fn eventually(holds: impl AsyncFnMut() -> bool) {
+    Wait::DEFAULT.every(Duration::from_millis(250)).until_async(holds).await;
 }
 
 /// Waits until all groups have three active replicas on such nodes.

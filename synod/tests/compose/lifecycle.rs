@@ -12,9 +12,10 @@ use synod::{
 };
 
 use super::{Length, List, Slow, soon, stays_pending, voters};
+use crate::support::{local, pass, simulate_with};
 
 fn in_memory(storage: &MemoryStorage) -> NodeBuilder<List> {
-    Node::builder(storage.clone(), List::default()).listen("127.0.0.1:0")
+    local::<List>(storage.clone())
 }
 
 #[tokio::test(start_paused = true)]
@@ -27,7 +28,7 @@ async fn a_joiner_that_crashes_at_any_time_finishes_however_it_is_restarted() {
             in_memory(&storage).network(host.clone()).start(Start::join([first.address().to_string()]));
         let crash = async {
             first.wait_for_members(|members| members.iter().count() == 2).await;
-            stays_pending(Duration::from_millis(after_ms), std::future::pending::<()>()).await;
+            pass(Duration::from_millis(after_ms)).await;
             host.crash();
             storage.crash();
         };
@@ -83,8 +84,7 @@ async fn a_node_that_cannot_run_never_becomes_a_member() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wiped_learner_replaces_its_former_self() {
-    let learner = |storage| Node::builder(storage, List::default()).options(|options| options.votes = false);
-    let mut cluster = Cluster::start_with(2, learner).await.unwrap();
+    let mut cluster = simulate_with::<List>(2, |it| it.votes = false).await;
     for id in [3, 4] {
         cluster.wipe(1);
         cluster.restart(1).await.unwrap();

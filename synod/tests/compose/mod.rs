@@ -11,7 +11,7 @@ mod services;
 mod slow_disks;
 mod slow_links;
 mod stalls;
-mod timers;
+pub(crate) mod timers;
 mod versions;
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use synod::testing::Cluster;
 use synod::{App, Node, NodeOptions, Protocol, Queries, Query, Replica};
 
-use crate::support::{soon, voters};
+use crate::support::{PROTOCOLS, set_timeouts, simulate_with, soon, voters};
 
 /// Appends numbers, and replies with the new length.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -95,20 +95,12 @@ impl Query<List> for Slow {
 }
 
 fn quick(options: &mut NodeOptions) {
-    options.consensus.election_timeout = Duration::from_millis(400);
-    options.consensus.heartbeat_interval = Duration::from_millis(40);
+    set_timeouts(options, 400, 40);
 }
-
-const PROTOCOLS: &[Protocol] = &[
-    Protocol::Raft,
-    #[cfg(feature = "paxos")]
-    Protocol::Paxos,
-];
 
 /// Nodes in memory, with the default timeouts.
 async fn cluster_of<A: App + Default>(nodes: usize, protocol: Protocol) -> Cluster<A> {
-    let build = move |storage| Node::builder(storage, A::default()).options(|it| it.protocol = protocol);
-    Cluster::start_with(nodes, build).await.unwrap()
+    simulate_with(nodes, move |it| it.protocol = protocol).await
 }
 
 /// Lets paused time pass, and checks that the future doesn't end meanwhile.

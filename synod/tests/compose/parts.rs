@@ -12,6 +12,7 @@ use synod_redb::RedbStore;
 use tempfile::TempDir;
 
 use super::{Above, Length, List, ListNode, quick, soon, voters};
+use crate::support::{join, local};
 
 #[derive(Clone, Copy)]
 enum Store {
@@ -50,7 +51,7 @@ impl Parts {
     }
 
     async fn start(&self, at: usize, seed: Option<&ListNode>) -> ListNode {
-        let start = seed.map_or(Start::Bootstrap, |seed| Start::join([seed.address().to_string()]));
+        let start = seed.map_or(Start::Bootstrap, join);
         soon(self.builder(at).start(start)).await.unwrap()
     }
 
@@ -144,9 +145,7 @@ suites! {
 #[tokio::test]
 async fn a_protocol_and_stores_of_ones_own_work_and_are_not_mixed_with_others() {
     let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
-    let plain = |name| {
-        Node::builder(data.path().join(name), List::default()).network(network.host()).listen("127.0.0.1:0")
-    };
+    let plain = |name| local::<List>(data.path().join(name)).network(network.host());
     let own = |name, protocol| {
         let builder = plain(name).replicated_log::<Raft<History>>(protocol);
         builder.log_store(|_| Ok(MemLogStore::new())).snapshot_store(|_| Ok(MemSnapshotStore::new(1 << 20)))

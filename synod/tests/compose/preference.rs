@@ -10,7 +10,7 @@ use synod::testing::Cluster;
 use synod::{Node, NodeOptions, Protocol};
 
 use super::{List, PROTOCOLS};
-use crate::support::pass;
+use crate::support::{pass, simulate};
 
 /// Three nodes. `change` gets the number of the start, which is that of the node until one restarts.
 async fn start(protocol: Protocol, has_groups: bool, change: fn(usize, &mut NodeOptions)) -> Cluster<List> {
@@ -22,7 +22,7 @@ async fn start(protocol: Protocol, has_groups: bool, change: fn(usize, &mut Node
         });
         if has_groups { builder.group_kind("list", List::default) } else { builder }
     };
-    Cluster::start_with(3, build).await.unwrap()
+    simulate(3, build).await
 }
 
 fn prefer(options: &mut NodeOptions, nodes: &[usize]) {
@@ -48,7 +48,7 @@ fn term(cluster: &Cluster<List>) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_returns_after_a_transfer_and_ever_later_after_crashes() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = start(protocol, false, |_, it| prefer(it, &[2, 1])).await;
         assert_eq!(leader_after(&cluster, 14).await, 2, "{protocol:?}");
         let admin = cluster.remote().admin();
@@ -72,7 +72,7 @@ async fn leadership_returns_after_a_transfer_and_ever_later_after_crashes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_learner_a_full_disk_a_lag_and_a_one_way_link_cause_no_election() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let learner =
             |start, it: &mut NodeOptions| (it.leader_priority, it.votes) = (u8::from(start == 2), start != 2);
         let cluster = start(protocol, false, learner).await;
@@ -100,7 +100,7 @@ async fn a_learner_a_full_disk_a_lag_and_a_one_way_link_cause_no_election() {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_that_prefer_each_other_do_not_take_turns() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let each_other = |start, it: &mut NodeOptions| prefer(it, if start == 0 { &[1, 0] } else { &[0, 1] });
         let cluster = start(protocol, false, each_other).await;
         let before = term(&cluster);

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{List, soon, stays_pending};
+use crate::support::{local, pass, simulate};
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -103,9 +104,9 @@ async fn ids_are_unique_and_need_no_leader() {
     // The leases are renewed for longer than their TTL, and are replaced after they were lost.
     let (name, first) =
         (|id: synod::idgen::SnowflakeId| format!("jobs/{}", id.node()), generators[0].next().await.unwrap());
-    stays_pending(Duration::from_secs(60), std::future::pending::<()>()).await;
+    pass(Duration::from_secs(60)).await;
     locks.revoke(&locks.holders(&name(first)).await.unwrap()[0]).await.unwrap();
-    stays_pending(Duration::from_secs(30), std::future::pending::<()>()).await;
+    pass(Duration::from_secs(30)).await;
     let later = generators[0].next().await.unwrap();
     assert!(later.node() != first.node() && locks.holders(&name(later)).await.unwrap().len() == 1);
 }
@@ -195,10 +196,7 @@ async fn until_states(members: &mut Members, expected: &[State]) {
 
 #[tokio::test(start_paused = true)]
 async fn gossip_shares_the_port_and_the_ids() {
-    let mut cluster =
-        Cluster::start_with(3, |storage| Node::builder(storage, List::default()).gossip("zone a"))
-            .await
-            .unwrap();
+    let mut cluster = simulate(3, |storage| Node::builder(storage, List::default()).gossip("zone a")).await;
     let mut members = cluster.node(0).gossip().unwrap();
     until_states(&mut members, &[State::Alive; 3]).await;
     let last = members.list().pop().unwrap();
@@ -216,7 +214,7 @@ async fn gossip_shares_the_port_and_the_ids() {
 #[tokio::test]
 async fn recovery_keeps_registers_and_a_bare_replica_refuses_to_lose_them() {
     let data = tempfile::tempdir().unwrap();
-    let builder = || Node::builder(data.path(), List::default()).listen("127.0.0.1:0");
+    let builder = || local::<List>(data.path());
     let node = builder().start(Start::Bootstrap).await.unwrap();
     node.registers().set("key", "value").await.unwrap();
     node.stop().await;

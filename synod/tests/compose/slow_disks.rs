@@ -1,13 +1,12 @@
 //! Syncs that take longer than the election timeout. Time is virtual.
 
-use std::io;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod::testing::Cluster;
 use tokio::time::Instant;
 
 use super::{List, PROTOCOLS, cluster_of, soon};
+use crate::log::Log;
 
 const SLOW: Duration = Duration::from_millis(1200);
 
@@ -24,7 +23,7 @@ async fn write(cluster: &Cluster<List>, rounds: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn if_all_disks_are_slow_the_leader_stays_and_writes_go_on() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         for nodes in [1, 3, 5] {
             let cluster = cluster_of(nodes, protocol).await;
             let term = cluster.node(cluster.leader().await).status().term;
@@ -38,7 +37,7 @@ async fn if_all_disks_are_slow_the_leader_stays_and_writes_go_on() {
 #[tokio::test(start_paused = true)]
 async fn nodes_with_slow_disks_elect_a_leader() {
     let cases: [&[u32]; 6] = [&[1], &[1, 1, 1], &[1, 1, 1, 1, 1], &[0, 0, 4], &[0, 0, 0, 3, 3], &[2, 2, 2]];
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         for slowness in cases {
             let mut cluster = cluster_of::<List>(slowness.len(), protocol).await;
             assert_eq!(cluster.leader().await, 0);
@@ -58,7 +57,7 @@ async fn nodes_with_slow_disks_elect_a_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_the_only_slow_disk_is_replaced() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let cluster = cluster_of(3, protocol).await;
         let slow = cluster.leader().await;
         cluster.storage(slow).set_sync_time(SLOW);
@@ -72,7 +71,7 @@ async fn a_leader_with_the_only_slow_disk_is_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn the_leadership_can_be_transferred_between_slow_disks() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let cluster = cluster_of(3, protocol).await;
         (0..3).for_each(|at| cluster.storage(at).set_sync_time(SLOW));
         write(&cluster, 2).await;
@@ -82,39 +81,9 @@ async fn the_leadership_can_be_transferred_between_slow_disks() {
     }
 }
 
-/// What the nodes of this thread log.
-#[derive(Clone, Default)]
-pub(super) struct Logged(Arc<Mutex<Vec<u8>>>);
-
-impl Logged {
-    /// Collects the lines until the second value is dropped.
-    pub(super) fn capture() -> (Self, impl Sized) {
-        let logged = Self::default();
-        // With only one subscriber, tracing would let another thread decide that nobody listens.
-        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-        let writer = logged.clone();
-        let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
-        (logged, (tracing::subscriber::set_default(subscriber), second))
-    }
-
-    pub(super) fn count(&self, text: &str) -> usize {
-        String::from_utf8_lossy(&self.0.lock().unwrap()).matches(text).count()
-    }
-}
-
-impl io::Write for Logged {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_slow_disk_causes_one_warning_per_minute() {
-    let (logged, _guard) = Logged::capture();
+    let (logged, _guard) = Log::capture();
     let warnings = || logged.count("is slow: a write has waited");
     let cluster = cluster_of(1, PROTOCOLS[0]).await;
     write(&cluster, 3).await;

@@ -2,29 +2,15 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use synod::Protocol;
 use synod::testing::Cluster;
-use synod::{App, Node, Protocol};
 use tokio::time::{Instant, timeout};
 
-use super::{PROTOCOLS, cluster_of, stays_pending};
+use super::{PROTOCOLS, cluster_of};
+use crate::support::{Texts, pass, simulate_with};
 
 const MIB: usize = 1 << 20;
 const MBIT: u64 = 1_000_000;
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Files(Vec<Bytes>);
-
-impl App for Files {
-    type Command = Bytes;
-    type Reply = usize;
-
-    fn apply(&mut self, file: Bytes, _index: u64) -> usize {
-        self.0.push(file);
-        self.0.len()
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Source {
@@ -43,22 +29,17 @@ struct Case {
     round_trip_ms: u64,
 }
 
-fn slow_down(cluster: &Cluster<Files>, bits_per_second: u64, round_trip_ms: u64) {
+fn slow_down(cluster: &Cluster<Texts>, bits_per_second: u64, round_trip_ms: u64) {
     (0..3).for_each(|at| cluster.network(at).set_bandwidth(Some(bits_per_second)));
     cluster.network(0).set_latency(Duration::from_millis(round_trip_ms / 2));
 }
 
 /// Node 2 is down, and has missed the payload.
-async fn with_a_lagging_node(protocol: Protocol, case: Case) -> Cluster<Files> {
-    let build = move |storage| {
-        Node::builder(storage, Files::default()).options(|it| {
-            it.protocol = protocol;
-            it.consensus.keep_entries = 0;
-        })
-    };
-    let mut cluster = Cluster::start_with(3, build).await.unwrap();
+async fn with_a_lagging_node(protocol: Protocol, case: Case) -> Cluster<Texts> {
+    let mut cluster =
+        simulate_with(3, move |it| (it.protocol, it.consensus.keep_entries) = (protocol, 0)).await;
     cluster.crash(2);
-    let (client, file) = (cluster.remote().client::<Files>(), Bytes::from(vec![7; case.entry]));
+    let (client, file) = (cluster.remote().client::<Texts>(), "x".repeat(case.entry));
     for _ in 0..case.payload / case.entry {
         client.call(&file).await.unwrap();
     }
@@ -70,12 +51,12 @@ async fn with_a_lagging_node(protocol: Protocol, case: Case) -> Cluster<Files> {
         }
     }
     // Nothing may pile up for the node meanwhile.
-    stays_pending(Duration::from_secs(10), std::future::pending::<()>()).await;
+    pass(Duration::from_secs(10)).await;
     cluster
 }
 
 async fn catches_up(case: Case) {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = with_a_lagging_node(protocol, case).await;
         let leader = cluster.leader().await;
         slow_down(&cluster, case.bits_per_second, case.round_trip_ms);
@@ -126,14 +107,14 @@ async fn little_is_sent_twice_on_any_link() {
 
 #[tokio::test(start_paused = true)]
 async fn more_writes_than_the_link_can_carry_cause_no_election() {
-    for &protocol in PROTOCOLS {
-        let cluster = cluster_of::<Files>(3, protocol).await;
+    for protocol in PROTOCOLS {
+        let cluster = cluster_of::<Texts>(3, protocol).await;
         let leader = cluster.node(cluster.leader().await);
         slow_down(&cluster, 2 * MBIT, 200);
-        let (term, file) = (leader.status().term, Bytes::from(vec![7; MIB / 128]));
+        let (term, file) = (leader.status().term, "x".repeat(MIB / 128));
         let client = leader.client().with_timeout(Duration::from_secs(60));
         let calls = futures_util::future::join_all((0..96).map(|_| client.call(&file))).await;
-        assert_eq!(calls.into_iter().map(Result::unwrap).max(), Some(96), "{protocol:?}");
+        assert_eq!(calls.into_iter().map(|it| it.unwrap().0).max(), Some(96), "{protocol:?}");
         assert_eq!(leader.status().term, term, "{protocol:?}");
     }
 }

@@ -10,7 +10,7 @@ use synod::testing::Cluster;
 use synod::{App, ApplyError, CallError, Client, Consistency, Context, Node, Protocol};
 
 use super::PROTOCOLS;
-use crate::support::{pass, soon};
+use crate::support::{assert_says, pass, simulate, soon};
 
 /// A broken one fails on [`FATAL`], after it has changed its state.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ async fn start(nodes: usize, protocol: Protocol, broken: &[usize]) -> Cluster<Su
         let new = move || Sum { sum: 0, is_broken };
         Node::builder(storage, new()).group_kind("sum", new).options(|it| it.protocol = protocol)
     };
-    Cluster::start_with(nodes, build).await.unwrap()
+    simulate(nodes, build).await
 }
 
 async fn assert_stalled(node: &Node<synod::Replica<Sum>>, text: &str) {
@@ -58,7 +58,7 @@ async fn assert_stalled(node: &Node<synod::Replica<Sum>>, text: &str) {
 #[tokio::test(start_paused = true)]
 async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
     for protocol in PROTOCOLS {
-        let mut cluster = start(3, *protocol, &[0, 1]).await;
+        let mut cluster = start(3, protocol, &[0, 1]).await;
         assert_eq!(cluster.leader().await, 0);
         assert_eq!(cluster.node(0).call(&FATAL).await, Ok(13));
         assert_eq!(cluster.leader().await, 2);
@@ -96,11 +96,11 @@ async fn a_full_leader_says_so_if_the_nodes_with_room_are_stalled() {
 #[tokio::test(start_paused = true)]
 async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
     for protocol in PROTOCOLS {
-        let mut cluster = start(3, *protocol, &[0]).await;
+        let mut cluster = start(3, protocol, &[0]).await;
         let (groups, broken) = (cluster.node(1).groups(), cluster.node(0).identity().id.get());
         let mut clients: Vec<(String, Client<Sum>)> = Vec::new();
         for name in ["a", "b", "c"] {
-            groups.create(name, GroupSpec::new("sum").protocol(*protocol)).await.unwrap();
+            groups.create(name, GroupSpec::new("sum").protocol(protocol)).await.unwrap();
             clients.push((name.to_owned(), groups.open(name).await.unwrap()));
         }
         let led = async || {
@@ -166,8 +166,7 @@ async fn the_last_replica_that_applies_commands_may_neither_stop_nor_be_drained_
         let [stalled, healthy] = [0, 2].map(|at| cluster.node(at).identity().id.get());
         admin.can_stop(&[stalled]).await.unwrap();
         for refused in [admin.can_stop(&[healthy]).await, admin.remove(healthy).await] {
-            let error = refused.unwrap_err().to_string();
-            assert!(error.contains(&format!("{name} needs node {healthy}")), "{error}");
+            assert_says(refused.unwrap_err(), &format!("{name} needs node {healthy}"));
         }
         assert!(cluster.remote().groups().nodes().await.unwrap().iter().all(|it| !it.is_draining));
     }
@@ -178,12 +177,11 @@ async fn the_last_replica_that_applies_commands_is_not_removed() {
     let started = AtomicU64::new(0);
     let build =
         move |storage| Node::builder(storage, Sum { sum: 0, is_broken: started.fetch_add(1, Relaxed) < 2 });
-    let cluster = Cluster::start_with(3, build).await.unwrap();
+    let cluster = simulate(3, build).await;
     assert_eq!(cluster.node(0).call(&FATAL).await, Ok(13));
     let (admin, [stalled, healthy]) =
         (cluster.remote().admin(), [0, 2].map(|at| cluster.node(at).identity().id.get()));
-    let error = admin.remove(healthy).await.unwrap_err().to_string();
-    assert!(error.contains("its other voters are stalled"), "{error}");
+    assert_says(admin.remove(healthy).await.unwrap_err(), "its other voters are stalled");
     admin.remove(stalled).await.unwrap();
 }
 
@@ -205,7 +203,7 @@ async fn a_stalled_node_is_not_preferred() {
         let is_broken = started.fetch_add(1, Relaxed) == 0;
         Node::builder(storage, Sum { sum: 0, is_broken }).options(|it| it.leader_priority = is_broken.into())
     };
-    let cluster = Cluster::start_with(3, build).await.unwrap();
+    let cluster = simulate(3, build).await;
     assert_eq!(cluster.remote().client::<Sum>().call(&FATAL).await, Ok(FATAL));
     let term = cluster.node(1).status().term;
     pass(Duration::from_secs(15)).await;

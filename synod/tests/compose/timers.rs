@@ -8,14 +8,14 @@ use synod::testing::Cluster;
 use synod::{App, ApplyError, CallError, Client, Context, Node, Protocol, Queries, Query, TimerId};
 
 use super::PROTOCOLS;
-use crate::support::{pass, soon};
+use crate::support::{pass, simulate, soon};
 
 /// The alarms that have rung, each with the time since it was set.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Alarms(Vec<Duration>);
+pub(crate) struct Alarms(pub(crate) Vec<Duration>);
 
 #[derive(Serialize, Deserialize)]
-enum Command {
+pub(crate) enum Command {
     Set(Duration, usize),
     Ring(SystemTime),
     Cancel(TimerId),
@@ -45,7 +45,7 @@ impl App for Alarms {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Rung;
+pub(crate) struct Rung;
 
 impl Query<Alarms> for Rung {
     const NAME: &str = "rung";
@@ -64,7 +64,7 @@ async fn start(protocol: Protocol) -> (Cluster<Alarms>, [Client<Alarms>; 2]) {
         let builder = Node::builder(storage, Alarms::default()).group_kind("alarms", Alarms::default);
         builder.options(|it| (it.protocol, it.driver.snapshot_after_commands) = (protocol, 2))
     };
-    let cluster = Cluster::start_with(3, build).await.unwrap();
+    let cluster = simulate(3, build).await;
     let remote = cluster.remote();
     remote.groups().create("a", GroupSpec::new("alarms").protocol(protocol)).await.unwrap();
     let clients = [remote.client(), remote.groups().open("a").await.unwrap()];
@@ -88,7 +88,7 @@ async fn assert_rung(clients: &[Client<Alarms>], count: usize, times: std::ops::
 #[tokio::test(start_paused = true)]
 async fn timers_fire_on_time_without_any_client_unless_they_are_cancelled() {
     for protocol in PROTOCOLS {
-        let (_cluster, clients) = start(*protocol).await;
+        let (_cluster, clients) = start(protocol).await;
         for client in &clients {
             let timer = client.call(&Command::Set(SECOND, 1)).await.unwrap().unwrap();
             client.call(&Command::Cancel(timer)).await.unwrap();
@@ -107,7 +107,7 @@ async fn timers_fire_on_time_without_any_client_unless_they_are_cancelled() {
 #[tokio::test(start_paused = true)]
 async fn the_crash_of_a_leader_does_not_restart_a_timer() {
     for protocol in PROTOCOLS {
-        let (mut cluster, clients) = start(*protocol).await;
+        let (mut cluster, clients) = start(protocol).await;
         let leader = cluster.remote().groups().leader("a").await.unwrap();
         cluster.remote().admin().transfer(Some(leader)).await.unwrap();
         set(&clients, 20 * SECOND, 1).await;
@@ -121,7 +121,7 @@ async fn the_crash_of_a_leader_does_not_restart_a_timer() {
 #[tokio::test(start_paused = true)]
 async fn a_timer_fires_once_although_all_nodes_restart_before_and_after() {
     for protocol in PROTOCOLS {
-        let (mut cluster, clients) = start(*protocol).await;
+        let (mut cluster, clients) = start(protocol).await;
         set(&clients, 10 * SECOND, 1).await;
         for _ in 0..2 {
             for at in 0..3 {

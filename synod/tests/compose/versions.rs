@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
 use synod::service::Format;
 use synod::testing::MemoryNetwork;
-use synod::{App, CallError, Client, MemoryStorage, Node, Protocol, Remote, Replica, Start};
+use synod::{App, CallError, Client, Node, NodeOptions, Protocol, Remote, Replica};
 
 use super::PROTOCOLS;
-use crate::support::{pass, soon, voters};
+use crate::support::{Hosts, pass, soon, voters};
 
 #[derive(Serialize, Deserialize)]
 enum OldCommand {
@@ -55,39 +54,26 @@ impl App for New {
     }
 }
 
-struct Host {
-    address: String,
-    network: MemoryNetwork,
-    storage: MemoryStorage,
-    setup: (Protocol, Format),
+/// Hosts whose nodes have groups, if their format allows that.
+struct Site {
+    hosts: Hosts,
+    format: Format,
 }
 
-const FIRST: &str = "127.0.0.1:7001";
-
-impl Host {
-    fn three(setup: (Protocol, Format)) -> [Self; 3] {
-        let network = MemoryNetwork::seeded(0);
-        [7001, 7002, 7003].map(|port| {
-            let address = format!("127.0.0.1:{port}");
-            Self { address, network: network.host(), storage: MemoryStorage::new(), setup }
-        })
+impl Site {
+    fn new(protocol: Protocol, format: Format) -> Self {
+        let options = move |it: &mut NodeOptions| (it.protocol, it.format) = (protocol, format);
+        Self { hosts: Hosts::in_memory(&MemoryNetwork::seeded(0), options), format }
     }
 
-    async fn start<A: App + Default + DeserializeOwned>(&self) -> Node<Replica<A>> {
-        let builder = Node::builder(self.storage.clone(), A::default())
-            .options(|it| (it.protocol, it.format) = self.setup)
-            .network(self.network.clone())
-            .listen(&self.address);
-        let builder =
-            if self.setup.1 == Format::Cbor { builder.group_kind("sum", A::default) } else { builder };
-        soon(builder.start(if self.address == FIRST { Start::Bootstrap } else { Start::join([FIRST]) }))
-            .await
-            .unwrap()
+    async fn start<A: App + Default>(&self, at: usize) -> Node<Replica<A>> {
+        let node = self.hosts.builder(at, A::default());
+        let node = if self.format == Format::Cbor { node.group_kind("sum", A::default) } else { node };
+        soon(node.start(self.hosts.entry(at))).await.unwrap()
     }
 
-    fn crash<A>(&mut self, node: Node<A>) {
-        self.network.crash();
-        self.storage.crash();
+    fn crash<A>(&mut self, at: usize, node: Node<A>) {
+        self.hosts.crash(at);
         drop(node);
     }
 }
@@ -104,11 +90,11 @@ async fn all_refuse(clients: &[Client<New>]) {
 async fn a_variant_is_refused_until_the_last_member_is_upgraded() {
     let setups = PROTOCOLS.iter().map(|it| (*it, Format::Cbor)).chain([(Protocol::Raft, Format::Postcard)]);
     for (protocol, format) in setups {
-        let mut hosts = Host::three((protocol, format));
-        let (first, second) = (hosts[0].start::<New>().await, hosts[1].start::<New>().await);
-        let third = hosts[2].start::<Old>().await;
+        let mut site = Site::new(protocol, format);
+        let (first, second) = (site.start::<New>(0).await, site.start::<New>(1).await);
+        let third = site.start::<Old>(2).await;
         voters(&first, 3).await;
-        let remote = Remote::connect_on(hosts[0].network.host(), [FIRST]);
+        let remote = site.hosts.remote(1);
         let mut clients = vec![remote.client::<New>()];
         if format == Format::Cbor {
             remote.groups().create("a", GroupSpec::new("sum").protocol(protocol)).await.unwrap();
@@ -117,10 +103,10 @@ async fn a_variant_is_refused_until_the_last_member_is_upgraded() {
         pass(Duration::from_secs(1)).await;
         all_refuse(&clients[..1]).await;
         // The others restart while the old node is down, and remember what it runs.
-        hosts[2].crash(third);
-        hosts[0].crash(first);
-        hosts[1].crash(second);
-        let (first, _second) = tokio::join!(hosts[0].start::<New>(), hosts[1].start::<New>());
+        site.crash(2, third);
+        site.crash(0, first);
+        site.crash(1, second);
+        let (first, _second) = tokio::join!(site.start::<New>(0), site.start::<New>(1));
         for client in &clients {
             assert_eq!(client.call(&NewCommand::Add(3)).await, Ok(3));
         }
@@ -132,7 +118,7 @@ async fn a_variant_is_refused_until_the_last_member_is_upgraded() {
         );
         assert_eq!(versions[2].kinds.get("sum"), (format == Format::Cbor).then_some(&0));
 
-        let _third = hosts[2].start::<New>().await;
+        let _third = site.start::<New>(2).await;
         for client in &clients {
             assert_eq!(client.call(&NewCommand::Double).await, Ok(6));
         }
@@ -141,43 +127,44 @@ async fn a_variant_is_refused_until_the_last_member_is_upgraded() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_is_noticed_at_once_and_only_the_members_of_a_group_count() {
-    let mut hosts = Host::three((Protocol::Raft, Format::Cbor));
-    let first = hosts[0].start::<New>().await;
+    let mut site = Site::new(Protocol::Raft, Format::Cbor);
+    let first = site.start::<New>(0).await;
     first.groups().create("alone", GroupSpec::new("sum").replicas(1)).await.unwrap();
-    let (_second, third) = (hosts[1].start::<New>().await, hosts[2].start::<New>().await);
+    let (_second, third) = (site.start::<New>(1).await, site.start::<New>(2).await);
     voters(&first, 3).await;
     pass(Duration::from_secs(1)).await;
-    hosts[2].crash(third);
-    let third = hosts[2].start::<Old>().await;
+    site.crash(2, third);
+    let third = site.start::<Old>(2).await;
     pass(Duration::from_millis(100)).await;
     all_refuse(&[first.client()]).await;
     let group = first.groups().open::<New>("alone").await.unwrap();
     assert_eq!(group.call(&NewCommand::Double).await, Ok(0));
 
-    hosts[2].crash(third);
+    site.crash(2, third);
     first.admin().remove(3).await.unwrap();
     assert_eq!(first.call(&NewCommand::Double).await, Ok(0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_retry_stays_in_doubt() {
-    let mut hosts = Host::three((Protocol::Raft, Format::Cbor));
-    let (first, _second) = (hosts[0].start::<New>().await, hosts[1].start::<New>().await);
-    let outside = hosts[0].network.host();
-    let client =
-        Remote::connect_on(outside.clone(), [FIRST]).client::<New>().with_timeout(Duration::from_secs(30));
+    let mut site = Site::new(Protocol::Raft, Format::Cbor);
+    let (first, _second) = (site.start::<New>(0).await, site.start::<New>(1).await);
+    let outside = site.hosts.networks[0].host();
+    let client = Remote::connect_on(outside.clone(), &site.hosts.addresses[..1])
+        .client::<New>()
+        .with_timeout(Duration::from_secs(30));
     assert_eq!(client.call(&NewCommand::Add(1)).await, Ok(1));
-    hosts[0].storage.set_sync_time(Duration::from_millis(200));
+    site.hosts.memories[0].set_sync_time(Duration::from_millis(200));
     let lose_the_reply = async {
         pass(Duration::from_millis(100)).await;
         outside.isolate();
         pass(Duration::from_secs(1)).await;
-        hosts[0].storage.set_sync_time(Duration::ZERO);
+        site.hosts.memories[0].set_sync_time(Duration::ZERO);
         // The old program gets a snapshot that includes the command.
-        let third = hosts[2].start::<New>().await;
+        let third = site.start::<New>(2).await;
         third.handle().snapshot().await.unwrap();
-        hosts[2].crash(third);
-        let third = hosts[2].start::<Old>().await;
+        site.crash(2, third);
+        let third = site.start::<Old>(2).await;
         pass(Duration::from_secs(5)).await;
         outside.heal();
         third

@@ -15,11 +15,13 @@ use serde_json::{Value, json};
 use synod::service::Format;
 use synod::sim::Simulation;
 use synod::{
-    AdminError, App, CallError, Consistency, DataDirectory, Node, NodeOptions, Opening, Replica, Start,
-    StartError, connect,
+    AdminError, App, CallError, Consistency, DataDirectory, Node, NodeOptions, Replica, Start, StartError,
+    connect,
 };
 
 use shapes::{Shape, shape};
+
+use crate::support::{Fragile, POISON, Sum, assert_says, open, poisoned_entry};
 
 /// Keeps every command, and replies with it. `V` is its version.
 #[derive(Clone, Serialize, Deserialize)]
@@ -45,13 +47,6 @@ impl<T, const V: u32> Default for Keep<T, V> {
     fn default() -> Self {
         Self(HashMap::new())
     }
-}
-
-fn open<A: App + Default>(path: &Path) -> Opening<A> {
-    Node::open(path, A::default()).listen("127.0.0.1:0").options(|options| {
-        options.consensus.election_timeout = Duration::from_millis(200);
-        options.consensus.heartbeat_interval = Duration::from_millis(40);
-    })
 }
 
 /// The state, once there is a leader.
@@ -154,8 +149,7 @@ async fn the_log_stays_if_the_state_does_not_read_back() {
     let data = tempfile::tempdir().unwrap();
     let node = open::<OneWay>(data.path()).start(Start::Bootstrap).await.unwrap();
     node.client().call(&5).await.unwrap();
-    let error = node.handle().snapshot().await.unwrap_err().to_string();
-    assert!(error.contains("missing field `sum`"), "{error}");
+    assert_says(node.handle().snapshot().await.unwrap_err(), "missing field `sum`");
     node.stop().await;
     assert_eq!(state(&open::<OneWay>(data.path()).start(Start::Existing).await.unwrap()).await.sum, 5);
 }
@@ -240,57 +234,42 @@ async fn a_cluster_that_crashed_while_it_was_bootstrapped_still_gets_cbor() {
     assert_eq!(format(&node).await, Format::Cbor);
 }
 
-/// Panics on zero, unless it is corrected.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Divide<const IS_CORRECTED: bool>(u64);
-
-impl<const IS_CORRECTED: bool> App for Divide<IS_CORRECTED> {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, by: u64, _index: u64) -> u64 {
-        self.0 += if IS_CORRECTED { 100 / by.max(1) } else { 100 / by };
-        self.0
-    }
-}
-
 /// Returns the entry that the error names.
 async fn poison(path: &Path) -> u64 {
-    let node = open::<Divide<false>>(path).start(Start::Bootstrap).await.unwrap();
+    let node = open::<Fragile>(path).start(Start::Bootstrap).await.unwrap();
     let client = node.client().with_timeout(Duration::from_secs(3600));
     client.call(&50).await.unwrap();
     let first = tokio::select! {
-        reply = client.call(&0) => panic!("{reply:?}"),
+        reply = client.call(&POISON) => panic!("{reply:?}"),
         why = node.stopped() => why.unwrap(),
     };
-    let again = match open::<Divide<false>>(path).start(Start::Existing).await {
+    let again = match open::<Fragile>(path).start(Start::Existing).await {
         Ok(node) => node.stopped().await.unwrap(),
         Err(error) => error.to_string(),
     };
     assert_eq!(again, first);
-    let (_, index) = first.split_once("panicked on entry ").expect(&first);
-    index.split_once(": attempt to divide by zero").expect(&first).0.parse().unwrap()
+    poisoned_entry(&first)
 }
 
 #[tokio::test]
 async fn a_corrected_program_gets_past_a_panic() {
     let data = tempfile::tempdir().unwrap();
     poison(data.path()).await;
-    let node = open::<Divide<true>>(data.path()).start(Start::Existing).await.unwrap();
-    assert_eq!(node.client().call(&100).await, Ok(103));
+    let node = open::<Sum>(data.path()).start(Start::Existing).await.unwrap();
+    assert_eq!(node.client().call(&100).await, Ok(150 + POISON));
 }
 
 #[tokio::test]
 async fn so_does_skipping_the_entry_on_all_members() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let index = poison(data.path()).await;
-    let node = open::<Divide<false>>(data.path()).skip(index).start(Start::Existing).await.unwrap();
-    assert_eq!(node.client().call(&100).await, Ok(3));
-    let joining = open::<Divide<false>>(other.path()).skip(index).options(|options| options.votes = false);
-    assert_eq!(state(&joining.start(Start::join([node.address().to_string()])).await.unwrap()).await.0, 3);
+    let node = open::<Fragile>(data.path()).skip(index).start(Start::Existing).await.unwrap();
+    assert_eq!(node.client().call(&100).await, Ok(150));
+    let joining = open::<Fragile>(other.path()).skip(index).options(|options| options.votes = false);
+    assert_eq!(state(&joining.start(Start::join([node.address().to_string()])).await.unwrap()).await.0, 150);
 
     node.handle().snapshot().await.unwrap();
     node.stop().await;
-    let node = open::<Divide<false>>(data.path()).start(Start::Existing).await.unwrap();
-    assert_eq!(state(&node).await.0, 3, "the snapshot covers the entry");
+    let node = open::<Fragile>(data.path()).start(Start::Existing).await.unwrap();
+    assert_eq!(state(&node).await.0, 150, "the snapshot covers the entry");
 }

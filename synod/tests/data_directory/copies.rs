@@ -1,7 +1,5 @@
 //! Copies of a data directory are refused and disturb nobody, but a node can move.
 
-use std::hash::{BuildHasher as _, RandomState};
-use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -9,33 +7,26 @@ use synod::membership::gossip::State;
 use synod::testing::MemoryNetwork;
 use synod::transport::ids::NodeId;
 use synod::transport::store::StateStore as _;
-use synod::{Consistency, Node, Protocol, Registers, Replica, Start, StartError};
+use synod::{Consistency, Protocol, Registers, Start, StartError};
 use synod_wal::FileStateStore;
-use tempfile::TempDir;
 
-use super::lost::copy;
 use super::{Sum, soon};
-use crate::support::pass;
+use crate::support::{Hosts, PROTOCOLS, SumNode, assert_says, copy, pass, private_addresses};
 
-type SumNode = Node<Replica<Sum>>;
-
-/// Real directories, on a network in memory and in virtual time. Host `n` has the port `n`.
+/// Real directories, on a network in memory and in virtual time.
 struct Site {
-    data: TempDir,
-    hosts: Vec<MemoryNetwork>,
-    protocol: Protocol,
+    hosts: Hosts,
 }
 
 fn address(host: usize) -> String {
-    format!("127.0.0.1:{}", 7000 + host)
+    format!("127.0.0.1:{}", 7001 + host)
 }
 
 impl Site {
     /// Starts nodes on the first hosts, in directories with the same numbers.
     async fn start(protocol: Protocol, count: usize) -> (Self, Vec<SumNode>) {
-        let network = MemoryNetwork::seeded(1);
-        let hosts = (0..5).map(|_| network.host()).collect();
-        let site = Self { data: tempfile::tempdir().unwrap(), hosts, protocol };
+        let site =
+            Self { hosts: Hosts::on_disk(&MemoryNetwork::seeded(1), move |it| it.protocol = protocol) };
         let start = |at: usize| site.builder(&at.to_string(), at).bootstrap((0..count).map(address));
         let nodes = soon(try_join_all((0..count).map(start))).await.unwrap();
         assert_eq!(nodes[0].call(&1).await, Ok(1));
@@ -43,11 +34,7 @@ impl Site {
     }
 
     fn builder(&self, dir: &str, host: usize) -> synod::NodeBuilder<Sum> {
-        let builder = Node::builder(self.data.path().join(dir), Sum::default()).gossip("");
-        builder
-            .network(self.hosts[host].clone())
-            .listen(address(host))
-            .options(|it| it.protocol = self.protocol)
+        self.hosts.builder_in(self.hosts.path(dir).into(), host, Sum::default()).gossip("")
     }
 
     async fn restart(&self, dir: &str, host: usize) -> Result<SumNode, StartError> {
@@ -55,7 +42,7 @@ impl Site {
     }
 
     fn copy(&self, from: usize, to: &str) {
-        copy(&self.data.path().join(from.to_string()), &self.data.path().join(to));
+        copy(&self.hosts.path(from), &self.hosts.path(to));
     }
 
     async fn refusal(&self, dir: &str, host: usize) -> String {
@@ -108,7 +95,7 @@ async fn a_copy_of_a_running_node_is_refused_however_often_it_starts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member_for_a_copy() {
-    for protocol in [Protocol::Raft, Protocol::Paxos] {
+    for protocol in PROTOCOLS {
         let (site, mut nodes) = Site::start(protocol, 3).await;
         let joiner = soon(site.builder("3", 3).start(Start::join([address(0)]))).await.unwrap();
         // The members tell it their progress meanwhile.
@@ -119,7 +106,7 @@ async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member
         soon(nodes[0].admin().remove(old.get())).await.unwrap();
         // The record of a join that hasn't caught up yet: its version, the seeds, whether it wants a vote, and whether it has the data.
         let unfinished = postcard::to_extend(&(vec![address(0)], true, false), vec![1]).unwrap();
-        let identity = site.data.path().join("3/identity");
+        let identity = site.hosts.path("3/identity");
         FileStateStore::open(identity).unwrap().set("joining", &unfinished).unwrap();
 
         nodes.push(site.restart("3", 3).await.unwrap());
@@ -135,9 +122,9 @@ async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member
 async fn one_peer_that_reaches_the_original_is_enough() {
     let (site, nodes) = Site::start(Protocol::Raft, 3).await;
     site.copy(0, "copy");
-    [1, 3].into_iter().for_each(|host| site.hosts[0].cut(&site.hosts[host]));
+    [1, 3].into_iter().for_each(|host| site.hosts.networks[0].cut(&site.hosts.networks[host]));
     assert!(site.refusal("copy", 3).await.contains(&address(0)));
-    site.hosts[0].heal();
+    site.hosts.networks[0].heal();
     assert_healthy(&nodes).await;
 }
 
@@ -147,11 +134,11 @@ async fn a_copy_waits_out_a_brief_partition_of_the_original() {
     site.copy(0, "copy");
     // The copy and node 1 are a majority on their side.
     for (one, other) in [(0, 1), (0, 3), (2, 1), (2, 3)] {
-        site.hosts[one].cut(&site.hosts[other]);
+        site.hosts.networks[one].cut(&site.hosts.networks[other]);
     }
     let (error, ()) = tokio::join!(site.refusal("copy", 3), async {
         pass(Duration::from_secs(4)).await;
-        site.hosts[0].heal();
+        site.hosts.networks[0].heal();
     });
     assert!(error.contains(&address(0)), "{error}");
     assert_healthy(&nodes).await;
@@ -161,17 +148,16 @@ async fn a_copy_waits_out_a_brief_partition_of_the_original() {
 async fn a_copy_that_has_started_alone_stops_when_it_meets_the_others() {
     let (site, nodes) = Site::start(Protocol::Paxos, 3).await;
     site.copy(0, "copy");
-    site.hosts[3].isolate();
+    site.hosts.networks[3].isolate();
     let copy = site.restart("copy", 3).await.unwrap();
-    site.hosts[3].heal();
-    let reason = soon(copy.stopped()).await.unwrap();
-    assert!(reason.contains(&address(0)), "{reason}");
+    site.hosts.networks[3].heal();
+    assert_says(soon(copy.stopped()).await.unwrap(), &address(0));
     assert_healthy(&nodes).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_moves_and_its_old_directory_is_refused() {
-    for protocol in [Protocol::Raft, Protocol::Paxos] {
+    for protocol in PROTOCOLS {
         let (site, mut nodes) = Site::start(protocol, 3).await;
         nodes[0].stop().await;
         site.copy(0, "moved");
@@ -187,21 +173,20 @@ async fn a_node_moves_and_its_old_directory_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_node_returns_elsewhere_while_its_old_connections_are_half_open() {
     let (site, mut nodes) = Site::start(Protocol::Raft, 3).await;
-    site.hosts[0].isolate();
+    site.hosts.networks[0].isolate();
     pass(Duration::from_secs(6)).await;
     site.copy(0, "moved");
     let old = std::mem::replace(&mut nodes[0], site.restart("moved", 3).await.unwrap());
     assert_eq!(soon(nodes[0].call(&1)).await, Ok(2));
-    site.hosts[0].heal();
-    let reason = soon(old.stopped()).await.unwrap();
-    assert!(reason.contains(&address(3)), "{reason}");
+    site.hosts.networks[0].heal();
+    assert_says(soon(old.stopped()).await.unwrap(), &address(3));
     assert_healthy(&nodes).await;
 }
 
 /// The backup is from the last run, so its next incarnation is new. No leader remembers what the node had acknowledged.
 #[tokio::test(start_paused = true)]
 async fn a_backup_is_refused_after_the_whole_cluster_has_restarted() {
-    for protocol in [Protocol::Raft, Protocol::Paxos] {
+    for protocol in PROTOCOLS {
         let (site, nodes) = Site::start(protocol, 3).await;
         site.copy(0, "backup");
         nodes[2].stop().await;
@@ -213,27 +198,16 @@ async fn a_backup_is_refused_after_the_whole_cluster_has_restarted() {
             site.restart("backup", 0).await.unwrap().stop().await;
         }
         let witness = site.restart("1", 1).await.unwrap();
-        let error = site.refusal("backup", 0).await;
-        assert!(error.contains("has lost entries"), "{error}");
+        assert_says(site.refusal("backup", 0).await, "has lost entries");
         let _original = site.restart("0", 0).await.unwrap();
         assert_eq!(soon(witness.call(&1)).await, Ok(3));
         assert_eq!(soon(witness.read(Consistency::Linearizable, |sum| sum.0)).await, Ok(3));
     }
 }
 
-/// Three addresses for a cluster, and a spare one.
-fn addresses() -> ([SocketAddr; 3], SocketAddr) {
-    // With an IP address of their own, nobody takes their ports in between.
-    let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
-    let ip = if cfg!(target_os = "linux") { [127, x, y, 4] } else { [127, 0, 0, 1] };
-    let listeners = [(); 4].map(|()| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap());
-    let [one, two, three, spare] = listeners.map(|it| it.local_addr().unwrap());
-    ([one, two, three], spare)
-}
-
 #[tokio::test]
 async fn registers_refuse_copies_and_backups_but_can_move() {
-    let (data, (list, spare)) = (tempfile::tempdir().unwrap(), addresses());
+    let (data, [list @ .., spare]) = (tempfile::tempdir().unwrap(), private_addresses::<4>());
     let dir = |name: &str| data.path().join(name);
     let open = |number: u64| Registers::open(dir(&number.to_string()), number, list);
     let start = async |name, address| soon(Registers::join(dir(name), 1, address, list)).await;
@@ -250,8 +224,7 @@ async fn registers_refuse_copies_and_backups_but_can_move() {
 
     // Together with node 3, the backup would return the old value.
     let (two, _three) = soon(async { tokio::try_join!(open(2), open(3)) }).await.unwrap();
-    let error = start("backup", list[0]).await.unwrap_err().to_string();
-    assert!(error.contains("has lost its data"), "{error}");
+    assert_says(start("backup", list[0]).await.unwrap_err(), "has lost its data");
 
     copy(&dir("1"), &dir("moved"));
     let moved = start("moved", spare).await.unwrap();

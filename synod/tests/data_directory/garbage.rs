@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
 use synod::testing::Cluster;
 use synod::{App, Client, Node, Protocol};
+use synod_kit::until_async;
 
-use super::hosts::until;
+use crate::support::simulate;
 
 /// Enough to be worth a snapshot.
 const LARGE: usize = 4 << 20;
@@ -60,9 +61,9 @@ async fn check(
         is_new.store(at < upgraded, Relaxed);
         cluster.restart(at).await.unwrap();
         // Until its own replica runs, the node lets another one answer.
-        until(async || cluster.node(at).check_ready().await.is_ok()).await;
+        until_async(async || cluster.node(at).check_ready().await.is_ok()).await;
         for (client, group) in clients(cluster, at).await.iter().zip(["default", "other"]) {
-            until(async || client.query_stale(&0).await.is_ok_and(|(found, _)| found == len)).await;
+            until_async(async || client.query_stale(&0).await.is_ok_and(|(found, _)| found == len)).await;
             assert_eq!(client.query_stale(&0).await, Ok((len, replayed)), "node {at}, {group} group");
         }
     }
@@ -76,7 +77,7 @@ async fn every_replica_replaces_a_large_snapshot_once_its_state_is_small_and_not
         let builder = Node::builder(storage, Padding::default()).group_kind("padding", Padding::default);
         if has_second_kind.load(Relaxed) { builder.group_kind("new", Padding::default) } else { builder }
     };
-    let cluster = Cluster::start_with(2, build).await.unwrap();
+    let cluster = simulate(2, build).await;
     let spec = GroupSpec::new("padding").protocol(Protocol::Paxos).replicas(2);
     cluster.node(0).groups().create("other", spec).await.unwrap();
     for client in clients(&cluster, 0).await {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use synod_wal::{Change, Content, Options, Record, Wal};
 
-use super::hosts::{files, flip};
+use crate::support::{files, flip};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum File {

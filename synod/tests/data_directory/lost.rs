@@ -1,9 +1,7 @@
 //! A node that has found out that it has lost data never takes part again.
 
-use std::fs;
-use std::hash::{BuildHasher as _, RandomState};
-use std::net::{SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use synod::transport::ids::NodeId;
@@ -14,8 +12,7 @@ use synod::{
 use tempfile::TempDir;
 
 use super::{Sum, soon};
-
-type SumNode = Node<Replica<Sum>>;
+use crate::support::{SumNode, copy, private_addresses};
 
 /// Three nodes, numbered from 1, that keep their addresses when they restart.
 struct Cluster {
@@ -26,15 +23,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(protocol: Protocol) -> Self {
-        // With an IP address of their own, nobody takes their ports in between.
-        let [x, y, ..] = RandomState::new().hash_one(()).to_le_bytes();
-        let ip = if cfg!(target_os = "linux") { [127, x, y, 3] } else { [127, 0, 0, 1] };
-        let listeners = [(); 3].map(|()| TcpListener::bind(SocketAddr::from((ip, 0))).unwrap());
-        Self {
-            data: tempfile::tempdir().unwrap(),
-            addresses: listeners.map(|it| it.local_addr().unwrap()),
-            protocol,
-        }
+        Self { data: tempfile::tempdir().unwrap(), addresses: private_addresses(), protocol }
     }
 
     fn dir(&self, name: &str) -> PathBuf {
@@ -55,17 +44,6 @@ impl Cluster {
 
     async fn registers(&self, number: u64, dir: &str) -> Result<Registers, RegistersError> {
         soon(Registers::open(self.dir(dir), number, self.addresses)).await
-    }
-}
-
-pub(crate) fn copy(from: &Path, to: &Path) {
-    if from.is_dir() {
-        fs::create_dir(to).unwrap();
-        for name in fs::read_dir(from).unwrap().map(|it| it.unwrap().file_name()) {
-            copy(&from.join(&name), &to.join(&name));
-        }
-    } else {
-        fs::copy(from, to).unwrap();
     }
 }
 

@@ -10,8 +10,9 @@ use synod::{NodeOptions, Protocol, Registers, Start, StartError};
 use tokio::time::timeout;
 
 use super::harm::{ALL, File, Harm, inflict, split_log};
-use super::hosts::{Hosts, files, flip};
+use super::hosts::Replicas;
 use super::soon;
+use crate::support::{PROTOCOLS, assert_says, files, flip};
 
 const SNAPSHOT: (File, Harm) = (File::Snapshot, Harm::Flip(500));
 /// A repair takes a fraction of this if it is possible.
@@ -22,14 +23,14 @@ fn short_log(options: &mut NodeOptions) {
 }
 
 /// Stops a node that has a snapshot, and several segments after it.
-async fn prepare(hosts: &mut Hosts, at: usize) {
+async fn prepare(hosts: &mut Replicas, at: usize) {
     hosts.write(at, 1, 1000).await;
     hosts.assert_current(at).await;
     soon(hosts.nodes[at].handle().snapshot()).await.unwrap();
     hosts.write(at, 4, 2500).await;
     hosts.assert_current(at).await;
     hosts.nodes[at].stop().await;
-    split_log(&hosts.dir(at));
+    split_log(&hosts.site.path(at));
 }
 
 /// The files of the stores, with their contents.
@@ -51,9 +52,9 @@ fn put_back(dir: &Path, contents: &[(PathBuf, Option<Vec<u8>>)]) {
 }
 
 async fn a_minority_heals(protocol: Protocol) {
-    let mut hosts = Hosts::start(3, protocol, short_log).await;
+    let mut hosts = Replicas::start(3, protocol, short_log).await;
     for (number, damage) in ALL.into_iter().enumerate() {
-        let (at, dir) = (number % 3, hosts.dir(number % 3));
+        let (at, dir) = (number % 3, hosts.site.path(number % 3));
         prepare(&mut hosts, at).await;
         let (before, name) = (hosts.nodes[at].identity(), inflict(&dir, damage));
         let damaged = fs::read(dir.join(&name)).ok();
@@ -88,10 +89,10 @@ async fn a_minority_of_multi_paxos_heals_from_any_damage() {
 
 #[tokio::test]
 async fn the_only_voter_is_refused_with_the_name_of_the_file() {
-    for protocol in [Protocol::Raft, Protocol::Paxos] {
-        let mut hosts = Hosts::start(1, protocol, short_log).await;
+    for protocol in PROTOCOLS {
+        let mut hosts = Replicas::start(1, protocol, short_log).await;
         prepare(&mut hosts, 0).await;
-        let (dir, intact) = (hosts.dir(0), contents(&hosts.dir(0)));
+        let (dir, intact) = (hosts.site.path(0), contents(&hosts.site.path(0)));
         for damage in ALL {
             let name = inflict(&dir, damage);
             let error = soon(hosts.builder(0).start(Start::Bootstrap)).await.unwrap_err().to_string();
@@ -109,7 +110,7 @@ async fn the_only_voter_is_refused_with_the_name_of_the_file() {
 #[tokio::test]
 async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
     for (protocol, count) in [(Protocol::Raft, 3), (Protocol::Paxos, 3), (Protocol::Raft, 2)] {
-        let mut hosts = Hosts::start(3, protocol, short_log).await;
+        let mut hosts = Replicas::start(3, protocol, short_log).await;
         for at in 0..3 {
             prepare(&mut hosts, at).await;
             hosts.restart(at).await;
@@ -117,21 +118,25 @@ async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
         for at in 0..count {
             hosts.nodes[at].stop().await;
         }
-        let all = |hosts: &Hosts| (0..count).map(|at| contents(&hosts.dir(at))).collect::<Vec<_>>();
+        let all = |hosts: &Replicas| (0..count).map(|at| contents(&hosts.site.path(at))).collect::<Vec<_>>();
         let intact = all(&hosts);
         let kinds = [SNAPSHOT, (File::Record("node"), Harm::Remove), (File::MiddleSegment, Harm::Remove)];
-        kinds.into_iter().take(count).enumerate().for_each(|(at, it)| drop(inflict(&hosts.dir(at), it)));
+        kinds
+            .into_iter()
+            .take(count)
+            .enumerate()
+            .for_each(|(at, it)| drop(inflict(&hosts.site.path(at), it)));
         let damaged = all(&hosts);
         let mut starts: Vec<_> =
             (0..count).map(|at| Box::pin(hosts.builder(at).bootstrap(hosts.addresses()))).collect();
         assert!(timeout(WAIT, select_all(&mut starts)).await.is_err(), "a damaged node has started");
-        assert!(all(&hosts) == damaged && !hosts.dir(0).join("damaged").exists());
+        assert!(all(&hosts) == damaged && !hosts.site.path(0).join("damaged").exists());
 
         // An operator finds the files of all but the first node, which has kept waiting.
         let first = starts.swap_remove(0);
         drop(starts);
         for (at, intact) in intact.iter().enumerate().skip(1) {
-            put_back(&hosts.dir(at), intact);
+            put_back(&hosts.site.path(at), intact);
             hosts.nodes[at] = soon(async {
                 loop {
                     // The port of a dropped start is free a moment later.
@@ -151,15 +156,21 @@ async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
 
 #[tokio::test]
 async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
-    let mut hosts = Hosts::start(3, Protocol::Raft, short_log).await;
+    let mut hosts = Replicas::start(3, Protocol::Raft, short_log).await;
     for at in 0..3 {
         hosts.write(at, 1, 1000).await;
         hosts.assert_current(at).await;
         soon(hosts.nodes[at].handle().snapshot()).await.unwrap();
-        let copy = hosts.dir(3 + at);
-        assert!(Command::new("cp").arg("-r").args([hosts.dir(at), copy.clone()]).status().unwrap().success());
+        let copy = hosts.site.path(3 + at);
+        assert!(
+            Command::new("cp")
+                .arg("-r")
+                .args([hosts.site.path(at), copy.clone()])
+                .status()
+                .unwrap()
+                .success()
+        );
         inflict(&copy, SNAPSHOT);
-        hosts.ports.push(8000 + at);
         let before = hosts.nodes[at].members();
         let refused = soon(hosts.builder(3 + at).start(Start::Existing)).await.unwrap_err();
         assert!(
@@ -172,13 +183,13 @@ async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
 
 #[tokio::test]
 async fn two_of_five_heal_at_once_even_at_new_addresses() {
-    for protocol in [Protocol::Raft, Protocol::Paxos] {
-        let mut hosts = Hosts::start(5, protocol, short_log).await;
+    for protocol in PROTOCOLS {
+        let mut hosts = Replicas::start(5, protocol, short_log).await;
         for at in 0..2 {
             prepare(&mut hosts, at).await;
-            inflict(&hosts.dir(at), SNAPSHOT);
+            inflict(&hosts.site.path(at), SNAPSHOT);
         }
-        hosts.ports[1] = 8000;
+        hosts.site.addresses[1] = "127.0.0.1:8000".to_owned();
         let [first, second] = [0, 1].map(|at| hosts.builder(at).start(Start::Existing));
         let (first, second) = soon(join(first, second)).await;
         (hosts.nodes[0], hosts.nodes[1]) = (first.unwrap(), second.unwrap());
@@ -189,10 +200,10 @@ async fn two_of_five_heal_at_once_even_at_new_addresses() {
 
 #[tokio::test]
 async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_node() {
-    let mut hosts = Hosts::start(3, Protocol::Raft, short_log).await;
+    let mut hosts = Replicas::start(3, Protocol::Raft, short_log).await;
     prepare(&mut hosts, 0).await;
-    inflict(&hosts.dir(0), SNAPSHOT);
-    let incident = |number: u32| hosts.dir(0).join(format!("damaged/{number}"));
+    inflict(&hosts.site.path(0), SNAPSHOT);
+    let incident = |number: u32| hosts.site.path(0).join(format!("damaged/{number}"));
     (1..=16).for_each(|number| fs::create_dir_all(incident(number)).unwrap());
     let mut start = Box::pin(hosts.builder(0).start(Start::Existing));
     assert!(timeout(WAIT, &mut start).await.is_err());
@@ -204,9 +215,8 @@ async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_no
 
     prepare(&mut hosts, 1).await;
     soon(hosts.nodes[0].admin().remove(hosts.nodes[1].identity().id.get())).await.unwrap();
-    inflict(&hosts.dir(1), SNAPSHOT);
-    let error = soon(hosts.builder(1).start(Start::Existing)).await.unwrap_err().to_string();
-    assert!(error.contains("snapshot/snapshot"), "{error}");
+    inflict(&hosts.site.path(1), SNAPSHOT);
+    assert_says(soon(hosts.builder(1).start(Start::Existing)).await.unwrap_err(), "snapshot/snapshot");
 }
 
 #[tokio::test]

@@ -1,21 +1,19 @@
 //! Damage and full disks while nodes run.
 
 use std::fs;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod::testing::Cluster;
-use synod::{CallError, ChangeError, Consistency, MemoryStorage, Node, NodeOptions, Protocol, Replica};
+use synod::{CallError, ChangeError, Consistency, NodeOptions, Protocol, Replica};
+use synod_kit::until_async;
 
 use super::harm::last_group;
-use super::hosts::{Hosts, Text, files, flip, until};
+use super::hosts::Replicas;
 use super::soon;
-
-const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
+use crate::support::{PROTOCOLS, Texts, assert_says, files, flip, simulate_with};
 
 /// Only one node has the writes that another one needs, and no scrub finds its damage.
 async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions), is_in_log: bool) {
-    let mut hosts = Hosts::start(3, protocol, options).await;
+    let mut hosts = Replicas::start(3, protocol, options).await;
     hosts.nodes[2].stop().await;
     hosts.write(0, 3, 100_000).await;
     hosts.assert_current(0).await;
@@ -31,13 +29,13 @@ async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions)
     soon(hosts.nodes[0].admin().transfer(Some(hosts.nodes[0].identity().id.get()))).await.unwrap();
     hosts.assert_current(0).await;
     hosts.nodes[1].stop().await;
-    flip(&hosts.dir(0).join(name), 150_000);
+    flip(&hosts.site.path(0).join(name), 150_000);
 
     hosts.restart(2).await;
     hosts.assert_current(2).await;
-    assert!(hosts.dir(0).join("damaged/1").join(name).exists());
+    assert!(hosts.site.path(0).join("damaged/1").join(name).exists());
     hosts.write(2, 1, 10).await;
-    until(async || !is_in_log || !hosts.dir(0).join(name).exists()).await;
+    until_async(async || !is_in_log || !hosts.site.path(0).join(name).exists()).await;
     let before = hosts.nodes[0].identity();
     hosts.nodes[0].stop().await;
     hosts.restart(0).await;
@@ -62,23 +60,21 @@ async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
 async fn a_leader_that_cannot_send_an_uncommitted_entry_makes_way() {
     for protocol in PROTOCOLS {
         let options = move |it: &mut NodeOptions| (it.protocol, it.consensus.keep_entries) = (protocol, 0);
-        let build = move |storage| Node::builder(storage, Text::default()).options(options);
-        let mut cluster = Cluster::start_with(3, build).await.unwrap();
-        let (leader, command) = (cluster.leader().await, Some("x".to_owned()));
+        let mut cluster = simulate_with::<Texts>(3, options).await;
+        let (leader, command) = (cluster.leader().await, "x".to_owned());
         let (handle, followers) = (cluster.node(leader).handle().clone(), [1, 2].map(|it| (leader + it) % 3));
         cluster.node(leader).call(&command).await.unwrap();
         handle.snapshot().await.unwrap();
         followers.into_iter().for_each(|at| cluster.crash(at));
-        let proposal = handle.propose(Replica::<Text>::plain(&command).unwrap());
+        let proposal = handle.propose(Replica::<Texts>::plain(&command).unwrap());
         tokio::time::timeout(Duration::from_millis(10), proposal).await.unwrap_err();
         cluster.storage(leader).set_log_damaged(true);
         for at in followers {
             cluster.restart(at).await.unwrap();
         }
         let stopped = tokio::time::timeout(Duration::from_secs(120), cluster.node(leader).stopped());
-        let reason = stopped.await.unwrap().unwrap();
-        assert!(reason.contains("start this node again"), "{reason}");
-        assert_eq!(cluster.node(followers[0]).call(&command).await, Ok(2));
+        assert_says(stopped.await.unwrap().unwrap(), "start this node again");
+        assert_eq!(cluster.node(followers[0]).call(&command).await.unwrap().0, 2);
     }
 }
 
@@ -86,8 +82,8 @@ async fn a_leader_that_cannot_send_an_uncommitted_entry_makes_way() {
 async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
     for protocol in PROTOCOLS {
         let scrub = |options: &mut NodeOptions| options.disk.scrub_interval = Duration::from_millis(20);
-        let mut hosts = Hosts::start(1, protocol, scrub).await;
-        let dir = hosts.dir(0);
+        let mut hosts = Replicas::start(1, protocol, scrub).await;
+        let dir = hosts.site.path(0);
         for is_removed in [false, true] {
             hosts.write(0, 2, 1000).await;
             soon(hosts.nodes[0].handle().snapshot()).await.unwrap();
@@ -100,7 +96,7 @@ async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
                     flip(path, at);
                 }
                 let is_intact = |path| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"synod"));
-                until(async || {
+                until_async(async || {
                     if *path == segment {
                         !path.exists() && files(&dir.join("log"), "wal").len() == 1
                     } else {
@@ -120,39 +116,39 @@ async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
 
 #[tokio::test]
 async fn the_reserve_is_measured_on_the_real_file_system() {
-    let hosts = Hosts::start(1, Protocol::Raft, |options| options.disk.reserve_bytes = Some(1 << 60)).await;
-    let write = async || hosts.nodes[0].call(&Some("text".to_owned())).await;
-    until(async || write().await == Err(CallError::DiskFull("the disk is full on node 1".to_owned()))).await;
+    let hosts =
+        Replicas::start(1, Protocol::Raft, |options| options.disk.reserve_bytes = Some(1 << 60)).await;
+    let write = async || hosts.nodes[0].call(&"text".to_owned()).await;
+    until_async(async || write().await == Err(CallError::DiskFull("the disk is full on node 1".to_owned())))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn writes_need_a_quorum_with_room_and_everything_else_goes_on() {
     for protocol in PROTOCOLS {
-        let disks = Arc::new(Mutex::new(Vec::<MemoryStorage>::new()));
-        let all = Arc::clone(&disks);
-        let build = move |storage: MemoryStorage| {
-            all.lock().unwrap().push(storage.clone());
-            Node::builder(storage, Text::default()).options(|options| options.protocol = protocol)
-        };
-        let cluster = Cluster::start_with(3, build).await.unwrap();
-        let (disks, remote) = (disks.lock().unwrap().clone(), cluster.remote());
-        let write = async || remote.client::<Text>().call(&Some("x".to_owned())).await;
+        let cluster = simulate_with::<Texts>(3, move |it| it.protocol = protocol).await;
+        let (disks, remote) = ([0, 1, 2].map(|at| cluster.storage(at)), cluster.remote());
+        let write = async || remote.client::<Texts>().call(&"x".to_owned()).await.map(|it| it.0);
         let (first, lock) = (cluster.leader().await, remote.locks().lock("held").await.unwrap());
 
         disks[first].set_full(true);
-        until(async || cluster.leader().await != first).await;
+        until_async(async || cluster.leader().await != first).await;
         assert_eq!(write().await, Ok(1));
 
         disks[cluster.leader().await].set_full(true);
-        until(async || matches!(write().await, Err(CallError::DiskFull(_)))).await;
+        until_async(async || matches!(write().await, Err(CallError::DiskFull(_)))).await;
         assert_eq!(remote.registers().set("key", "value").await, Err(ChangeError::DiskFull));
         assert!(cluster.node(first).read(Consistency::Linearizable, |it| it.0.len()).await.unwrap() >= 1);
-        assert_eq!(cluster.remote().client::<Text>().call(&None).await, Ok(0), "a new session deletes");
+        assert_eq!(
+            cluster.remote().client::<Texts>().call(&String::new()).await.map(|it| it.0),
+            Ok(0),
+            "a new session deletes"
+        );
         remote.admin().transfer(None).await.unwrap();
         assert!(tokio::time::timeout(Duration::from_secs(60), lock.lost()).await.is_err(), "it is renewed");
         assert!(matches!(write().await, Err(CallError::DiskFull(_))));
 
         disks.iter().for_each(|disk| disk.set_full(false));
-        until(async || write().await == Ok(1)).await;
+        until_async(async || write().await == Ok(1)).await;
     }
 }

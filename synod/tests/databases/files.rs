@@ -6,29 +6,31 @@ use std::time::Duration;
 
 use synod::testing::MemoryNetwork;
 use synod::{Node, NodeBuilder, Protocol, Start, StartError};
-use tempfile::TempDir;
 
 use super::ledger::{Content, Entries, Ledger, Probe};
 use super::{LedgerNode, PROTOCOLS, append, assert_entries, create, soon, until};
+use crate::support::{Hosts, set_timeouts};
 
 /// The data directories of some nodes, which are numbered from 0.
 pub(super) struct Site {
     pub(super) probe: Probe,
     /// Whether the default group's database is outside the data directory.
     pub(super) is_outside: bool,
-    data: TempDir,
-    network: MemoryNetwork,
+    hosts: Hosts,
     protocol: Protocol,
 }
 
 impl Site {
     pub(super) fn new(protocol: Protocol) -> Self {
-        let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
-        Self { probe: Probe::default(), is_outside: false, data, network, protocol }
+        let hosts = Hosts::on_disk(&MemoryNetwork::new(), move |it| {
+            it.protocol = protocol;
+            set_timeouts(it, 300, 30);
+        });
+        Self { probe: Probe::default(), is_outside: false, hosts, protocol }
     }
 
     pub(super) fn path(&self, name: impl std::fmt::Display) -> PathBuf {
-        self.data.path().join(format!("{name}"))
+        self.hosts.path(name)
     }
 
     pub(super) fn default_database(&self, at: usize) -> PathBuf {
@@ -48,18 +50,12 @@ impl Site {
         let probe = self.probe.clone();
         let ledger =
             if self.is_outside { probe.ledger_in(&self.default_database(at)) } else { probe.ledger() };
-        let builder = Node::builder(self.path(at), ledger).group_kind("ledger", move || probe.ledger());
-        builder.network(self.network.host()).listen(format!("127.0.0.1:{}", 7001 + at)).options(|it| {
-            it.protocol = self.protocol;
-            it.consensus.election_timeout = Duration::from_millis(300);
-            it.consensus.heartbeat_interval = Duration::from_millis(30);
-        })
+        self.hosts.builder(at, ledger).group_kind("ledger", move || probe.ledger())
     }
 
     /// Node 0 bootstraps, and the others join it.
     pub(super) async fn start(&self, at: usize) -> Result<LedgerNode, StartError> {
-        soon(self.builder(at).start(if at == 0 { Start::Bootstrap } else { Start::join(["127.0.0.1:7001"]) }))
-            .await
+        soon(self.builder(at).start(self.hosts.entry(at))).await
     }
 
     /// Starts node 0 with the entries 1 and 2 in both groups. Only the first is in the default group's snapshot.
@@ -89,16 +85,6 @@ pub(super) async fn assert_other_fails(node: &LedgerNode) {
     .await;
     let client = node.groups().open::<Ledger>("other").await.unwrap();
     assert!(client.with_timeout(Duration::from_millis(300)).ask(&Entries).await.is_err());
-}
-
-pub(super) fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        match entry.file_type().unwrap().is_dir() {
-            true => copy(&entry.path(), &to.join(entry.file_name())),
-            false => drop(fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
-        }
-    }
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use synod::{Consistency, Node, Protocol};
 
 use super::ledger::{Content, Entries, Ledger, OWNER, Probe};
 use super::{PROTOCOLS, append, assert_entries, create, until};
+use crate::support::simulate;
 
 /// Both groups have the entries 1 and 2.
 async fn cluster(nodes: usize, protocol: Protocol) -> (Cluster<Ledger>, Probe) {
@@ -19,7 +20,7 @@ async fn cluster(nodes: usize, protocol: Protocol) -> (Cluster<Ledger>, Probe) {
         let builder = Node::builder(storage, probe.ledger()).options(|it| it.protocol = protocol);
         builder.group_kind("ledger", move || probe.ledger())
     };
-    let cluster = Cluster::start_with(nodes, build).await.unwrap();
+    let cluster = simulate(nodes, build).await;
     create(cluster.node(0), "other", protocol).await;
     for entry in [1, 2] {
         append(cluster.node(0), entry).await;

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use synod::groups::GroupSpec;
 use synod::{Client, Node, Protocol, Replica};
+use synod_kit::Wait;
 
-use crate::support::soon;
 use ledger::{Entries, Ledger};
 
-const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
+use crate::support::{PROTOCOLS, soon};
 
 type LedgerNode = Node<Replica<Ledger>>;
 
@@ -43,12 +43,6 @@ async fn assert_entries(node: &LedgerNode, expected: &[u64]) {
     }
 }
 
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(50));
-    soon(async {
-        while !holds().await {
-            ticks.tick().await;
-        }
-    })
-    .await;
+async fn until(holds: impl AsyncFnMut() -> bool) {
+    Wait::DEFAULT.every(Duration::from_millis(50)).until_async(holds).await;
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use synod::{Consistency, Protocol, Replica, Start, StartError};
 use synod_transport::service::Service as _;
 
-use super::files::{Site, assert_other_fails, copy};
+use super::files::{Site, assert_other_fails};
 use super::ledger::{Content, Entries, OWNER};
 use super::{PROTOCOLS, append, assert_entries, create, soon, until};
+use crate::support::copy;
 
 fn outside(protocol: Protocol) -> Site {
     let mut site = Site::new(protocol);

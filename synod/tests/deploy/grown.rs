@@ -6,9 +6,9 @@ use synod::Protocol;
 use tokio::time::Instant;
 
 use super::hosts::{
-    FIRST, Host, PROTOCOLS, assert_formed, assert_refused, assert_waiting, hosts_with, members, running,
+    FIRST, Host, assert_formed, assert_refused, assert_waiting, hosts_with, members, running,
 };
-use super::{SumNode, Total, assert_says, pass, soon};
+use super::{PROTOCOLS, SumNode, Total, assert_says, pass, soon};
 
 /// A cluster with the sum 5 that has grown from a node whose list names only itself. Returns that list too.
 async fn grown(

@@ -14,7 +14,6 @@ use super::{Sum, SumNode, assert_says, builder, pass, soon};
 pub(super) const PEERS: [&str; 1] = ["db-0:7000, db-1:7000 DB-2:7000"];
 /// The list of a single node.
 pub(super) const FIRST: [&str; 1] = ["db-0:7000"];
-pub(super) const PROTOCOLS: [Protocol; 2] = [Protocol::Raft, Protocol::Paxos];
 
 pub(super) struct Host {
     pub(super) name: String,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use synod::Start;
 
-use super::hosts::{Host, PROTOCOLS, Starting, hosts_with, members, running, voters};
-use super::{Total, pass, soon};
+use super::hosts::{Host, Starting, hosts_with, members, running, voters};
+use super::{PROTOCOLS, Total, pass, soon};
 
 const FIVE: [&str; 1] = ["db-0:7000 db-1:7000 db-2:7000 db-3:7000 db-4:7000"];
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::hosts::{Host, PEERS, PROTOCOLS, Starting, hosts_with, members, running, voters};
-use super::pass;
+use super::hosts::{Host, PEERS, Starting, hosts_with, members, running, voters};
+use super::{PROTOCOLS, pass};
 
 fn join(host: &Host, votes: bool) -> Starting {
     let builder = host.builder().advertise("db-3:7000").options(|it| it.votes = votes);

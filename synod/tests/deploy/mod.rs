@@ -16,18 +16,13 @@ mod wire;
 
 use std::time::Duration;
 
-use synod::{MemoryStorage, Node, NodeBuilder};
+use synod::{MemoryStorage, NodeBuilder};
 
-use crate::support::{Padding, Sum, SumNode, Total, pass, soon};
+use crate::support::{PROTOCOLS, Padding, Sum, SumNode, Total, assert_says, local, pass, soon};
 
 fn builder(storage: &MemoryStorage) -> NodeBuilder<Sum> {
-    Node::builder(storage.clone(), Sum::default()).listen("127.0.0.1:0")
+    local::<Sum>(storage.clone())
 }
 
 /// The future must end long before a client's timeout of an hour would.
 const FOREVER: Duration = Duration::from_secs(3600);
-
-#[track_caller]
-fn assert_says(error: impl std::fmt::Display, expected: &str) {
-    assert!(error.to_string().contains(expected), "{error} doesn't contain {expected:?}");
-}

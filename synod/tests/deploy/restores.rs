@@ -7,10 +7,9 @@ use synod::{Node, Protocol, Start};
 use tempfile::TempDir;
 
 use super::hosts::{
-    FIRST, Host, PEERS, PROTOCOLS, Starting, assert_formed, assert_refused, assert_waiting, hosts_with,
-    running,
+    FIRST, Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, hosts_with, running,
 };
-use super::{Sum, SumNode, Total, pass, soon};
+use super::{PROTOCOLS, Sum, SumNode, Total, pass, soon};
 use crate::support::free_address;
 
 /// A cluster of three with the sum 5, and a directory with its `backup`.

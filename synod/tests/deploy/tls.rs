@@ -7,9 +7,11 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use synod::{
     Authority, ChangeError, MemoryStorage, Registers, Remote, Role, Start, Tls, TlsMode, WatchError,
 };
+use synod_kit::Wait;
 use tempfile::TempDir;
 
 use super::{FOREVER, Sum, SumNode, Total, assert_says, builder, pass, soon};
+use crate::support::single;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -38,11 +40,7 @@ impl Pki {
     }
 
     pub(crate) async fn node(&self) -> SumNode {
-        builder(&MemoryStorage::new())
-            .tls(self.tls("node", Role::Peer))
-            .start(Start::Bootstrap)
-            .await
-            .unwrap()
+        single(builder(&MemoryStorage::new()).tls(self.tls("node", Role::Peer))).await
     }
 
     fn secret(&self) -> Tls {
@@ -108,13 +106,8 @@ async fn a_refused_renewal_has_a_metric_until_it_is_repaired() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _installed = metrics::set_default_local_recorder(&recorder);
     let reported = async |line: &str| {
-        let is_there = || recorder.handle().render().lines().any(|it| it.starts_with(line));
-        soon(async {
-            while !is_there() {
-                pass(Duration::from_secs(1)).await;
-            }
-        })
-        .await;
+        let is_there = async || recorder.handle().render().lines().any(|it| it.starts_with(line));
+        Wait::DEFAULT.every(Duration::from_secs(1)).until_async(is_there).await;
     };
     let (pki, network, now) = (Pki::new(), synod::testing::MemoryNetwork::new(), SystemTime::now());
     let start = |tls, address| {

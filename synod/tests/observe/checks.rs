@@ -8,6 +8,7 @@ use synod::testing::Cluster;
 use tokio::time::Instant;
 
 use super::{Sum, get, pass};
+use crate::support::simulate;
 
 fn answer(status: u16, body: &str) -> (u16, String) {
     (status, format!("{body}\n"))
@@ -102,7 +103,7 @@ async fn the_page_of_a_follower_shows_members_and_locks_with_and_without_a_quoru
 #[tokio::test(start_paused = true)]
 async fn the_probe_waits_for_repairs_and_the_page_names_the_groups_at_risk() {
     let build = |storage| synod::Node::builder(storage, Sum::default()).group_kind("sum", Sum::default);
-    let mut cluster = Cluster::start_with(3, build).await.unwrap();
+    let mut cluster = simulate(3, build).await;
     cluster.node(0).groups().create("<i>", "sum").await.unwrap();
     cluster.wipe(2);
     pass(Duration::from_secs(2)).await;

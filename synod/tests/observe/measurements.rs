@@ -7,9 +7,10 @@ use metrics::set_default_local_recorder;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use serde::{Deserialize, Serialize, Serializer};
 use synod::testing::Cluster;
-use synod::{App, Node, Protocol};
+use synod::{App, Node};
 
 use super::{Sum, pass, value};
+use crate::support::{PROTOCOLS, simulate};
 
 /// Long enough for an election and a sample.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -34,9 +35,9 @@ impl Scraper {
 
 #[tokio::test(start_paused = true)]
 async fn gauges_follow_the_leadership() {
-    for protocol in [Protocol::Raft, Protocol::Paxos] {
+    for protocol in PROTOCOLS {
         let build = move |storage| Node::builder(storage, Sum(0)).options(|it| it.protocol = protocol);
-        let (cluster, scraper) = (Cluster::start_with(3, build).await.unwrap(), Scraper::new());
+        let (cluster, scraper) = (simulate(3, build).await, Scraper::new());
         let _recorder = set_default_local_recorder(&scraper.0);
         let old = cluster.leader().await;
         let (new, other) = ((old + 1) % 3, (old + 2) % 3);
@@ -150,7 +151,7 @@ async fn failing_snapshots_of_any_group_are_reported_until_one_succeeds() {
         let builder = Node::builder(storage, Brittle(false)).group_kind("brittle", Brittle::default);
         builder.options(|it| it.driver.snapshot_after_commands = 1)
     };
-    let (cluster, scraper) = (Cluster::start_with(1, build).await.unwrap(), Scraper::new());
+    let (cluster, scraper) = (simulate(1, build).await, Scraper::new());
     let (node, _recorder) = (cluster.node(0), set_default_local_recorder(&scraper.0));
     node.groups().create("a", "brittle").await.unwrap();
     let (default, group) = (node.client(), node.groups().open::<Brittle>("a").await.unwrap());
@@ -174,7 +175,7 @@ async fn failing_snapshots_of_any_group_are_reported_until_one_succeeds() {
 #[tokio::test(start_paused = true)]
 async fn failed_snapshots_are_repeated_once_a_full_disk_has_room_again() {
     let build = |storage| Node::builder(storage, Brittle(false)).group_kind("brittle", Brittle::default);
-    let (cluster, scraper) = (Cluster::start_with(1, build).await.unwrap(), Scraper::new());
+    let (cluster, scraper) = (simulate(1, build).await, Scraper::new());
     let (node, _recorder) = (cluster.node(0), set_default_local_recorder(&scraper.0));
     node.groups().create("a", "brittle").await.unwrap();
     // In memory, only the default group's snapshots need room, so the other group fails in its own way.
@@ -195,7 +196,7 @@ async fn failed_snapshots_are_repeated_once_a_full_disk_has_room_again() {
 #[tokio::test(start_paused = true)]
 async fn the_syncs_and_snapshots_of_all_groups_count_for_their_node() {
     let build = |storage| Node::builder(storage, Sum(0)).group_kind("sum", Sum::default);
-    let (cluster, scraper) = (Cluster::start_with(1, build).await.unwrap(), Scraper::new());
+    let (cluster, scraper) = (simulate(1, build).await, Scraper::new());
     let (node, mut clients) = (cluster.node(0), Vec::new());
     for name in ["a", "b", "c"] {
         node.groups().create(name, "sum").await.unwrap();

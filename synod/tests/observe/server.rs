@@ -8,9 +8,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use synod::http::serve;
 use synod::{Config, ConfigError, MemoryStorage, Node, Replica, Start, StartError, Storage};
+use synod_kit::until_async;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{Sum, value};
 use crate::support::free_address;
@@ -38,16 +39,12 @@ async fn a_node_on_a_disk_is_scraped_until_it_stops() {
     let directory = tempfile::tempdir().unwrap();
     let (node, address) = start(directory.path()).await;
     node.call(&1).await.unwrap();
-    let (cluster, begun, mut scrapes) =
-        (node.status().cluster, Instant::now(), interval(Duration::from_millis(100)));
-    let metrics = loop {
-        let metrics = request(address, "GET /metrics").await;
-        if metrics.contains(&format!("synod_disk_size_bytes{{cluster_id=\"{cluster}\"")) {
-            break metrics;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{metrics}");
-        scrapes.tick().await;
-    };
+    let (cluster, mut metrics) = (node.status().cluster, String::new());
+    until_async(async || {
+        metrics = request(address, "GET /metrics").await;
+        metrics.contains(&format!("synod_disk_size_bytes{{cluster_id=\"{cluster}\""))
+    })
+    .await;
     let of = |name| value(&metrics, name, &[("cluster_id", &cluster)]);
     assert!(
         0.0 < of("synod_disk_available_bytes")

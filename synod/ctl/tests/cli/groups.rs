@@ -3,18 +3,20 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::backup::{BackupError, BackupInfo, inspect, restore};
 use synod::groups::{GroupSpec, Groups, ReplicaState};
 use synod::{Admin, App, MemoryStorage, Node, NodeBuilder, Protocol, Start, Storage};
+use synod_kit::until_async;
 use tokio::sync::Notify;
 
 use super::{Shell, Sum, SumNode, cells, join, terminal};
+use crate::files::{files, flip};
+use crate::nodes::{start_all, voters};
 
 /// Too long to be fetched into memory.
 const LARGE: usize = 6 << 20;
@@ -38,11 +40,9 @@ fn host(storage: impl Into<Storage>) -> NodeBuilder<Sum> {
 }
 
 async fn hosts(shell: &mut Shell, count: usize) -> Vec<SumNode> {
-    let mut nodes = Vec::new();
-    for id in 1..=count {
-        let node = host(shell.path(&id.to_string())).options(|it| it.groups.zone = format!("zone\x1b{id}"));
-        nodes.push(node.start(nodes.first().map_or(Start::Bootstrap, join)).await.unwrap());
-    }
+    let node =
+        |id: usize| host(shell.path(&id.to_string())).options(|it| it.groups.zone = format!("zone\x1b{id}"));
+    let nodes = start_all(count, &|at| node(at + 1)).await;
     shell.point_at(&nodes);
     nodes
 }
@@ -66,16 +66,6 @@ async fn lengths(groups: &Groups) -> Vec<(String, usize)> {
 
 fn named<const N: usize>(lengths: [(&str, usize); N]) -> Vec<(String, usize)> {
     lengths.map(|(name, len)| (name.to_owned(), len)).into()
-}
-
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(50));
-    let wait = async {
-        while !holds().await {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
 }
 
 /// Runs a backup until `pauses` likes its progress. It continues only when the result is polled.
@@ -226,7 +216,7 @@ async fn all_groups_are_restored_and_spread_to_new_nodes() {
         others.push(host(MemoryStorage::new()).start(join(&first)).await.unwrap());
     }
     let groups = others[0].groups();
-    eventually(async || {
+    until_async(async || {
         let replicas = groups.list().await.unwrap().into_iter().flat_map(|it| it.replicas);
         replicas.filter(|it| it.state == ReplicaState::Active).count() == 9
     })
@@ -333,8 +323,7 @@ async fn damage_is_found_and_an_interrupted_restore_is_replaced() {
     shell.ok("restore monday other").await;
     host(shell.path("other")).start(Start::Existing).await.unwrap().stop().await;
     for (folder, suffix) in [("other/groups-snapshots", "snapshot"), ("other/groups-log", "wal")] {
-        let mut files = shell.path(folder).read_dir().unwrap().map(|it| it.unwrap().path());
-        let file = files.find(|it| it.extension().is_some_and(|it| it == suffix)).unwrap();
+        let file = files(&shell.path(folder), suffix).remove(0);
         let len = if suffix == "wal" { 0 } else { fs::metadata(&file).unwrap().len() - 1 };
         for at in [20, 60, len] {
             flip(&file, at);
@@ -351,19 +340,11 @@ async fn inspected(shell: &Shell, directory: &str, status: i32) -> Value {
     serde_json::from_str(&shell.run(&format!("inspect {directory} --json"), status).await.0).unwrap()
 }
 
-fn flip(path: &Path, at: u64) {
-    use std::os::unix::fs::FileExt as _;
-
-    let (file, mut byte) = (File::options().read(true).write(true).open(path).unwrap(), [0]);
-    file.read_exact_at(&mut byte, at).unwrap();
-    file.write_all_at(&[!byte[0]], at).unwrap();
-}
-
 #[tokio::test]
 async fn snapshot_purges_the_logs_of_the_members_that_it_reaches() {
     let mut shell = Shell::new();
     let nodes = hosts(&mut shell, 3).await;
-    nodes[0].wait_for_members(|it| !it.is_joint() && it.iter().all(|(id, _)| it.votes(id))).await;
+    voters(&nodes[0], 3).await;
     create(&nodes[0].groups(), "orders", "text", 2048).await;
     let segments = |node: &str| {
         let files = fs::read_dir(shell.path(node).join("log")).unwrap();
@@ -374,13 +355,7 @@ async fn snapshot_purges_the_logs_of_the_members_that_it_reaches() {
         line.starts_with("node 1 has a snapshot of ") && line.ends_with(" for its other groups (1)\n"),
         "{line}"
     );
-    let mut ticks = tokio::time::interval(Duration::from_millis(10));
-    let shrunk = async {
-        while segments("1") > 1 << 20 {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), shrunk).await.unwrap();
+    until_async(async || segments("1") <= 1 << 20).await;
     assert!(segments("3") > 1 << 20);
     shell.fails("snapshot 9", "9 is not a member").await;
 

@@ -1,7 +1,6 @@
 //! Groups in real data directories.
 
 use std::fs;
-use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,28 +10,26 @@ use synod_wal::FileSnapshotStore;
 
 use super::{all_grow_to, builder, create, eventually, name, settled_on};
 use crate::compose::{List, ListNode, quick, soon};
+use crate::support::{assert_says, flip, local, single, start_all};
 
 fn in_directory(data: &Path, address: impl std::fmt::Display) -> NodeBuilder<List> {
     builder(data).options(quick).listen(address)
 }
 
 async fn alone(data: &Path) -> ListNode {
-    in_directory(data, "127.0.0.1:0").start(Start::Bootstrap).await.unwrap()
+    alone_with(data, |_| ()).await
+}
+
+async fn alone_with(data: &Path, options: fn(&mut NodeOptions)) -> ListNode {
+    single(in_directory(data, "127.0.0.1:0").options(options)).await
 }
 
 async fn three(data: &Path, max_log_bytes: u64) -> Vec<ListNode> {
-    three_with(data, |it| it.groups.max_log_bytes = max_log_bytes).await
+    several(3, data, |it| it.groups.max_log_bytes = max_log_bytes).await
 }
 
-async fn three_with(data: &Path, options: impl Fn(&mut NodeOptions)) -> Vec<ListNode> {
-    let mut nodes = Vec::<ListNode>::new();
-    for at in 0..3 {
-        let start =
-            nodes.first().map_or(Start::Bootstrap, |first| Start::join([first.address().to_string()]));
-        let node = in_directory(&data.join(at.to_string()), "127.0.0.1:0");
-        nodes.push(soon(node.options(&options).start(start)).await.unwrap());
-    }
-    nodes
+async fn several(count: usize, data: &Path, options: impl Fn(&mut NodeOptions)) -> Vec<ListNode> {
+    start_all(count, &|at| in_directory(&data.join(at.to_string()), "127.0.0.1:0").options(&options)).await
 }
 
 async fn open(node: &ListNode, count: usize) -> Vec<Client<List>> {
@@ -52,17 +49,10 @@ fn snapshots(folder: &Path) -> Vec<PathBuf> {
     files(folder).into_iter().filter(|it| it.extension().is_some_and(|it| it == "snapshot")).collect()
 }
 
-fn flip_byte(path: &Path, offset: u64) {
-    let (mut file, mut byte) = (fs::File::options().read(true).write(true).open(path).unwrap(), [0]);
-    file.seek(SeekFrom::Start(offset)).and_then(|_| file.read_exact(&mut byte)).unwrap();
-    file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(&[!byte[0]])).unwrap();
-}
-
 #[tokio::test]
 async fn the_catalog_survives_a_snapshot_and_deletion_frees_the_disk() {
     let data = tempfile::tempdir().unwrap();
-    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.groups.max_log_bytes = 1);
-    let node = node.start(Start::Bootstrap).await.unwrap();
+    let node = alone_with(data.path(), |it| it.groups.max_log_bytes = 1).await;
     create(&node.groups(), 3).await;
     let snapshots = data.path().join("groups-snapshots");
     eventually(async || files(&snapshots).len() >= 3).await;
@@ -106,7 +96,7 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
         old.stop().await;
         let before = files(&directory.join("groups-snapshots"));
         let file = files(&directory.join(folder)).remove(0);
-        flip_byte(&file, 20);
+        flip(&file, 20);
         let damaged = fs::read(&file).unwrap();
         let node = in_directory(&directory, old.address()).options(|it| it.groups.max_log_bytes = 1);
         nodes.push(soon(node.start(Start::Existing)).await.unwrap());
@@ -144,8 +134,7 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
 
     let directory = data.path().join(survivor.to_string());
     in_directory(&directory, "127.0.0.1:0").recover().await.unwrap();
-    let without =
-        synod::Node::builder(&directory, List::default()).listen("127.0.0.1:0").start(Start::Existing);
+    let without = local::<List>(&directory).start(Start::Existing);
     assert!(without.await.unwrap_err().to_string().contains("add their kinds"));
     for length in [3, 4] {
         let node = alone(&directory).await;
@@ -159,11 +148,10 @@ async fn a_survivor_recovers_the_groups_that_it_has() {
 #[tokio::test]
 async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
     let data = tempfile::tempdir().unwrap();
-    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| it.disk.scrub_interval = Duration::ZERO);
-    let node = node.start(Start::Bootstrap).await.unwrap();
+    let node = alone_with(data.path(), |it| it.disk.scrub_interval = Duration::ZERO).await;
     let clients = create(&node.groups(), 2).await;
     let segment = files(&data.path().join("groups-log")).remove(0);
-    flip_byte(&segment, 200);
+    flip(&segment, 200);
     eventually(async || !segment.exists()).await;
     all_grow_to(&clients, 2).await;
     node.stop().await;
@@ -177,16 +165,15 @@ async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
 #[tokio::test]
 async fn the_scrub_replaces_the_damaged_snapshots_of_idle_groups() {
     let data = tempfile::tempdir().unwrap();
-    let node = in_directory(data.path(), "127.0.0.1:0").options(|it| {
+    let node = alone_with(data.path(), |it| {
         (it.disk.scrub_interval, it.disk.scrub_bytes_per_second) = (Duration::from_millis(20), 1 << 30);
         it.groups.max_log_bytes = 1;
-    });
-    let node = node.start(Start::Bootstrap).await.unwrap();
+    })
+    .await;
     let (clients, folder) = (create(&node.groups(), 2).await, data.path().join("groups-snapshots"));
     eventually(async || snapshots(&folder).len() == 2).await;
     let all = snapshots(&folder);
-    let harms: [fn(&Path); 3] =
-        [|it| flip_byte(it, 0), |it| flip_byte(it, 50), |it| fs::remove_file(it).unwrap()];
+    let harms: [fn(&Path); 3] = [|it| flip(it, 0), |it| flip(it, 50), |it| fs::remove_file(it).unwrap()];
     for harm in harms {
         all.iter().for_each(|path| harm(path));
         eventually(async || all.iter().all(|it| matches!(FileSnapshotStore::inspect_file(it), Ok(Some(_)))))
@@ -208,7 +195,7 @@ async fn a_new_node_gets_intact_snapshots(harm: fn(&Path)) {
             (0, 0, 20);
     };
     let data = tempfile::tempdir().unwrap();
-    let nodes = three_with(data.path(), options).await;
+    let nodes = several(3, data.path(), options).await;
     let groups = nodes[0].groups();
     let clients = create(&groups, 2).await;
     for length in 2..=25 {
@@ -230,7 +217,7 @@ async fn a_new_node_gets_intact_snapshots(harm: fn(&Path)) {
 
 #[tokio::test]
 async fn a_leader_replaces_its_damaged_snapshot_for_a_new_node() {
-    a_new_node_gets_intact_snapshots(|path| flip_byte(path, 50)).await;
+    a_new_node_gets_intact_snapshots(|path| flip(path, 50)).await;
 }
 
 #[tokio::test]
@@ -241,14 +228,14 @@ async fn a_leader_replaces_its_missing_snapshot_for_a_new_node() {
 #[tokio::test]
 async fn a_regular_snapshot_that_meets_a_damaged_header_does_not_end_the_store() {
     let data = tempfile::tempdir().unwrap();
-    let node = in_directory(data.path(), "127.0.0.1:0");
-    let node = node.options(|it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1));
-    let node = node.start(Start::Bootstrap).await.unwrap();
+    let node =
+        alone_with(data.path(), |it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1))
+            .await;
     let (clients, folder) = (create(&node.groups(), 2).await, data.path().join("groups-snapshots"));
     eventually(async || snapshots(&folder).len() == 2).await;
     node.handle().snapshot().await.unwrap();
     let all = [snapshots(&folder), vec![data.path().join("snapshot/snapshot")]].concat();
-    all.iter().for_each(|path| flip_byte(path, 0));
+    all.iter().for_each(|path| flip(path, 0));
     all_grow_to(&clients, 2).await;
     node.call(&0).await.unwrap();
     node.handle().snapshot().await.unwrap_err();
@@ -281,8 +268,7 @@ async fn an_old_copy_of_the_shared_log_never_votes() {
     fs::remove_dir_all(&log).and_then(|()| fs::rename(&copy, &log)).unwrap();
 
     let start = || in_directory(&data.path().join("2"), old.address()).start(Start::Existing);
-    let reason = soon(start().await.unwrap().stopped()).await.unwrap();
-    assert!(reason.contains("`groups-log` is older"), "{reason}");
+    assert_says(soon(start().await.unwrap().stopped()).await.unwrap(), "`groups-log` is older");
     let _new = start().await.unwrap();
     assert!(data.path().join("2/damaged/1/groups-log").exists());
     // Until the node has registered its new log, the catalog still lists the old replica as active.
@@ -295,14 +281,10 @@ async fn an_old_copy_of_the_shared_log_never_votes() {
 
 #[tokio::test]
 async fn a_group_is_not_recovered_from_a_replica_with_hidden_damage() {
-    let (data, mut nodes) = (tempfile::tempdir().unwrap(), Vec::<ListNode>::new());
-    for at in 0..4 {
-        let start =
-            nodes.first().map_or(Start::Bootstrap, |first| Start::join([first.address().to_string()]));
-        let node = in_directory(&data.path().join(at.to_string()), "127.0.0.1:0");
-        let node = node.options(|it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1));
-        nodes.push(soon(node.start(start)).await.unwrap());
-    }
+    let data = tempfile::tempdir().unwrap();
+    let mut nodes =
+        several(4, data.path(), |it| (it.disk.scrub_bytes_per_second, it.groups.max_log_bytes) = (0, 1))
+            .await;
     let groups = nodes[0].groups();
     groups.create(&name(0), GroupSpec::new("list").replicas(4)).await.unwrap();
     let clients = open(&nodes[0], 1).await;
@@ -316,7 +298,7 @@ async fn a_group_is_not_recovered_from_a_replica_with_hidden_damage() {
         nodes[0].admin().forced().remove(node.identity().id.get()).await.unwrap();
     }
     // Of two equal logs, that of the higher member would win.
-    flip_byte(of_survivors().iter().max_by_key(|path| path.file_name()).unwrap(), 50);
+    flip(of_survivors().iter().max_by_key(|path| path.file_name()).unwrap(), 50);
     groups.recover(&name(0)).await.unwrap();
     all_grow_to(&clients, 3).await;
 }

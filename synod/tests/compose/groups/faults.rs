@@ -5,36 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
-use serde::{Deserialize, Serialize};
+use synod::Node;
 use synod::groups::GroupSpec;
-use synod::testing::Cluster;
-use synod::{App, Node};
 
 use super::{builder, create, eventually};
 use crate::compose::{List, PROTOCOLS, quick};
-
-/// The index of the entry on which [`Fragile`] has panicked.
-static POISON: AtomicU64 = AtomicU64::new(0);
-
-/// Counts commands, and panics on `true`.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Fragile(u64);
-
-impl App for Fragile {
-    type Command = bool;
-    type Reply = u64;
-
-    fn apply(&mut self, panics: bool, index: u64) -> u64 {
-        POISON.fetch_max(index * u64::from(panics), Relaxed);
-        assert!(!panics, "the test wants this panic");
-        self.0 += 1;
-        self.0
-    }
-}
+use crate::support::{Fragile, POISON, poisoned_entry, simulate};
 
 #[tokio::test(start_paused = true)]
 async fn a_group_skips_the_command_on_which_it_panics() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let skipped = Arc::new(Mutex::new((0, 0)));
         let told = Arc::clone(&skipped);
         let build = move |storage| {
@@ -43,32 +23,29 @@ async fn a_group_skips_the_command_on_which_it_panics() {
                 .skip_in_group(group, index)
                 .group_kind("fragile", Fragile::default)
         };
-        let mut cluster = Cluster::start_with(3, build).await.unwrap();
+        let mut cluster = simulate(3, build).await;
         let (groups, spec) = (cluster.remote().groups(), GroupSpec::new("fragile").protocol(protocol));
         let id = groups.create("broken", spec.clone()).await.unwrap().id;
         groups.create("healthy", spec).await.unwrap();
         let broken = groups.open::<Fragile>("broken").await.unwrap();
         let healthy = groups.open::<Fragile>("healthy").await.unwrap();
         for count in 1..=10 {
-            assert_eq!(healthy.call(&false).await, Ok(count));
+            assert_eq!(healthy.call(&1).await, Ok(count));
         }
-        assert_eq!(broken.call(&false).await, Ok(1));
-        broken.call(&true).await.unwrap_err();
+        assert_eq!(broken.call(&1).await, Ok(1));
+        broken.call(&POISON).await.unwrap_err();
         let mut causes = Vec::new();
         for at in 0..3 {
             causes.extend(cluster.node(at).admin().details().await.unwrap().stall);
         }
-        assert!(
-            causes.iter().any(|it| it.contains("has stopped") && it.contains("`skip_in_group`")),
-            "{causes:?}"
-        );
+        let cause = causes.iter().find(|it| it.contains("has stopped") && it.contains("`skip_in_group`"));
 
-        *skipped.lock().unwrap() = (id, POISON.swap(0, Relaxed));
+        *skipped.lock().unwrap() = (id, poisoned_entry(cause.unwrap_or_else(|| panic!("{causes:?}"))));
         for at in 0..3 {
             cluster.restart(at).await.unwrap();
         }
-        assert_eq!(broken.call(&false).await, Ok(2));
-        assert_eq!(healthy.call(&false).await, Ok(11), "another group executes its entry with that index");
+        assert_eq!(broken.call(&1).await, Ok(2));
+        assert_eq!(healthy.call(&1).await, Ok(11), "another group executes its entry with that index");
     }
 }
 
@@ -82,10 +59,10 @@ async fn the_replicas_of_a_group_compare_their_states() {
         let node = builder(storage).options(quick).options(|it| it.compare_every = Duration::from_millis(50));
         node.group_kind("random", move || List(vec![own]))
     };
-    let cluster = Cluster::start_with(3, build).await.unwrap();
+    let cluster = simulate(3, build).await;
     let groups = cluster.remote().groups();
     let mut clients = create(&groups, 2).await;
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let name = protocol.to_string();
         groups.create(&name, GroupSpec::new("random").protocol(protocol)).await.unwrap();
         clients.push(groups.open(&name).await.unwrap());

@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod::testing::{Cluster, MemoryNetwork};
+use synod::testing::MemoryNetwork;
 use synod::{CallError, Fence, MemoryStorage, Remote, Start};
 
 use super::{all_grow_to, builder, cluster, create, name};
 use crate::compose::{List, PROTOCOLS};
-use crate::support::pass;
+use crate::support::{pass, simulate};
 
 #[tokio::test(start_paused = true)]
 async fn only_the_current_holder_writes_whichever_node_leads() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let build = move |it| {
             builder(it).options(|it| (it.protocol, it.driver.snapshot_after_commands) = (protocol, 2))
         };
-        let mut cluster = Cluster::start_with(3, build).await.unwrap();
+        let mut cluster = simulate(3, build).await;
         let remote = cluster.remote();
         let (clients, locks) = (create(&remote.groups(), 2).await, remote.locks());
         let (other, mut length) = (locks.lock("other").await.unwrap(), 1);

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod::testing::Cluster;
 use synod::{CallError, Client};
 use tokio::time::timeout;
 
 use super::{builder, cluster, create, name};
 use crate::compose::List;
-use crate::support::pass;
+use crate::support::{pass, simulate};
 
 /// Half of the default election timeout.
 const NO_ELECTION: Duration = Duration::from_millis(500);
@@ -25,7 +24,7 @@ async fn a_node_that_stops_hands_over_its_groups_whether_they_sleep_or_not() {
     for (at, is_idle) in [(0, true), (1, true), (2, false)] {
         // With this delay, a closed connection starts no election.
         let build = |it| builder(it).options(|it| it.consensus.election_delay = Duration::from_secs(5));
-        let cluster = Cluster::start_with(3, build).await.unwrap();
+        let cluster = simulate(3, build).await;
         let groups = cluster.remote().groups();
         let clients = create(&groups, 12).await;
         pass(Duration::from_secs(5)).await;
@@ -76,7 +75,7 @@ async fn no_write_fails_for_a_full_disk_until_no_replica_has_room() {
 async fn a_disk_without_room_for_the_snapshot_of_a_group_is_full() {
     // A `MemoryStorage` has `u64::MAX` bytes available, so this leaves 10,000 for snapshots.
     let build = |it| builder(it).options(|it| it.disk.reserve_bytes = Some(u64::MAX - 10_000));
-    let cluster = Cluster::start_with(1, build).await.unwrap();
+    let cluster = simulate(1, build).await;
     let clients = create(&cluster.node(0).groups(), 2).await;
     for (calls, is_full) in [(1, false), (600, true)] {
         // Each call adds its number to the snapshot, and its reply to the session.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{join_all, pending};
+use futures_util::future::join_all;
 use synod::groups::{GroupError, GroupSpec};
 use synod::testing::Cluster;
 use synod::transport::store::MemSnapshotStore;
@@ -11,8 +11,9 @@ use synod::{CallError, MemoryStorage, Protocol, Start};
 use tokio::time::{Instant, timeout};
 
 use super::{all_grow_to, builder, cluster, cluster_with, create, name};
-use crate::compose::slow_disks::Logged;
-use crate::compose::{Length, List, Slow, Which, quick, soon, stays_pending};
+use crate::compose::{Length, List, Slow, Which, quick, soon};
+use crate::log::Log;
+use crate::support::{assert_says, pass, simulate};
 
 #[tokio::test(start_paused = true)]
 async fn each_group_has_its_own_state_and_any_node_reaches_it() {
@@ -95,9 +96,9 @@ async fn a_deleted_group_stays_away_and_its_name_begins_afresh() {
 async fn idle_groups_send_nothing_and_serve_soon_after_a_node_fails() {
     let mut cluster = cluster(3).await;
     let traffic = async |cluster: &Cluster<List>| {
-        stays_pending(Duration::from_secs(5), pending::<()>()).await;
+        pass(Duration::from_secs(5)).await;
         let before = cluster.network(0).sent_bytes();
-        stays_pending(Duration::from_secs(20), pending::<()>()).await;
+        pass(Duration::from_secs(20)).await;
         cluster.network(0).sent_bytes() - before
     };
     let without = traffic(&cluster).await;
@@ -171,7 +172,7 @@ async fn a_new_kind_waits_until_all_nodes_have_it() {
         2 => builder(storage),
         _ => builder(storage).group_kind("new", List::default),
     };
-    let mut cluster = Cluster::start_with(3, build).await.unwrap();
+    let mut cluster = simulate(3, build).await;
     let groups = cluster.remote().groups();
     let early = groups.create("a", "new").await.unwrap_err();
     assert!(matches!(&early, GroupError::Unavailable(why) if why.contains("node 3 has no kind")), "{early}");
@@ -180,13 +181,12 @@ async fn a_new_kind_waits_until_all_nodes_have_it() {
 
     STARTS.store(2, Ordering::Relaxed);
     cluster.restart(2).await.unwrap();
-    let reason = soon(cluster.node(2).stopped()).await.unwrap();
-    assert!(reason.contains("groups of the kind \"new\""), "{reason}");
+    assert_says(soon(cluster.node(2).stopped()).await.unwrap(), "groups of the kind \"new\"");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_says_once_which_of_its_parts_the_groups_do_not_use() {
-    let (logged, _guard) = Logged::capture();
+    let (logged, _guard) = Log::capture();
     let notices =
         || ["only the default group uses", "only the default group runs"].map(|it| logged.count(it));
     let _plain = cluster(1).await;
@@ -195,7 +195,7 @@ async fn a_node_says_once_which_of_its_parts_the_groups_do_not_use() {
         let node = builder(storage).options(|it| it.protocol = Protocol::Paxos);
         node.snapshot_store(|_| Ok(MemSnapshotStore::new(1 << 20)))
     };
-    let composed = Cluster::start_with(1, build).await.unwrap();
+    let composed = simulate(1, build).await;
     assert_eq!(composed.node(0).groups().create("a", "list").await.unwrap().protocol, "raft");
     assert_eq!(notices(), [1, 1]);
 }

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use synod::groups::{GroupError, Groups};
-use synod::testing::Cluster;
 use synod::{MemoryStorage, Start};
 
 use super::{all_grow_to, builder, cluster, cluster_with, create, eventually, name, settled_on};
-use crate::compose::{List, soon};
+use crate::compose::soon;
+use crate::support::{assert_says, simulate};
 
 /// Waits until each of these nodes really leads as many groups.
 async fn evenly_led(groups: &Groups, count: usize, nodes: &[u64]) {
@@ -119,7 +119,7 @@ async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
     let zone = |it: &mut synod::NodeOptions| {
         it.groups.zone = (STARTS.fetch_add(1, Ordering::Relaxed) / 2).to_string();
     };
-    let cluster = Cluster::<List>::start_with(1, move |it| builder(it).options(zone)).await.unwrap();
+    let cluster = simulate(1, move |it| builder(it).options(zone)).await;
     let groups = cluster.remote().groups();
     create(&groups, 4).await;
     let (mut nodes, hosts) = (Vec::new(), [(); 5].map(|()| cluster.network(0).host()));
@@ -181,8 +181,7 @@ async fn a_stopped_node_is_not_removed_while_a_group_needs_it() {
     let alone = groups.create("alone", synod::groups::GroupSpec::new("list").replicas(1)).await.unwrap();
     let node = alone.replicas[0].node.unwrap();
     cluster.crash(usize::try_from(node).unwrap() - 1);
-    let refused = admin.remove(node).await.unwrap_err();
-    assert!(refused.to_string().contains("the group \"alone\" needs node"), "{refused}");
+    assert_says(admin.remove(node).await.unwrap_err(), "the group \"alone\" needs node");
     groups.delete("alone").await.unwrap();
     admin.remove(node).await.unwrap();
     all_grow_to(&clients, 2).await;

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 
 use super::{all_grow_to, builder, cluster, create, eventually, name, settled_on};
 use crate::compose::{Length, List, PROTOCOLS, soon};
+use crate::support::{assert_says, simulate};
 
 /// So short that a state takes several requests.
 const REQUEST_BYTES: usize = 1024;
@@ -28,7 +29,7 @@ async fn with_long_group(nodes: usize, protocol: Protocol) -> Cluster<List> {
     let build = move |it| {
         builder(it).options(|it| (it.protocol, it.driver.max_frame_bytes) = (protocol, REQUEST_BYTES))
     };
-    let cluster = Cluster::start_with(nodes, build).await.unwrap();
+    let cluster = simulate(nodes, build).await;
     let groups = cluster.remote().groups();
     groups.create("long", GroupSpec::new("list").protocol(protocol)).await.unwrap();
     let client = groups.open::<List>("long").await.unwrap();
@@ -44,7 +45,7 @@ async fn length(groups: &Groups, name: &str) -> Result<usize, CallError> {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_without_a_copy_is_restored_and_no_other_is_touched() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = with_long_group(5, protocol).await;
         let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin().forced());
         groups.create("pair", GroupSpec::new("list").replicas(2).protocol(protocol)).await.unwrap();
@@ -56,8 +57,7 @@ async fn a_group_without_a_copy_is_restored_and_no_other_is_touched() {
 
         let before = groups.get("pair").await.unwrap();
         for node in before.replicas.iter().map(|it| it.node.unwrap()) {
-            let refused = groups.restore("pair", &file, |_, _| ()).await.unwrap_err();
-            assert!(refused.to_string().contains("has a replica of it"), "{refused}");
+            assert_says(groups.restore("pair", &file, |_, _| ()).await.unwrap_err(), "has a replica of it");
             // The other group is repaired in between, and so keeps its quorum.
             let is_repaired =
                 async || admin.redundancy().await.unwrap().at_risk.iter().all(|it| it.name != "long");
@@ -76,7 +76,7 @@ async fn a_group_without_a_copy_is_restored_and_no_other_is_touched() {
 
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_restore_serves_nothing_and_can_be_repeated() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = with_long_group(3, protocol).await;
         let (groups, (_directory, file)) = (cluster.remote().groups(), backup(&cluster).await);
         groups.delete("long").await.unwrap();
@@ -132,9 +132,8 @@ async fn another_cluster_restores_a_group_only_if_it_can_read_it() {
 
     for (kind, reason) in [("other", "no kind of group \"list\""), ("list", "node 1: ")] {
         let build = move |it| Node::builder(it, List::default()).group_kind(kind, || ());
-        let unable = Cluster::start_with(1, build).await.unwrap();
-        let refused = restore(unable.remote().groups(), &name(0), &file).await.unwrap_err();
-        assert!(refused.to_string().contains(reason), "{refused}");
+        let unable = simulate(1, build).await;
+        assert_says(restore(unable.remote().groups(), &name(0), &file).await.unwrap_err(), reason);
         assert!(unable.remote().groups().list().await.unwrap().iter().all(|it| it.replicas.is_empty()));
     }
 }
@@ -162,9 +161,8 @@ async fn an_application_that_panics_on_the_backup_stops_no_node() {
     create(&source.remote().groups(), 1).await;
     let (_directory, file) = backup(&source).await;
     let build = |it| Node::builder(it, List::default()).group_kind("list", || Unreadable);
-    let target = Cluster::start_with(1, build).await.unwrap();
-    let refused = target.remote().groups().restore(&name(0), &file, |_, _| ()).await.unwrap_err();
-    assert!(refused.to_string().contains("panicked"), "{refused}");
+    let target = simulate(1, build).await;
+    assert_says(target.remote().groups().restore(&name(0), &file, |_, _| ()).await.unwrap_err(), "panicked");
     assert_eq!(target.remote().client::<List>().call(&1).await, Ok(1));
 }
 
@@ -186,8 +184,7 @@ async fn a_restore_keeps_the_replica_that_a_recovery_has_given_up() {
     let recovered = groups.get("wide").await.unwrap();
     let best = recovered.replicas.iter().filter(|it| it.state == ReplicaState::Active);
     lose(best.map(|it| it.node.unwrap()).collect()).await;
-    let refused = groups.restore("wide", &file, |_, _| ()).await.unwrap_err();
-    assert!(refused.to_string().contains("has a replica of it"), "{refused}");
+    assert_says(groups.restore("wide", &file, |_, _| ()).await.unwrap_err(), "has a replica of it");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,25 +6,21 @@ use synod::groups::{GroupError, GroupSpec, Groups};
 use synod::membership::autopilot::Goal;
 use synod::testing::Cluster;
 use synod::{AdminError, MemoryStorage, Node, NodeOptions, Protocol, Start};
+use synod_kit::until_async;
 use tokio::task::JoinSet;
 
 use super::{all_grow_to, builder, create, eventually, settled_on};
 use crate::compose::{List, ListNode, PROTOCOLS, soon, stays_pending};
+use crate::support::{Fragile, POISON, assert_says, simulate};
 
 async fn cluster_with(nodes: usize, protocol: Protocol, change: fn(&mut NodeOptions)) -> Cluster<List> {
     let build = move |it| builder(it).options(|it| it.protocol = protocol).options(change);
-    Cluster::start_with(nodes, build).await.unwrap()
+    simulate(nodes, build).await
 }
 
 /// Asks often, like an operator who wastes no time.
 async fn ready(node: &ListNode) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(10));
-    soon(async {
-        while node.check_ready().await.is_err() {
-            ticks.tick().await;
-        }
-    })
-    .await;
+    until_async(async || node.check_ready().await.is_ok()).await;
 }
 
 async fn learner(
@@ -80,7 +76,7 @@ async fn an_operator_who_waits_for_readiness_can_replace_every_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_may_stop_only_while_all_groups_can_do_without_it() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(5, protocol, |_| ()).await;
         let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin());
         create(&groups, 4).await;
@@ -113,7 +109,7 @@ async fn a_node_may_stop_only_while_all_groups_can_do_without_it() {
 
 #[tokio::test(start_paused = true)]
 async fn the_second_of_two_stopped_nodes_is_neither_replaced_nor_removed() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(5, protocol, |_| ()).await;
         let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin());
         let clients = create(&groups, 4).await;
@@ -136,7 +132,7 @@ async fn the_second_of_two_stopped_nodes_is_neither_replaced_nor_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_needed_node_is_removed_only_by_force() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(3, protocol, |_| ()).await;
         let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin());
         let at = single_replica(&groups).await;
@@ -151,7 +147,7 @@ async fn a_needed_node_is_removed_only_by_force() {
 
 #[tokio::test(start_paused = true)]
 async fn the_autopilot_keeps_dead_spares_that_groups_need() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let autopilot =
             |it: &mut NodeOptions| it.autopilot = Some(Goal { voters: 3, settling: Duration::from_secs(5) });
         let mut cluster = cluster_with(6, protocol, autopilot).await;
@@ -183,7 +179,7 @@ async fn the_autopilot_keeps_dead_spares_that_groups_need() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_starts_without_its_volume_serves_and_keeps_its_former_self() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(3, protocol, |it| it.groups.max_moves = 1).await;
         let groups = cluster.remote().groups();
         let (clients, at) = (create(&groups, 4).await, single_replica(&groups).await);
@@ -242,7 +238,7 @@ async fn no_group_depends_on_nodes_without_a_vote() {
 
 #[tokio::test(start_paused = true)]
 async fn the_groups_of_a_repaired_node_without_a_vote_serve_again() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(3, protocol, |_| ()).await;
         let (groups, storage) = (cluster.remote().groups(), MemoryStorage::new());
         let old = learner(&cluster, protocol, &storage, 7004).await;
@@ -261,32 +257,19 @@ async fn the_groups_of_a_repaired_node_without_a_vote_serve_again() {
     }
 }
 
-/// Panics on any command but zero.
-#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
-struct Fragile;
-
-impl synod::App for Fragile {
-    type Command = u64;
-    type Reply = ();
-
-    fn apply(&mut self, number: u64, _index: u64) {
-        assert_eq!(number, 0, "this panic is part of the test");
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn groups_that_have_panicked_delay_no_repair_and_no_readiness() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let build = move |it| {
             builder(it).group_kind("fragile", Fragile::default).options(|it| it.protocol = protocol)
         };
-        let mut cluster = Cluster::<List>::start_with(3, build).await.unwrap();
+        let mut cluster = simulate(3, build).await;
         let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin());
         let mut calls = JoinSet::new();
         for name in (0..8).map(|at| format!("fragile {at}")) {
             groups.create(&name, GroupSpec::new("fragile").protocol(protocol)).await.unwrap();
             let client = groups.open::<Fragile>(&name).await.unwrap();
-            calls.spawn(async move { client.call(&1).await });
+            calls.spawn(async move { client.call(&POISON).await });
         }
         assert!(calls.join_all().await.iter().all(Result::is_err));
         let clients = create(&groups, 4).await;
@@ -302,7 +285,7 @@ async fn groups_that_have_panicked_delay_no_repair_and_no_readiness() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_delays_no_repair() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(3, protocol, |_| ()).await;
         let groups = cluster.remote().groups();
         create(&groups, 4).await;
@@ -336,7 +319,7 @@ async fn a_move_that_makes_no_progress_gives_up_its_place() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_without_kinds_refuses_to_start_in_a_cluster_with_groups() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(3, protocol, |_| ()).await;
         let groups = cluster.remote().groups();
         create(&groups, 1).await;
@@ -370,7 +353,7 @@ async fn a_node_without_kinds_refuses_to_start_in_a_cluster_with_groups() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_has_lost_its_quorum_is_recovered_from_its_best_replica() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(5, protocol, |_| ()).await;
         let (groups, admin) = (cluster.remote().groups(), cluster.remote().admin().forced());
         groups.create("wide", GroupSpec::new("list").replicas(4).protocol(protocol)).await.unwrap();
@@ -388,8 +371,7 @@ async fn a_group_that_has_lost_its_quorum_is_recovered_from_its_best_replica() {
         stays_pending(Duration::from_secs(5), clients[0].ask(&crate::compose::Length)).await;
         cluster.restart(behind).await.unwrap();
         ready(cluster.node(behind)).await;
-        let refused = groups.recover("wide").await.unwrap_err();
-        assert!(refused.to_string().contains("is down; start it"), "{refused}");
+        assert_says(groups.recover("wide").await.unwrap_err(), "is down; start it");
 
         admin.remove(nodes[1]).await.unwrap();
         groups.recover("wide").await.unwrap();
@@ -407,7 +389,7 @@ async fn a_group_that_has_lost_its_quorum_is_recovered_from_its_best_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn an_image_from_before_writes_that_the_default_group_has_not_seen_is_refused() {
-    for &protocol in PROTOCOLS {
+    for protocol in PROTOCOLS {
         let mut cluster = cluster_with(4, protocol, |_| ()).await;
         let groups = cluster.remote().groups();
         let (at, client) = (single_replica(&groups).await, groups.open::<List>("alone").await.unwrap());

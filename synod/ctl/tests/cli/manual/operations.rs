@@ -34,7 +34,7 @@ async fn bootstrap_and_restart(page: &Page) {
     site.start(2, |_| ());
     // After the peer's name, the message has the words of the operating system.
     site.set("127.0.0.1:21012:", "localhost:21012...");
-    site.await_readyz(2, |it| it.contains(" 503 ") && site.has_message(it, "the node is starting")).await;
+    site.await_readyz(2, |it| it.status == 503 && site.has_message(&it.body, "the node is starting")).await;
     site.start_all(&[0, 1]).await;
     site.await_ready(2).await;
     site.repeat("status", |it| is_healthy(it, 3)).await;

@@ -12,10 +12,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use synod::groups::{GroupSpec, Groups, ReplicaState};
 use synod::{Node, NodeBuilder, NodeOptions, Remote};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use synod_kit::Wait;
+use synod_kit::http::{Response, request_async};
 use tokio::task::JoinHandle;
 
 use super::page::Page;
@@ -183,16 +184,12 @@ impl<'a> Site<'a> {
     pub(super) async fn await_ready(&mut self, at: usize) {
         let starting = self.host(at).starting.take().unwrap();
         self.host(at).node = Some(tokio::time::timeout(DEADLINE, starting).await.unwrap().unwrap());
-        self.await_readyz(at, |response| response.split(' ').nth(1) == Some("200")).await;
+        self.await_readyz(at, |response| response.status == 200).await;
     }
 
-    pub(super) async fn await_readyz(&self, at: usize, is_done: impl Fn(&str) -> bool) {
+    pub(super) async fn await_readyz(&self, at: usize, is_done: impl Fn(&Response) -> bool) {
         until(&format!("{}: /readyz of host {at}", self.section), async || {
-            let (mut stream, mut response) =
-                (TcpStream::connect(&self.hosts[&at].http).await.ok()?, String::new());
-            stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await.ok()?;
-            stream.read_to_string(&mut response).await.ok()?;
-            is_done(&response).then_some(())
+            request_async(&self.hosts[&at].http, "GET /readyz", "").await.ok().filter(&is_done)
         })
         .await;
     }
@@ -290,17 +287,8 @@ pub(super) fn is_healthy(status: &str, size: usize) -> bool {
 }
 
 pub(super) async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut ticks = tokio::time::interval(Duration::from_millis(500));
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let attempts = async {
-        loop {
-            ticks.tick().await;
-            if let Some(done) = attempt().await {
-                return done;
-            }
-        }
-    };
-    tokio::time::timeout(DEADLINE, attempts).await.unwrap_or_else(|_| panic!("gave up on {what}"))
+    let wait = Wait::within(DEADLINE).every(Duration::from_millis(500));
+    wait.eventually_async(what, async || attempt().await.context("not yet")).await.unwrap()
 }
 
 /// Also reduces the padding of tables to one space.
