@@ -1,8 +1,10 @@
 use std::collections::BTreeSet;
 use std::io::Read;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::Context as _;
 use bytes::Bytes;
+use synod_kit::Wait;
 use synod_transport::ids::NodeId;
 use synod_transport::log::Entry;
 use synod_transport::replication::Config;
@@ -20,14 +22,8 @@ pub(crate) fn config(id: NodeId) -> Config {
 
 /// Repeats an attempt until it succeeds.
 pub(crate) fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(start.elapsed() < LONG);
-        std::thread::park_timeout(Duration::from_millis(2));
-    }
+    let wait = Wait::within(LONG).every(Duration::from_millis(2));
+    wait.eventually("a result", || attempt().context("there is none")).unwrap()
 }
 
 /// A set of bytes, so that a repeated command changes nothing. It replies with the command. A snapshot has 1 KiB for each member.

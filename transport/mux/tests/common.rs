@@ -1,12 +1,16 @@
 //! Multiplexers on an in-memory network, with a paused clock.
 
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_mux::{Multiplexer, Options, Port};
 use synod_transport::ids::NodeId;
-use synod_transport::net::{Class, Closed, Frame, Inbound, MemNetwork, Received, Transport};
+use synod_transport::net::{
+    Class, Closed, Frame, Inbound, MemEndpoint, MemNetwork, Received, SendError, Transport,
+};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 pub(crate) const A: NodeId = NodeId::new(1);
@@ -74,4 +78,40 @@ pub(crate) fn down(port: &mut Port) -> Vec<NodeId> {
         Poll::Pending => None,
     })
     .collect()
+}
+
+/// The endpoint of node A. The test sees what it sends, and decides which peers it reports as down.
+pub(crate) struct Tap(MemEndpoint, mpsc::Receiver<NodeId>, Sender<Frame>);
+
+impl Tap {
+    pub(crate) fn on(network: &MemNetwork) -> (Self, Receiver<Frame>, mpsc::Sender<NodeId>) {
+        let ((copies, sent), (reporter, reports)) = (channel(), mpsc::channel(1));
+        (Self(network.endpoint(A).unwrap(), reports, copies), sent, reporter)
+    }
+}
+
+impl Transport for Tap {
+    fn try_send(&mut self, to: NodeId, class: Class, frame: Frame) -> Result<(), SendError> {
+        self.2.send(frame.clone()).unwrap();
+        self.0.try_send(to, class, frame)
+    }
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>, to: NodeId, class: Class) -> Poll<Result<(), SendError>> {
+        self.0.poll_ready(cx, to, class)
+    }
+}
+
+impl Inbound for Tap {
+    fn poll_recv(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut Vec<Received>,
+        max: usize,
+    ) -> Poll<Result<usize, Closed>> {
+        self.0.poll_recv(cx, out, max)
+    }
+
+    fn poll_peer_down(&mut self, cx: &mut Context<'_>) -> Poll<NodeId> {
+        self.1.poll_recv(cx).map(Option::unwrap)
+    }
 }

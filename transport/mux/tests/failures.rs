@@ -1,14 +1,11 @@
 //! Node heartbeats, and how ports learn of failures.
 
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use synod_mux::{Options, Port};
 use synod_transport::ids::NodeId;
-use synod_transport::net::{Class, Closed, Frame, Inbound, MemEndpoint, Received, SendError, Transport};
-use tokio::sync::mpsc;
 
-use crate::common::{A, B, C, Node, cluster, down, network, pass, read, send, settle, start};
+use crate::common::{A, B, C, Node, Tap, cluster, down, network, pass, read, send, settle, start};
 
 async fn kill(node: Node) {
     node.task.abort();
@@ -104,39 +101,11 @@ async fn reports_are_paced_in_the_order_of_groups() {
     assert_eq!(half + reported(&mut ports, half), 10_000);
 }
 
-/// A network that reports what it is told to.
-struct Reporting(MemEndpoint, mpsc::Receiver<NodeId>);
-
-impl Transport for Reporting {
-    fn try_send(&mut self, to: NodeId, class: Class, frame: Frame) -> Result<(), SendError> {
-        self.0.try_send(to, class, frame)
-    }
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>, to: NodeId, class: Class) -> Poll<Result<(), SendError>> {
-        self.0.poll_ready(cx, to, class)
-    }
-}
-
-impl Inbound for Reporting {
-    fn poll_recv(
-        &mut self,
-        cx: &mut Context<'_>,
-        out: &mut Vec<Received>,
-        max: usize,
-    ) -> Poll<Result<usize, Closed>> {
-        self.0.poll_recv(cx, out, max)
-    }
-
-    fn poll_peer_down(&mut self, cx: &mut Context<'_>) -> Poll<NodeId> {
-        self.1.poll_recv(cx).map(Option::unwrap)
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_report_of_the_network_counts_at_once_and_ends_if_it_was_wrong() {
-    let (network, (reporter, reports)) = (network(), mpsc::channel(1));
-    let (mux, driver) =
-        synod_mux::start(Reporting(network.endpoint(A).unwrap(), reports), 1, Options::default());
+    let network = network();
+    let (tap, _sent, reporter) = Tap::on(&network);
+    let (mux, driver) = synod_mux::start(tap, 1, Options::default());
     mux.set_peers([B]);
     let (a, _b) = (Node { mux, task: tokio::spawn(driver.run()) }, start(&network, B, 1, Options::default()));
     let mut ports = open_many(&a);

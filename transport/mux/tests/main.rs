@@ -4,6 +4,8 @@
 mod common;
 mod conformance;
 mod failures;
+#[path = "../../../xtask/kit/nodes/journal.rs"]
+mod journal;
 mod nodes;
 mod ports;
 mod simulation;

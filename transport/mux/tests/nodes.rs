@@ -1,30 +1,19 @@
 //! Sleeping groups on ports, driven by `synod-node`.
 
-use bytes::Bytes;
 use synod_mux::{Multiplexer, Options, Quiescent};
-use synod_node::{Consistency, Handle, Service, Workers};
+use synod_node::{Consistency, Handle, Workers};
 use synod_raft::{Config, Raft};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
-use synod_transport::log::Entry;
 use synod_transport::machine::Role;
 use synod_transport::quorum::{Members, Static};
-use synod_transport::store::{LogStore, MemLogStore, StoreError};
+use synod_transport::store::{LogStore, MemLogStore};
 
 use crate::common::{A, B, C, cluster, pass};
-
-struct Counter(usize);
-
-impl Service for Counter {
-    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        self.0 += commands.len();
-        replies.extend(commands.iter().map(|_| Bytes::new()));
-        Ok(())
-    }
-}
+use crate::journal::Journal;
 
 /// The member on node `n` has the id `10 + n`.
-fn replica(mux: &Multiplexer, workers: &Workers, group: u64, node: NodeId) -> Handle<Counter> {
+fn replica(mux: &Multiplexer, workers: &Workers, group: u64, node: NodeId) -> Handle<Journal> {
     let member = |node: NodeId| NodeId::new(10 + node.get());
     let (config, store) =
         (Config { seed: 3 * group + node.get(), ..Config::new(member(node)) }, MemLogStore::new());
@@ -38,12 +27,12 @@ fn replica(mux: &Multiplexer, workers: &Workers, group: u64, node: NodeId) -> Ha
     let port = mux.open(group, member(node)).unwrap();
     port.routes().set([A, B, C].map(|node| (member(node), node)));
     let host = Host::new(machine, store, LogIndex::ZERO);
-    let (handle, driver) = synod_node::start(host, port, Counter(0), Default::default());
+    let (handle, driver) = synod_node::start(host, port, Journal::default(), Default::default());
     tokio::spawn(driver.with_workers(workers, workers).run());
     handle
 }
 
-fn leader(replicas: &[Handle<Counter>]) -> &Handle<Counter> {
+fn leader(replicas: &[Handle<Journal>]) -> &Handle<Journal> {
     replicas.iter().find(|it| it.status().role == Role::Leader).unwrap()
 }
 
@@ -71,6 +60,6 @@ async fn idle_groups_do_nothing_and_survive_the_failure_of_a_node() {
     pass(1300).await;
     for replicas in &groups {
         leader(&replicas[1..]).propose("second".into()).await.unwrap();
-        assert_eq!(replicas[2].read(Consistency::Linearizable, |counter| counter.0).await, Ok(2));
+        assert_eq!(replicas[2].read(Consistency::Linearizable, |journal| journal.0.len()).await, Ok(2));
     }
 }

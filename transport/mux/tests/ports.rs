@@ -1,14 +1,14 @@
 //! Routes, packing, flow control and fairness.
 
 use std::future::poll_fn;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use synod_mux::{OpenError, Options, Port};
 use synod_transport::ids::NodeId;
-use synod_transport::net::{Class, Closed, Frame, Inbound, MemNetwork, Received, SendError, Transport};
+use synod_transport::net::{Class, Closed, Frame, Inbound, MemNetwork, Received, Transport};
 
-use crate::common::{A, B, C, cluster, frame, network, pass, read, send, settle, small, start};
+use crate::common::{A, B, C, Tap, cluster, frame, network, pass, read, send, settle, small, start};
 
 fn member(id: u64) -> NodeId {
     NodeId::new(id)
@@ -105,42 +105,16 @@ async fn small_frames_share_packets_within_the_limit_of_the_network() {
     assert_eq!((a.mux.stats().packets_sent, a.mux.stats().packets_refused), (11, 0));
 }
 
-/// Keeps what is sent.
-#[derive(Clone, Default)]
-struct Recorder(std::sync::Arc<std::sync::Mutex<Vec<Frame>>>);
-
-impl Transport for Recorder {
-    fn try_send(&mut self, _: NodeId, _: Class, frame: Frame) -> Result<(), SendError> {
-        self.0.lock().unwrap().push(frame);
-        Ok(())
-    }
-
-    fn poll_ready(&mut self, _: &mut Context<'_>, _: NodeId, _: Class) -> Poll<Result<(), SendError>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl Inbound for Recorder {
-    fn poll_recv(
-        &mut self,
-        _: &mut Context<'_>,
-        _: &mut Vec<Received>,
-        _: usize,
-    ) -> Poll<Result<usize, Closed>> {
-        Poll::Pending
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn large_payloads_are_not_copied_and_the_last_frames_leave_before_the_end() {
-    let (recorder, payload) = (Recorder::default(), Bytes::from(vec![1; 100_000]));
-    let (mux, driver) = synod_mux::start(recorder.clone(), 1, Options::default());
+    let ((tap, sent, _reporter), payload) = (Tap::on(&network()), Bytes::from(vec![1; 100_000]));
+    let (mux, driver) = synod_mux::start(tap, 1, Options::default());
     mux.set_peers([B]);
     let frame = Frame { head: "head".into(), parts: vec![payload.clone()] };
     mux.open(1, A).unwrap().try_send(B, Class::Data, frame).unwrap();
     drop(mux);
     assert_eq!(driver.run().await, Ok(()));
-    let sent = recorder.0.lock().unwrap();
+    let sent = Vec::from_iter(sent.try_iter());
     assert_eq!(sent[0].len(), synod_mux::HEAD_BYTES + 4 + payload.len());
     assert_eq!(sent[0].parts[0].as_ptr(), payload.as_ptr());
 }

@@ -1,18 +1,14 @@
 //! Protocol-specific commands and news.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
 use crate::common::toy::ToyCommand;
-use crate::common::{Hub, Journal, Toy, id, promptly, settle};
+use crate::common::{Disk, Hub, Journal, Toy, create, id, promptly, settle};
 use synod_node::{CommandError, Control, Handle, Options};
-use synod_transport::host::Host;
-use synod_transport::ids::LogIndex;
 use synod_transport::machine::Refusal;
 use synod_transport::store::MemLogStore;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
 fn start(options: Options) -> (Handle<Journal>, Control<Toy>) {
-    let host = Host::new(Toy::new(1, 1), MemLogStore::new(), LogIndex::ZERO);
-    let (handle, driver) = synod_node::start(host, Hub::default().join(1), Journal::default(), options);
+    let (handle, driver) = create(Toy::new(1, 1), &Disk::default(), Journal::default(), options);
     let control = driver.control();
     tokio::spawn(driver.run());
     (handle, control)

@@ -1,19 +1,16 @@
 //! Which messages a node sends before its own disk is done, and which only after.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
-use crate::common::{Hub, ToyMessage, bytes, frame, node, promptly, proposing, settle};
+use crate::common::{Hub, ToyMessage, bytes, entries, frame, node, promptly, proposing, settle};
 use synod_node::Options;
 use synod_transport::ids::{LogIndex, Position, Term};
-use synod_transport::log::{Entry, EntryKind, Runs, Span};
+use synod_transport::log::{Runs, Span};
 use synod_transport::store::MemLogStore;
 
 #[tokio::test(start_paused = true)]
 async fn an_acknowledgement_is_sent_only_after_the_receipt() {
     let hub = Hub::default();
     let node = node(&hub, 2, 2, MemLogStore::with_manual_sync(), Options::default());
-    let span = Span { after: Position::ZERO, runs: Runs::one(Term::new(1), 2) };
-    let entry = |position| Entry { position, kind: EntryKind::Command, payload: bytes("x") };
-    let entries: Vec<Entry> = span.positions().map(entry).collect();
+    let (span, entries) = entries(1, 2);
     hub.push(1, 2, frame(&ToyMessage::Append(span), &entries));
     tokio::time::advance(std::time::Duration::from_secs(1)).await;
     settle().await;
@@ -45,9 +42,7 @@ async fn the_leader_sends_entries_before_its_own_sync() {
 async fn nothing_is_acknowledged_after_the_disk_has_failed() {
     let hub = Hub::default();
     let node = node(&hub, 2, 2, MemLogStore::with_manual_sync(), Options::default());
-    let span = Span { after: Position::ZERO, runs: Runs::one(Term::new(1), 1) };
-    let entry = |position| Entry { position, kind: EntryKind::Command, payload: bytes("x") };
-    let entries: Vec<Entry> = span.positions().map(entry).collect();
+    let (span, entries) = entries(1, 1);
     hub.push(1, 2, frame(&ToyMessage::Append(span), &entries));
     settle().await;
     node.disk.with(|disk| {

@@ -1,7 +1,9 @@
 //! However a node ends, all callers get an answer.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
-use crate::common::{Hub, Node, ToyMessage, alone, bytes, frame, id, node, promptly, proposing, settle};
+use crate::common::{
+    Disk, Hub, Journal, Node, Reading, Toy, ToyMessage, alone, bytes, create, frame, id, node, promptly,
+    proposing, reading, settle,
+};
 use proptest::prelude::*;
 use synod_node::{Consistency, NodeError, Options, ProposeError, ReadError};
 use synod_transport::host::HostError;
@@ -13,12 +15,6 @@ use synod_transport::store::{LogStore, MemLogStore, StoreError};
 use tokio::task::JoinHandle;
 
 type Proposing = JoinHandle<Result<bytes::Bytes, ProposeError>>;
-type Reading = JoinHandle<Result<usize, ReadError>>;
-
-fn reading(node: &Node, consistency: Consistency) -> Reading {
-    let handle = node.handle.clone();
-    tokio::spawn(async move { handle.read(consistency, |journal| journal.0.len()).await })
-}
 
 /// A leader with five proposals and an unconfirmed read. Two proposals are accepted, and three wait for the window.
 async fn crowded(hub: &Hub) -> (Node, Vec<Proposing>, Reading) {
@@ -102,14 +98,7 @@ async fn nobody_waits_after_the_driver_was_aborted() {
 
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_for_a_driver_that_never_ran() {
-    let host =
-        synod_transport::host::Host::new(crate::common::Toy::new(1, 1), MemLogStore::new(), LogIndex::ZERO);
-    let (handle, driver) = synod_node::start(
-        host,
-        Hub::default().join(1),
-        crate::common::Journal::default(),
-        Options::default(),
-    );
+    let (handle, driver) = create(Toy::new(1, 1), &Disk::default(), Journal::default(), Options::default());
     let late = handle.clone();
     let call = tokio::spawn(async move { late.propose(bytes("a")).await });
     settle().await;

@@ -1,7 +1,6 @@
 //! Raft on a network with a long round trip and no limit on its rate, so that all frames of a burst arrive at once.
 
 use std::io::Read;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,58 +10,16 @@ use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::log::Entry;
 use synod_transport::machine::Role;
-use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
 use synod_transport::quorum::{Members, Static};
 use synod_transport::service::Frozen;
 use synod_transport::store::{LogStore as _, MemLogStore, MemSnapshotStore, StoreError};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::common::hub::{End, Hub};
+use crate::common::hub::Hub;
 
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 const FRAME_BYTES: usize = 64 << 10;
 const FRAMES: usize = 160;
-
-/// Delays each frame by half a round trip.
-struct Far {
-    inbound: End,
-    outbound: mpsc::UnboundedSender<(Instant, NodeId, Class, Frame)>,
-}
-
-impl Far {
-    fn join(hub: &Hub, id: u64) -> Self {
-        let ((outbound, mut delayed), mut end) = (mpsc::unbounded_channel(), hub.join(id));
-        tokio::spawn(async move {
-            while let Some((due, to, class, frame)) = delayed.recv().await {
-                sleep_until(due).await;
-                end.try_send(to, class, frame).unwrap();
-            }
-        });
-        Self { inbound: hub.join(id), outbound }
-    }
-}
-
-impl Transport for Far {
-    fn try_send(&mut self, to: NodeId, class: Class, frame: Frame) -> Result<(), SendError> {
-        self.outbound.send((Instant::now() + ROUND_TRIP / 2, to, class, frame)).map_err(|_| SendError::Closed)
-    }
-
-    fn poll_ready(&mut self, _: &mut Context<'_>, _: NodeId, _: Class) -> Poll<Result<(), SendError>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl Inbound for Far {
-    fn poll_recv(
-        &mut self,
-        cx: &mut Context<'_>,
-        out: &mut Vec<Received>,
-        max: usize,
-    ) -> Poll<Result<usize, Closed>> {
-        self.inbound.poll_recv(cx, out, max)
-    }
-}
 
 /// Each command fills it with its first byte.
 #[derive(Default)]
@@ -97,7 +54,8 @@ fn start(hub: &Hub, id: u64) -> Handle<Blob> {
     let members = Static::new(Members::new([1, 2, 3].map(NodeId::new)).unwrap());
     let host = Host::new(Raft::new(config, members, &store.summary()).unwrap(), store, LogIndex::ZERO);
     let options = Options { max_frame_bytes: FRAME_BYTES, ..Options::default() };
-    let (handle, driver) = synod_node::start(host, Far::join(hub, id), Blob::default(), options);
+    let (handle, driver) =
+        synod_node::start(host, hub.join(id).delayed(ROUND_TRIP / 2), Blob::default(), options);
     tokio::spawn(driver.with_snapshots(MemSnapshotStore::new(1 << 30)).without_threads().run());
     handle
 }

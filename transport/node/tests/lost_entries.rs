@@ -1,43 +1,15 @@
 //! A node stores the verdict that it has lost entries before it stops. Other failures leave no mark.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
-use crate::common::{Disk, Hub, Journal, Node, ToyMessage, id, promptly, settle};
+use crate::common::{Disk, Idle, Journal, Node, create, promptly, settle};
 use synod_node::Options;
-use synod_transport::host::Host;
-use synod_transport::ids::{LogIndex, NodeId};
-use synod_transport::machine::{Effects, Fatal, Input, Machine};
+use synod_transport::machine::Fatal;
 use synod_transport::store::{HardState, LogStore as _, MemLogStore};
-use synod_transport::time::Instant;
 
 const LOST: Fatal = Fatal("this node has lost entries that it had acknowledged");
 
-/// Fails in its first step.
-struct Failing(Fatal);
-
-impl Machine for Failing {
-    type Message = ToyMessage;
-    type Command = ();
-    type News = ();
-
-    fn id(&self) -> NodeId {
-        id(1)
-    }
-
-    fn step(
-        &mut self,
-        _: Instant,
-        _: Input<'_, ToyMessage, ()>,
-        _: &mut Effects<ToyMessage, ()>,
-    ) -> Result<(), Fatal> {
-        Err(self.0)
-    }
-}
-
 fn start(fatal: Fatal) -> Node {
     let disk = Disk::new(MemLogStore::with_manual_sync());
-    let host = Host::new(Failing(fatal), disk.clone(), LogIndex::ZERO);
-    let (handle, driver) =
-        synod_node::start(host, Hub::default().join(1), Journal::default(), Options::default());
+    let (handle, driver) = create(Idle(Some(fatal)), &disk, Journal::default(), Options::default());
     Node { handle, disk, run: tokio::spawn(driver.run()) }
 }
 

@@ -6,6 +6,8 @@ mod compat_api;
 mod control;
 mod durability;
 mod ending;
+#[path = "../../../xtask/kit/nodes/journal.rs"]
+mod journal;
 mod long_links;
 mod lost_entries;
 mod service;

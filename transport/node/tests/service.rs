@@ -1,10 +1,11 @@
 //! The service works on a thread of its own. What happens when it is slow, fails or panics.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
 use std::sync::mpsc;
 use std::time::Duration;
 
-use crate::common::{Disk, Hub, Toy, ToyMessage, bytes, frame, promptly, settle};
+use crate::common::{
+    Disk, Hub, Running, Toy, ToyMessage, bytes, create, frame, promptly, settle, yield_often,
+};
 use bytes::Bytes;
 use synod_node::{Consistency, Handle, NodeError, Options, ProposeError, ReadError, Service};
 use synod_transport::host::{Host, HostError};
@@ -13,23 +14,12 @@ use synod_transport::log::Entry;
 use synod_transport::store::{Batch, LogStore, MemLogStore, StoreError};
 use tokio::task::JoinHandle;
 
-/// Replies with the thread that applies a command.
-struct Where;
-
-impl Service for Where {
-    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        let thread = format!("{:?}", std::thread::current().id());
-        replies.extend(commands.iter().map(|_| Bytes::from(thread.clone())));
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_fast_service_stays_on_the_drivers_thread() {
     for fast_service in [false, true] {
-        let host = Host::new(Toy::new(1, 1), MemLogStore::new(), LogIndex::ZERO);
+        let service = Obedient { applied: LogIndex::ZERO, gate: mpsc::channel().1 };
         let options = Options { fast_service, ..Options::default() };
-        let (handle, driver) = synod_node::start(host, Hub::default().join(1), Where, options);
+        let (handle, driver) = create(Toy::new(1, 1), &Disk::default(), service, options);
         let running = tokio::spawn(driver.run());
         let thread = handle.propose(bytes("where?")).await.unwrap();
         let here = format!("{:?}", std::thread::current().id());
@@ -54,6 +44,10 @@ impl Service for Obedient {
                 b"fail" => return Err(StoreError::Fatal("no space".to_owned())),
                 b"panic" => panic!("the command said so"),
                 b"forget" => continue,
+                b"where?" => {
+                    replies.push(format!("{:?}", std::thread::current().id()).into());
+                    continue;
+                }
                 b"repeat" => replies.push(Bytes::new()),
                 _ => {}
             }
@@ -74,8 +68,6 @@ impl Service for Obedient {
     }
 }
 
-type Running = JoinHandle<Result<(), NodeError>>;
-
 /// Starts the leader of a cluster. Returns what opens the gate.
 fn start(hub: &Hub, of: u64, service_at: u64, host_at: u64) -> (Handle<Obedient>, Running, mpsc::Sender<()>) {
     let (open, gate) = mpsc::channel();
@@ -88,13 +80,6 @@ fn start(hub: &Hub, of: u64, service_at: u64, host_at: u64) -> (Handle<Obedient>
 fn proposing(handle: &Handle<Obedient>, text: &str) -> JoinHandle<Result<Bytes, ProposeError>> {
     let (handle, command) = (handle.clone(), bytes(text));
     tokio::spawn(async move { handle.propose(command).await })
-}
-
-/// Lets all other tasks run. Paused time stands still while a service works, so [`settle`] would wait for it.
-async fn yield_often() {
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,14 +1,14 @@
 //! Proposals, reads, batches and limits from the point of view of a caller.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{Hub, ToyMessage, alone, bytes, frame, id, node, promptly, proposing, settle};
+use crate::common::{
+    Hub, ToyMessage, alone, bytes, entries, frame, id, node, promptly, proposing, reading, settle,
+};
 use synod_node::{Consistency, Options, ProposeError, ReadError};
-use synod_transport::ids::{LogIndex, Position, Term};
-use synod_transport::log::{Entry, EntryKind, Runs, Span};
+use synod_transport::ids::LogIndex;
 use synod_transport::machine::Role;
 use synod_transport::store::MemLogStore;
 
@@ -80,14 +80,7 @@ async fn waiting_reads_share_a_confirmation() {
     let hub = Hub::default();
     let node = node(&hub, 1, 2, MemLogStore::new(), Options::default());
     settle().await;
-    let reads: Vec<_> = (0..100)
-        .map(|_| {
-            let handle = node.handle.clone();
-            tokio::spawn(
-                async move { handle.read(Consistency::Linearizable, |journal| journal.0.len()).await },
-            )
-        })
-        .collect();
+    let reads: Vec<_> = (0..100).map(|_| reading(&node, Consistency::Linearizable)).collect();
     settle().await;
     assert_eq!(hub.take(2), [ToyMessage::Ping(1)]);
     assert!(reads.iter().all(|read| !read.is_finished()));
@@ -181,9 +174,7 @@ async fn linearizable_reads_wait_until_their_entries_are_applied() {
     settle().await;
     hub.take(2);
     hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(3)), &[]));
-    let handle = node.handle.clone();
-    let linearizable =
-        tokio::spawn(async move { handle.read(Consistency::Linearizable, |journal| journal.0.len()).await });
+    let linearizable = reading(&node, Consistency::Linearizable);
     assert_eq!(node.handle.read(Consistency::Stale, |journal| journal.0.len()).await, Ok(0));
     settle().await;
     assert!(!linearizable.is_finished(), "not confirmed yet");
@@ -200,10 +191,7 @@ async fn a_recent_read_needs_no_confirmation_soon_after_another_one() {
     let node = node(&hub, 1, 2, MemLogStore::new(), Options::default());
     settle().await;
     let second = Duration::from_secs(1);
-    let read = || {
-        let handle = node.handle.clone();
-        tokio::spawn(async move { handle.read(Consistency::Recent(second), |journal| journal.0.len()).await })
-    };
+    let read = || reading(&node, Consistency::Recent(second));
     let pings =
         |hub: &Hub| hub.take(2).into_iter().filter(|sent| matches!(sent, ToyMessage::Ping(_))).count();
     for round in 1..=3 {
@@ -225,9 +213,7 @@ async fn a_long_replay_lets_reads_and_frames_through() {
     let options = Options { max_batch: 10, ..Options::default() };
     let node = node(&hub, 2, 2, MemLogStore::new(), options);
     settle().await;
-    let span = Span { after: Position::ZERO, runs: Runs::one(Term::new(1), 1000) };
-    let entry = |position| Entry { position, kind: EntryKind::Command, payload: bytes("x") };
-    let entries: Vec<Entry> = span.positions().map(entry).collect();
+    let (span, entries) = entries(1, 1000);
     hub.push(1, 2, frame(&ToyMessage::Append(span), &entries));
     hub.push(1, 2, frame(&ToyMessage::Commit(LogIndex::new(1000)), &[]));
     let seen = node.handle.read(Consistency::Stale, |journal| journal.0.len());

@@ -1,26 +1,23 @@
 //! Snapshots: taken while the service works, restored after a restart, and sent to other nodes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
-use std::convert::Infallible;
 use std::io::Read;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::ThreadId;
 use std::time::Duration;
 
 use crate::common::toy::ToyCommand;
-use crate::common::{Disk, Hub, Journal, Toy, ToyMessage, bytes, promptly, settle};
+use crate::common::{
+    Disk, Hub, Idle, Journal, Running, Toy, ToyMessage, bytes, create, entries, promptly, settle, yield_often,
+};
 use bytes::Bytes;
 use synod_node::{Consistency, Control, Handle, NodeError, Options, Service, SnapshotError};
 use synod_transport::host::{Host, encode};
-use synod_transport::ids::{LogIndex, NodeId, Position, WriteId};
+use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryKind};
-use synod_transport::machine::{Effects, Fatal, Input, Machine};
 use synod_transport::service::Frozen;
 use synod_transport::store::snapshot::{Chunk, SnapshotMeta, SnapshotStore, crc32c};
 use synod_transport::store::{Batch, LogStore, MemLogStore, MemSnapshotStore, StoreError};
-use synod_transport::time::Instant;
 use synod_transport::wire::Writer;
-use tokio::task::JoinHandle;
 
 /// A snapshot store that survives its node.
 #[derive(Clone)]
@@ -29,6 +26,12 @@ struct Shared(Arc<Mutex<MemSnapshotStore>>, /* damaged */ bool);
 impl Shared {
     fn new() -> Self {
         Self(Arc::new(Mutex::new(MemSnapshotStore::new(1 << 20))), false)
+    }
+
+    fn with(at: Position, state: &'static [u8]) -> Self {
+        let (mut store, snapshot) = (Self::new(), SnapshotMeta { at, ..SnapshotMeta::default() });
+        synod_node::saving::save(&mut store, snapshot, Box::new(move |out| out.write_all(state))).unwrap();
+        store
     }
 }
 
@@ -99,8 +102,6 @@ impl Service for Counter {
     }
 }
 
-type Running = JoinHandle<Result<(), NodeError>>;
-
 /// Starts a cluster of one node. Returns what opens the gate.
 fn count(
     applied: u64,
@@ -133,13 +134,6 @@ fn reopened(disk: &Disk) -> MemLogStore {
     let (summary, mut entries) = (disk.summary(), Vec::new());
     disk.read(summary.base.index.next(), summary.last().index, usize::MAX, &mut entries).unwrap();
     log(Some(summary.base), entries)
-}
-
-/// Lets all other tasks run. Paused time stands still while a service works, so [`settle`] would wait for it.
-async fn yield_often() {
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,13 +181,7 @@ async fn a_counter_counts_on_during_its_snapshot_and_after_its_restoration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_stops_the_node_when_it_starts() {
-    let mut snapshots = Shared::new();
-    let at = Position::new(1, 5);
-    snapshots.begin(at).unwrap();
-    snapshots.write_chunk(0, &[7; 8]).unwrap();
-    snapshots
-        .install(SnapshotMeta { at, len: 8, checksum: crc32c(0, &[7; 8]), configuration: None })
-        .unwrap();
+    let mut snapshots = Shared::with(Position::new(1, 5), &[7; 8]);
     snapshots.1 = true;
     let (_handle, _, run, open) = count(0, log(None, vec![]), snapshots);
     drop(open);
@@ -203,9 +191,7 @@ async fn a_damaged_snapshot_stops_the_node_when_it_starts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_service_that_keeps_its_own_state_continues_after_it() {
-    let entry =
-        |index| Entry { position: Position::new(4, index), kind: EntryKind::Command, payload: bytes("x") };
-    let (handle, _, _run, open) = count(3, log(None, (1..=3).map(entry).collect()), Shared::new());
+    let (handle, _, _run, open) = count(3, log(None, entries(4, 3).1), Shared::new());
     drop(open);
     let snapshot = promptly(handle.snapshot()).await.unwrap();
     assert_eq!(snapshot.at, Position::new(4, 3), "nothing was applied since the start");
@@ -236,14 +222,9 @@ impl Service for Busy {
 /// The log still has all entries, but the host continues after the snapshot.
 #[tokio::test(start_paused = true)]
 async fn a_node_stops_if_the_snapshot_that_it_has_failed_to_restore_is_lost() {
-    let (mut snapshots, at) = (Shared::new(), Position::new(4, 3));
-    snapshots.begin(at).unwrap();
-    snapshots.write_chunk(0, b"x").unwrap();
-    snapshots.install(SnapshotMeta { at, len: 1, checksum: crc32c(0, b"x"), configuration: None }).unwrap();
-    let entry =
-        |index| Entry { position: Position::new(4, index), kind: EntryKind::Command, payload: bytes("x") };
-    let host = Host::new(Indifferent, log(None, (1..=3).map(entry).collect()), LogIndex::ZERO);
-    let (handle, driver) = synod_node::start(host, Hub::default().join(1), Busy, Options::default());
+    let snapshots = Shared::with(Position::new(4, 3), b"x");
+    let disk = Disk::new(log(None, entries(4, 3).1));
+    let (handle, driver) = create(Idle(None), &disk, Busy, Options::default());
     let run = tokio::spawn(driver.with_snapshots(snapshots.clone()).without_threads().run());
     promptly(handle.watch().wait_for(|status| status.stalled.is_some())).await.unwrap();
 
@@ -255,7 +236,7 @@ async fn a_node_stops_if_the_snapshot_that_it_has_failed_to_restore_is_lost() {
 /// Starts a node of three with small frames.
 fn join(hub: &Hub, id: u64, snapshots: Option<Shared>) -> (Handle<Journal>, Control<Toy>) {
     let options = Options { max_frame_bytes: 512, ..Options::default() };
-    let host = Host::new(Toy::new(id, 3), MemLogStore::new(), LogIndex::ZERO);
+    let host = Host::new(Toy::new(id, 3), Disk::default(), LogIndex::ZERO);
     let (handle, mut driver) = synod_node::start(host, hub.join(id), Journal::default(), options);
     if let Some(snapshots) = snapshots {
         driver = driver.with_snapshots(snapshots);
@@ -353,39 +334,11 @@ async fn a_failed_snapshot_is_reported_and_the_node_continues() {
     assert_eq!(promptly(handle.snapshot()).await, Err(SnapshotError::Stopped));
 }
 
-/// A protocol that has no use for snapshots.
-struct Indifferent;
-
-impl Machine for Indifferent {
-    type Message = Infallible;
-    type Command = ();
-    type News = Infallible;
-
-    fn id(&self) -> NodeId {
-        NodeId::new(1)
-    }
-
-    fn step(
-        &mut self,
-        _: Instant,
-        _: Input<'_, Infallible, ()>,
-        effects: &mut Effects<Infallible>,
-    ) -> Result<(), Fatal> {
-        effects.wake_at = Instant::MAX;
-        Ok(())
-    }
-}
-
 /// Otherwise its log would begin again at 1, and the service would ignore all entries up to 5.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_has_lost_its_log_but_not_its_snapshot_stops() {
-    let mut snapshots = Shared::new();
-    let at = Position::new(1, 5);
-    snapshots.begin(at).unwrap();
-    snapshots.install(SnapshotMeta { at, len: 0, checksum: 0, configuration: None }).unwrap();
-    let host = Host::new(Indifferent, MemLogStore::new(), LogIndex::ZERO);
-    let (_handle, driver) =
-        synod_node::start(host, Hub::default().join(1), Journal::default(), Options::default());
+    let snapshots = Shared::with(Position::new(1, 5), &[]);
+    let (_handle, driver) = create(Idle(None), &Disk::default(), Journal::default(), Options::default());
     let ended = promptly(driver.with_snapshots(snapshots).run()).await;
     let (applied, log) = (LogIndex::new(5), LogIndex::ZERO);
     assert_eq!(ended, Err(NodeError::LogBehind { applied, log }));
@@ -435,9 +388,7 @@ async fn even_a_fast_service_is_frozen_restored_and_dropped_off_the_runtime() {
     let (snapshots, (report, reports), mut stored) = (Shared::new(), mpsc::channel(), log(None, vec![]));
     for _ in 0..2 {
         let (disk, options) = (Disk::new(stored), Options { fast_service: true, ..Options::default() });
-        let host = Host::new(Toy::restored(&disk.summary()), disk.clone(), LogIndex::ZERO);
-        let (handle, driver) =
-            synod_node::start(host, Hub::default().join(1), Large(report.clone()), options);
+        let (handle, driver) = create(Toy::restored(&disk.summary()), &disk, Large(report.clone()), options);
         let run = tokio::spawn(driver.with_snapshots(snapshots.clone()).run());
         handle.propose(bytes("x")).await.unwrap();
         handle.snapshot().await.unwrap();

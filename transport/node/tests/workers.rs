@@ -7,21 +7,21 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::{Consistency, Driver, Handle, NodeError, Options, Service, Workers};
+use synod_node::{Consistency, Handle, NodeError, Options, Service, Workers};
 use synod_raft::{Config, Raft};
-use synod_transport::host::Host;
-use synod_transport::ids::{LogIndex, NodeId, Position};
+use synod_transport::ids::{NodeId, Position};
 use synod_transport::log::Entry;
-use synod_transport::machine::{Effects, Fatal, Input, Machine, Role};
-use synod_transport::net::{MemEndpoint, MemNetwork};
+use synod_transport::machine::Role;
 use synod_transport::quorum::{Members, Static};
 use synod_transport::store::{LogStore, MemLogStore, MemSnapshotStore, SnapshotMeta, StoreError};
-use synod_transport::time::Instant;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 
+use crate::common::{Disk, Idle, create};
+
 const ID: NodeId = NodeId::new(1);
 
+/// Replies with each command, and panics on a snapshot.
 struct Echo;
 
 impl Service for Echo {
@@ -29,16 +29,10 @@ impl Service for Echo {
         replies.extend(commands.iter().map(|entry| entry.payload.clone()));
         Ok(())
     }
-}
 
-fn create<M: Machine>(machine: M) -> (Handle<Echo>, Driver<M, MemLogStore, MemEndpoint, Echo>) {
-    let network = MemNetwork::new([ID], 1).endpoint(ID).unwrap();
-    synod_node::start(
-        Host::new(machine, MemLogStore::new(), LogIndex::ZERO),
-        network,
-        Echo,
-        Options::default(),
-    )
+    fn snapshot(&self) -> Result<synod_transport::service::Frozen, StoreError> {
+        panic!("planted")
+    }
 }
 
 fn raft() -> Raft {
@@ -51,7 +45,7 @@ fn raft() -> Raft {
 }
 
 async fn leader(workers: &Workers) -> (Handle<Echo>, JoinHandle<Result<(), NodeError>>) {
-    let (handle, driver) = create(raft());
+    let (handle, driver) = create(raft(), &Disk::default(), Echo, Options::default());
     let driver = driver.with_snapshots(MemSnapshotStore::new(1 << 20)).with_workers(workers, workers);
     let task = tokio::spawn(driver.run());
     handle
@@ -98,19 +92,9 @@ async fn a_slow_service_occupies_one_thread_and_further_jobs_wait_in_order() {
 
 #[tokio::test]
 async fn a_panic_fails_only_its_own_driver() {
-    struct Panics;
-    impl Service for Panics {
-        fn apply(&mut self, _: &[Entry], _: &mut Vec<Bytes>) -> Result<(), StoreError> {
-            Ok(())
-        }
-        fn snapshot(&self) -> Result<synod_transport::service::Frozen, StoreError> {
-            panic!("planted")
-        }
-    }
     let workers = Workers::new(0);
     let (other, task) = leader(&workers).await;
-    let (host, network) = (Host::new(raft(), MemLogStore::new(), LogIndex::ZERO), MemNetwork::new([ID], 1));
-    let (handle, driver) = synod_node::start(host, network.endpoint(ID).unwrap(), Panics, Options::default());
+    let (handle, driver) = create(raft(), &Disk::default(), Echo, Options::default());
     let driver = driver.with_snapshots(MemSnapshotStore::new(1 << 20)).with_workers(&workers, &workers);
     let (ended, snapshot) = tokio::join!(driver.run(), handle.snapshot());
     assert_eq!((ended, snapshot.is_err()), (Err(NodeError::Panicked("planted".into())), true));
@@ -137,13 +121,11 @@ async fn a_restore_occupies_the_snapshot_pool_and_delays_no_driver_without_a_sna
     let snapshot = SnapshotMeta { at: Position::new(1, 1), ..SnapshotMeta::default() };
     synod_node::saving::save(&mut store, snapshot, Box::new(|out| out.write_all(b"state"))).unwrap();
     let ((_release, released), (begin, mut begun)) = (channel(), unbounded_channel());
-    let host = Host::new(Asleep, MemLogStore::new(), LogIndex::ZERO);
-    let network = MemNetwork::new([ID], 1).endpoint(ID).unwrap();
-    let (_handle, slow) = synod_node::start(host, network, Slow(begin, released), Options::default());
+    let (_handle, slow) = create(Idle(None), &Disk::default(), Slow(begin, released), Options::default());
     tokio::spawn(slow.with_snapshots(store).with_workers(&services, &snapshots).run());
     begun.recv().await.unwrap();
 
-    let (handle, other) = create(Asleep);
+    let (handle, other) = create(Idle(None), &Disk::default(), Echo, Options::default());
     tokio::spawn(other.with_snapshots(MemSnapshotStore::new(10)).with_workers(&services, &snapshots).run());
     let read = tokio::time::timeout(Duration::from_secs(60), handle.read(Consistency::Stale, |_| 7));
     assert_eq!(read.await, Ok(Ok(7)));
@@ -151,7 +133,8 @@ async fn a_restore_occupies_the_snapshot_pool_and_delays_no_driver_without_a_sna
 
 #[tokio::test]
 async fn without_threads_wins() {
-    let ((handle, driver), workers) = (create(raft()), Workers::new(1));
+    let ((handle, driver), workers) =
+        (create(raft(), &Disk::default(), Echo, Options::default()), Workers::new(1));
     tokio::spawn(driver.without_threads().with_workers(&workers, &workers).run());
     let thread = handle.read(Consistency::Stale, |_| std::thread::current().id()).await;
     assert_eq!(thread, Ok(std::thread::current().id()));
@@ -169,28 +152,6 @@ async fn a_driver_works_as_before_after_it_has_freed_its_buffers() {
     }
 }
 
-struct Asleep;
-
-impl Machine for Asleep {
-    type Message = std::convert::Infallible;
-    type Command = ();
-    type News = std::convert::Infallible;
-
-    fn id(&self) -> NodeId {
-        ID
-    }
-
-    fn step(
-        &mut self,
-        _: Instant,
-        _: Input<'_, Self::Message, ()>,
-        effects: &mut Effects<Self::Message>,
-    ) -> Result<(), Fatal> {
-        effects.wake_at = Instant::MAX;
-        Ok(())
-    }
-}
-
 #[derive(Default)]
 struct Wakeups(AtomicUsize);
 
@@ -202,7 +163,8 @@ impl Wake for Wakeups {
 
 #[tokio::test(start_paused = true)]
 async fn a_driver_whose_machine_sleeps_has_no_timer_once_it_has_freed_its_buffers() {
-    let ((_handle, driver), wakeups) = (create(Asleep), Arc::new(Wakeups::default()));
+    let ((_handle, driver), wakeups) =
+        (create(Idle(None), &Disk::default(), Echo, Options::default()), Arc::new(Wakeups::default()));
     let (mut run, waker) = (Box::pin(driver.run()), Waker::from(Arc::clone(&wakeups)));
     for expected in [1, 0] {
         assert_eq!(run.as_mut().poll(&mut Context::from_waker(&waker)), Poll::Pending);

@@ -1,15 +1,16 @@
 //! Three nodes, each with its own databases.
 
 use std::fs::DirEntry;
-use std::path::Path;
 use std::time::Duration;
 
 use synod::sim::Simulation;
 use synod::testing::{Cluster, MemoryNetwork};
-use synod::{CallError, Consistency, Node, Replica, Start};
+use synod::{CallError, Consistency, Node, Replica};
+use synod_kit::Wait;
 use synod_sqlite::Sqlite;
 use synod_sqlite::rusqlite::Connection;
 
+use crate::nodes::{Hosts, set_timeouts};
 use crate::support::{Schema, Script, Scripts, app, rows, schema, script};
 
 schema!(
@@ -87,34 +88,27 @@ schema!(Migrated, <Log as Schema>::SCHEMA, "ALTER TABLE t ADD COLUMN note");
 
 type DiskNode<S> = Node<Replica<Sqlite<Scripts<S>>>>;
 
-/// Node 0 creates the cluster, and the others join it.
-async fn start_in<S: Schema>(data: &Path, network: &MemoryNetwork, at: usize) -> DiskNode<S> {
-    let builder = Node::builder(data.join(at.to_string()), app::<S>()).network(network.clone());
-    let builder =
-        builder.group_kind("log", app::<S>).listen(format!("127.0.0.1:{}", 7001 + at)).options(|it| {
-            it.consensus.keep_entries = 0;
-            it.consensus.election_timeout = Duration::from_millis(500);
-            it.consensus.heartbeat_interval = Duration::from_millis(25);
-        });
-    builder.start(if at == 0 { Start::Bootstrap } else { Start::join(["127.0.0.1:7001"]) }).await.unwrap()
+fn hosts() -> Hosts {
+    Hosts::on_disk(&MemoryNetwork::new(), |it| {
+        it.consensus.keep_entries = 0;
+        set_timeouts(it, 500, 25);
+    })
 }
 
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(2));
-    let polling = async {
-        while !holds().await {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, polling).await.unwrap();
+async fn start_in<S: Schema>(hosts: &Hosts, at: usize) -> DiskNode<S> {
+    hosts.builder(at, app::<S>()).group_kind("log", app::<S>).start(hosts.entry(at)).await.unwrap()
+}
+
+async fn until(holds: impl AsyncFnMut() -> bool) {
+    Wait::within(PATIENCE).every(Duration::from_millis(2)).until_async(holds).await;
 }
 
 #[tokio::test]
 async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_again() {
-    let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
-    let start = async |at| start_in::<Log>(data.path(), &network.host(), at).await;
+    let hosts = hosts();
+    let start = async |at| start_in::<Log>(&hosts, at).await;
     let mut nodes = [start(0).await, start(1).await, start(2).await];
-    let (file, stale) = (data.path().join("2/replica-state/default/state.sqlite"), data.path().join("stale"));
+    let (file, stale) = (hosts.path("2/replica-state/default/state.sqlite"), hosts.path("stale"));
     Connection::open(&file).unwrap().execute("VACUUM INTO ?", [stale.to_str()]).unwrap();
     let client = nodes[0].client().with_timeout(PATIENCE);
     let insert = script(&["INSERT INTO t DEFAULT VALUES"]);
@@ -146,8 +140,8 @@ async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_a
 #[tokio::test]
 async fn a_node_that_is_rolled_back_after_a_migration_is_never_ready() {
     for group in [None, Some("other")] {
-        let (data, network) = (tempfile::tempdir().unwrap(), MemoryNetwork::new());
-        let start = async |at| start_in::<Migrated>(data.path(), &network.host(), at).await;
+        let hosts = hosts();
+        let start = async |at| start_in::<Migrated>(&hosts, at).await;
         let nodes = [start(0).await, start(1).await, start(2).await];
         let groups = nodes[0].groups().with_timeout(PATIENCE);
         let client = match group {
@@ -162,11 +156,10 @@ async fn a_node_that_is_rolled_back_after_a_migration_is_never_ready() {
             Connection::open(it.path().join("state.sqlite"))
                 .is_ok_and(|it| it.prepare("SELECT note FROM t").is_ok())
         };
-        until(async || data.path().join("2/replica-state").read_dir().unwrap().flatten().any(is_migrated))
-            .await;
+        until(async || hosts.path("2/replica-state").read_dir().unwrap().flatten().any(is_migrated)).await;
         nodes[2].stop().await;
 
-        let old = start_in::<Log>(data.path(), &network.host(), 2).await;
+        let old = start_in::<Log>(&hosts, 2).await;
         until(async || old.check_ready().await.unwrap_err().contains("doesn't have migration 1")).await;
     }
 }

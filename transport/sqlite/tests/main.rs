@@ -2,9 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod cluster;
+mod compat;
 mod determinism;
 mod errors;
 mod migrations;
+#[path = "../../../xtask/kit/nodes/mod.rs"]
+mod nodes;
 mod reads;
 mod snapshots;
 mod support;

@@ -6,7 +6,11 @@ mod compat_api;
 mod conformance;
 mod connections;
 mod handshake;
+#[path = "../../../xtask/kit/nodes/log.rs"]
+mod log;
 mod names;
 mod peers;
+#[path = "../../../xtask/kit/nodes/sockets.rs"]
+mod sockets;
 mod stalls;
 mod tls;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{A, B, mutate, options, receive, send, text, within};
+use crate::common::{A, B, Port, mutate, options, receive, send, text, within};
 use async_trait::async_trait;
 use synod_tcp::{
     ConnectionError, Listener, Network, Plaintext, Refusal, Role, Stream, Tcp, TcpError, TcpTransport,
@@ -39,8 +39,6 @@ struct State {
     dialled: Vec<SocketAddr>,
 }
 
-struct Port(SocketAddr, mpsc::UnboundedReceiver<DuplexStream>);
-
 #[async_trait]
 impl Network for Memory {
     async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
@@ -66,17 +64,6 @@ impl Network for Memory {
         Some(self.state().records.clone())
             .filter(|it| name == NAME && !it.is_empty())
             .ok_or(ErrorKind::NotFound.into())
-    }
-}
-
-#[async_trait]
-impl Listener for Port {
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0)
-    }
-
-    async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-        Ok((Box::new(self.1.recv().await.ok_or(ErrorKind::NotConnected)?), host(200)))
     }
 }
 

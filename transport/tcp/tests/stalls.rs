@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::common::{A, B, Hello, Log, loopback, options, text, wire, within};
+use crate::common::{A, B, Hello, Log, Port, loopback, options, text, wire, within};
 
 const BUFFER_BYTES: usize = 4096;
 const SECOND: Duration = Duration::from_secs(1);
@@ -107,7 +107,7 @@ impl Network for Middlebox {
     async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let (sender, accepted) = mpsc::unbounded_channel();
         self.0.lock().unwrap().listeners.insert(address, sender);
-        Ok(Box::new(Backlog(address, accepted)))
+        Ok(Box::new(Port(address, accepted)))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
@@ -121,19 +121,6 @@ impl Network for Middlebox {
         tokio::spawn(self.clone().carry((index, true), from_near, to_far));
         tokio::spawn(self.clone().carry((index, false), from_far, to_near));
         Ok(Box::new(client))
-    }
-}
-
-struct Backlog(SocketAddr, mpsc::UnboundedReceiver<DuplexStream>);
-
-#[async_trait]
-impl Listener for Backlog {
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0)
-    }
-
-    async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-        Ok((Box::new(self.1.recv().await.unwrap()), loopback(0)))
     }
 }
 

@@ -6,3 +6,5 @@ mod conformance;
 mod frames;
 mod keys;
 mod open_files;
+#[path = "../../../xtask/kit/nodes/sockets.rs"]
+mod sockets;

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use super::toy::ToyMessage;
 
@@ -29,7 +32,7 @@ pub struct Hub(Arc<Mutex<State>>);
 impl Hub {
     /// A node's connection to the network.
     pub fn join(&self, id: u64) -> End {
-        End { id: NodeId::new(id), hub: self.clone() }
+        End { id: NodeId::new(id), hub: self.clone(), delayed: None }
     }
 
     /// Puts a frame into a node's inbox.
@@ -88,10 +91,29 @@ impl Hub {
 pub struct End {
     id: NodeId,
     hub: Hub,
+    delayed: Option<mpsc::UnboundedSender<(Instant, NodeId, Class, Frame)>>,
+}
+
+impl End {
+    /// Delays each frame that this node sends.
+    pub fn delayed(self, delay: Duration) -> Self {
+        let ((delayed, mut frames), mut direct) = (mpsc::unbounded_channel(), self.hub.join(self.id.get()));
+        let end = Self { delayed: Some(delayed), ..self };
+        tokio::spawn(async move {
+            while let Some((sent, to, class, frame)) = frames.recv().await {
+                sleep_until(sent + delay).await;
+                direct.try_send(to, class, frame).unwrap();
+            }
+        });
+        end
+    }
 }
 
 impl Transport for End {
     fn try_send(&mut self, to: NodeId, class: Class, frame: Frame) -> Result<(), SendError> {
+        if let Some(delayed) = &self.delayed {
+            return delayed.send((Instant::now(), to, class, frame)).map_err(|_| SendError::Closed);
+        }
         if self.hub.0.lock().unwrap().closed {
             return Err(SendError::Closed);
         }

@@ -1,55 +1,26 @@
 //! A toy protocol, and a network and a disk that tests control.
 #![allow(unreachable_pub, reason = "a module of a test")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test's failure is a panic")]
 
 pub mod hub;
 pub mod toy;
 
-use std::io::Read;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::{Handle, NodeError, Options, ProposeError, Service};
+use synod_node::{Consistency, Driver, Handle, NodeError, Options, ProposeError, ReadError, Service};
 use synod_transport::host::{Host, encode};
-use synod_transport::ids::{LogIndex, NodeId};
-use synod_transport::log::Entry;
-use synod_transport::service::Frozen;
+use synod_transport::ids::{LogIndex, NodeId, Position, Term};
+use synod_transport::log::{Entry, EntryKind, Runs, Span};
+use synod_transport::machine::Machine;
 use synod_transport::store::{Batch, LogStore, LogSummary, MemLogStore, Receipt, StoreError};
 use synod_transport::wire::Writer;
 use tokio::task::JoinHandle;
 
+pub(crate) use crate::journal::Journal;
 pub use hub::Hub;
-pub use toy::{Toy, ToyMessage};
-
-/// Remembers all commands and replies with their number.
-#[derive(Default)]
-pub struct Journal(pub Vec<Bytes>);
-
-impl Service for Journal {
-    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
-        for command in commands {
-            self.0.push(command.payload.clone());
-            replies.push(Bytes::from(self.0.len().to_string()));
-        }
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Result<Frozen, StoreError> {
-        let commands = self.0.clone();
-        Ok(Box::new(move |out| {
-            commands.iter().try_for_each(|it| out.write_all(it).and_then(|()| out.write_all(b"\n")))
-        }))
-    }
-
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let mut text = String::new();
-        snapshot.read_to_string(&mut text).map_err(|error| StoreError::Fatal(error.to_string()))?;
-        self.0 = text.lines().map(bytes).collect();
-        Ok(())
-    }
-}
+pub use toy::{Idle, Toy, ToyMessage};
 
 /// An in-memory store that a test can sync, fill and break while a node uses it.
 #[derive(Clone)]
@@ -61,6 +32,12 @@ pub struct DiskState {
     pub broken: bool,
     pub writes: usize,
     waker: Option<Waker>,
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self::new(MemLogStore::new())
+    }
 }
 
 impl Disk {
@@ -124,7 +101,20 @@ impl LogStore for Disk {
 pub struct Node {
     pub handle: Handle<Journal>,
     pub disk: Disk,
-    pub run: JoinHandle<Result<(), NodeError>>,
+    pub run: Running,
+}
+
+pub type Running = JoinHandle<Result<(), NodeError>>;
+
+/// Node 1 on a network of its own. Its driver doesn't run yet.
+pub fn create<M: Machine, S: Service + Send + 'static>(
+    machine: M,
+    disk: &Disk,
+    service: S,
+    options: Options,
+) -> (Handle<S>, Driver<M, Disk, hub::End, S>) {
+    let host = Host::new(machine, disk.clone(), LogIndex::ZERO);
+    synod_node::start(host, Hub::default().join(1), service, options)
 }
 
 /// Starts node `id` in a cluster of nodes 1 to `of`. Node 1 is the leader.
@@ -169,4 +159,25 @@ pub fn proposing(node: &Node, text: &str) -> JoinHandle<Result<Bytes, ProposeErr
 /// fails at once if it can't happen.
 pub async fn promptly<F: IntoFuture>(it: F) -> F::Output {
     tokio::time::timeout(Duration::from_secs(1), it.into_future()).await.expect("still waiting")
+}
+
+/// Lets all other tasks run. Paused time stands still while a service works, so [`settle`] would wait for it.
+pub async fn yield_often() {
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// The first commands of a log.
+pub fn entries(term: u64, count: u32) -> (Span, Vec<Entry>) {
+    let span = Span { after: Position::ZERO, runs: Runs::one(Term::new(term), count) };
+    let entry = |position| Entry { position, kind: EntryKind::Command, payload: bytes("x") };
+    (span, span.positions().map(entry).collect())
+}
+
+pub type Reading = JoinHandle<Result<usize, ReadError>>;
+
+pub fn reading(node: &Node, consistency: Consistency) -> Reading {
+    let handle = node.handle.clone();
+    tokio::spawn(async move { handle.read(consistency, |journal| journal.0.len()).await })
 }

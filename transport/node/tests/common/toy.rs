@@ -326,3 +326,26 @@ impl Machine for Toy {
         Ok(())
     }
 }
+
+/// A protocol that does nothing, or fails in its first step.
+pub struct Idle(pub Option<Fatal>);
+
+impl Machine for Idle {
+    type Message = std::convert::Infallible;
+    type Command = ();
+    type News = std::convert::Infallible;
+
+    fn id(&self) -> NodeId {
+        NodeId::new(1)
+    }
+
+    fn step(
+        &mut self,
+        _: Instant,
+        _: Input<'_, Self::Message, ()>,
+        effects: &mut Effects<Self::Message>,
+    ) -> Result<(), Fatal> {
+        effects.wake_at = Instant::MAX;
+        self.0.map_or(Ok(()), Err)
+    }
+}

@@ -1,32 +1,21 @@
-use std::cell::RefCell;
 use std::future::poll_fn;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, Once};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use synod_tcp::{TcpOptions, TcpTransport};
+use async_trait::async_trait;
+use synod_tcp::{Listener, Stream, TcpOptions, TcpTransport};
 use synod_transport::ids::{ClusterId, Incarnation, NodeId};
-use synod_transport::net::{Class, Frame, Inbound, Received, Transport};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use synod_transport::net::{Class, Frame, Transport};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 
-thread_local! {
-    /// Each test has its own cluster. Otherwise, a node could connect to one of another test that got the same port later.
-    static CLUSTER: ClusterId = ClusterId(RandomState::new().build_hasher().finish().into());
-}
-pub(crate) const A: NodeId = NodeId::new(1);
-pub(crate) const B: NodeId = NodeId::new(2);
-/// Only a broken transport takes this long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-
-pub(crate) fn loopback(port: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, port).into()
-}
+pub(crate) use crate::log::Log;
+pub(crate) use crate::sockets::{A, B, cluster, loopback, receive, within};
 
 pub(crate) fn options(id: NodeId) -> TcpOptions {
-    let mut options = TcpOptions::new(CLUSTER.with(|it| *it), id, Incarnation::new(1), loopback(0));
+    let mut options = TcpOptions::new(cluster(), id, Incarnation::new(1), loopback(0));
     options.reconnect = (Duration::from_millis(1), Duration::from_millis(20));
     options
 }
@@ -39,17 +28,6 @@ pub(crate) async fn pair(a: TcpOptions, b: TcpOptions) -> (TcpTransport, TcpTran
     a.set_peer(id_b, b.local_addr()).unwrap();
     b.set_peer(id_a, a.local_addr()).unwrap();
     (a, b)
-}
-
-pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
-pub(crate) async fn receive(at: &mut TcpTransport) -> Received {
-    let mut out = Vec::new();
-    let received = within("a frame", poll_fn(|cx| at.poll_recv(cx, &mut out, 1))).await;
-    assert_eq!(received, Ok(1));
-    out.remove(0)
 }
 
 /// Waits for room, then sends.
@@ -85,7 +63,7 @@ impl Hello {
             version: 3,
             class: 1,
             max_frame: 1000,
-            cluster: CLUSTER.with(|it| *it),
+            cluster: cluster(),
             from: A,
             to: B,
             incarnation: 5,
@@ -151,54 +129,6 @@ pub(crate) async fn skip(time: Duration) {
     tokio::time::resume();
 }
 
-/// What a test logs, on its own thread and on the blocking threads of [`Log::runtime`].
-#[derive(Clone, Default)]
-pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
-
-thread_local! {
-    static LOG: RefCell<Log> = RefCell::default();
-}
-
-impl Log {
-    pub(crate) fn start() -> Self {
-        static SUBSCRIBER: Once = Once::new();
-        let writer = || LOG.with_borrow(Self::clone);
-        SUBSCRIBER.call_once(|| {
-            tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_writer(writer).init();
-        });
-        LOG.take();
-        writer()
-    }
-
-    #[cfg(feature = "tls")]
-    pub(crate) fn runtime(&self) -> tokio::runtime::Runtime {
-        let log = self.clone();
-        tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .on_thread_start(move || LOG.set(log.clone()))
-            .build()
-            .unwrap()
-    }
-
-    pub(crate) fn text(&self) -> String {
-        String::from_utf8_lossy(&self.0.lock().unwrap()).into_owned()
-    }
-
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        self.text().lines().filter(|line| line.contains("WARN")).map(String::from).collect()
-    }
-}
-
-impl io::Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        io::Write::write(&mut *self.0.lock().unwrap(), bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Inserts, removes or replaces a few pieces of a text.
 pub(crate) fn mutate(text: &[u8], pieces: &[&[u8]], rng: &mut synod_transport::rng::Rng) -> Vec<u8> {
     let mut up_to = |most: usize| usize::try_from(rng.between(0, most as u64)).unwrap();
@@ -209,4 +139,21 @@ pub(crate) fn mutate(text: &[u8], pieces: &[&[u8]], rng: &mut synod_transport::r
         text.splice(start..end, pieces[up_to(pieces.len() - 1)].iter().copied());
     }
     text
+}
+
+/// A listener in memory.
+pub(crate) struct Port(pub(crate) SocketAddr, pub(crate) mpsc::UnboundedReceiver<DuplexStream>);
+
+#[async_trait]
+impl Listener for Port {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0)
+    }
+
+    async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
+        Ok((
+            Box::new(self.1.recv().await.ok_or(io::ErrorKind::NotConnected)?),
+            ([127, 0, 0, 200], 7001).into(),
+        ))
+    }
 }

@@ -1,29 +1,11 @@
 use std::future::poll_fn;
-use std::hash::{BuildHasher, RandomState};
-use std::net::{Ipv4Addr, SocketAddr};
 use std::task::Poll;
-use std::time::Duration;
 
-use synod_transport::ids::{ClusterId, NodeId};
-use synod_transport::net::{Class, Frame, Inbound, Received, Transport};
+use synod_transport::ids::NodeId;
+use synod_transport::net::{Class, Frame, Inbound, Transport};
 use synod_udp::{Stats, UdpOptions, UdpTransport};
 
-thread_local! {
-    /// Each test has its own cluster. Otherwise, a node could hear one of another test that had the same port earlier.
-    static CLUSTER: ClusterId = ClusterId(RandomState::new().hash_one(()).into());
-}
-pub(crate) const A: NodeId = NodeId::new(1);
-pub(crate) const B: NodeId = NodeId::new(2);
-/// Only a broken transport takes this long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-
-pub(crate) fn cluster() -> ClusterId {
-    CLUSTER.with(|it| *it)
-}
-
-pub(crate) fn loopback(port: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, port).into()
-}
+pub(crate) use crate::sockets::{A, B, cluster, loopback, receive, within};
 
 pub(crate) fn options(id: NodeId) -> UdpOptions {
     UdpOptions::new(cluster(), id, loopback(0))
@@ -40,17 +22,6 @@ pub(crate) async fn pair(a: UdpOptions, b: UdpOptions) -> (UdpTransport, UdpTran
     a.peers().set(id_b, b.local_addr()).unwrap();
     b.peers().set(id_a, a.local_addr()).unwrap();
     (a, b)
-}
-
-pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
-pub(crate) async fn receive(at: &mut UdpTransport) -> Received {
-    let mut out = Vec::new();
-    let received = within("a frame", poll_fn(|cx| at.poll_recv(cx, &mut out, 1))).await;
-    assert_eq!(received, Ok(1));
-    out.remove(0)
 }
 
 /// Lets a node work until the condition holds. No frame may arrive in the meantime.
