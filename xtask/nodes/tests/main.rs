@@ -1,6 +1,10 @@
-//! A few simulated runs. `campaigns.rs` has all episodes and planted faults.
+//! Simulated nodes pass, and every planted fault is found.
 
-use synod_node_check::{Fault, find, run, run_groups};
+use std::collections::BTreeMap;
+
+use synod_node_check::{
+    Fault, TIMER_FAULTS, episodes, find, find_with_timers, run, run_groups, run_timers, run_with_preference,
+};
 
 #[test]
 fn a_run_passes_unless_a_fault_is_planted() {
@@ -17,4 +21,48 @@ fn groups_serve_and_erase_their_replicas() {
     }
     #[cfg(tokio_unstable)]
     assert_eq!(run_groups(2, None), Ok(report), "a seed repeats its run exactly");
+}
+
+#[test]
+fn real_nodes_survive_every_kind_of_episode() {
+    let mut seen = BTreeMap::new();
+    for seed in 0..episodes().count() as u64 {
+        seen.extend(run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters);
+    }
+    let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
+    assert!(missing.is_empty(), "no run had {missing:?}");
+}
+
+#[test]
+fn leadership_returns_to_the_preferred_nodes() {
+    let failed: Vec<_> = (0..8).filter_map(|seed| Some((seed, run_with_preference(seed).err()?))).collect();
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+#[cfg(tokio_unstable)]
+#[test]
+fn a_seed_repeats_a_run_exactly() {
+    for seed in 0..2 {
+        assert_eq!(run(seed, None), run(seed, None));
+    }
+}
+
+#[test]
+fn every_planted_fault_is_found() {
+    let missed: Vec<_> = Fault::ALL.iter().filter(|fault| find(**fault, 0..400).is_none()).collect();
+    assert!(missed.is_empty(), "no run reveals {missed:?}");
+}
+
+#[test]
+fn timers_survive_every_accident_and_their_planted_faults_are_found() {
+    let mut seen = BTreeMap::new();
+    for seed in 0..10 {
+        seen.extend(
+            run_timers(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters,
+        );
+    }
+    assert_eq!(seen.len(), 11, "{seen:?}");
+    let missed: Vec<_> =
+        TIMER_FAULTS.iter().filter(|fault| find_with_timers(**fault, 0..100).is_none()).collect();
+    assert!(missed.is_empty(), "no run reveals {missed:?}");
 }
