@@ -1,14 +1,13 @@
 //! Compares the speed and the memory of synod-etcd with etcd's, or runs synod-etcd alone for a long time.
 
 mod comparison;
-mod median;
 mod soak;
 mod target;
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, ensure};
-use synod_etcd_check::{Run, Scenario};
+use anyhow::{Result, ensure};
+use synod_etcd_check::{Run, Scenario, tools};
 
 use self::target::Programs;
 
@@ -40,12 +39,7 @@ impl Scenario for Bench {
         if self.client.is_some() {
             return Ok(());
         }
-        let mut cargo = xtask::cargo();
-        cargo.current_dir(xtask::workspace_root()?);
-        cargo.args(["build", "--release", "--package", "synod-etcd", "--package", env!("CARGO_PKG_NAME")]);
-        cargo.args(["--bin", "synod-etcd", "--bin", "synod-etcd-load"]);
-        ensure!(cargo.status().context("cannot start cargo")?.success(), "the benchmark does not build");
-        Ok(())
+        tools::build_release(&["--package=synod-etcd-check", "--bin=synod-etcd", "--bin=synod-etcd-load"])
     }
 
     fn run(&self, run: &Run) -> Result<()> {

@@ -10,14 +10,14 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use rustix::process::Signal;
 use serde_json::{Value, json};
+use synod_kit::{Process, Signal};
 
-use crate::process::{Process, eventually, fetch};
+use crate::process::{eventually, fetch};
 use crate::tools;
 use node::Node;
-pub use node::clean_environment;
 pub(crate) use node::print_log_tails;
+pub use node::{clean_environment, program};
 pub use spec::{Protocol, Server, Spec};
 pub use tls::Certificates;
 

@@ -8,16 +8,14 @@ mod watchers;
 mod workload;
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
-use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Protocol, Server, Spec};
-use synod_etcd_check::process::step;
-use synod_etcd_check::{Run, Scenario};
-
 pub(crate) use self::journal::Journal;
+use anyhow::{Context as _, Result, ensure};
+use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Spec};
+use synod_etcd_check::process::{alongside, step};
+use synod_etcd_check::{Run, Scenario};
 
 /// Longer than an election, and than the TTL of a lease.
 const FAULT_DURATION: Duration = Duration::from_secs(3);
@@ -47,17 +45,7 @@ impl Scenario for Histories {
             true => vec![(partition, Victim::Leader), (wipe, Victim::Follower)],
             false => Vec::from_iter(round).repeat(self.rounds),
         };
-        let mut servers = vec![run.server()?];
-        if let (Server::Synod { program, .. }, None, false) =
-            (run.server()?, run.options.protocol, run.options.sample)
-        {
-            servers.push(Server::Synod { program, protocol: Protocol::Paxos });
-        }
-        for server in servers {
-            let name = match &server {
-                Server::Etcd => "etcd".to_owned(),
-                Server::Synod { protocol, .. } => format!("{protocol:?}").to_lowercase(),
-            };
+        for (name, server) in run.servers()? {
             step(&format!("{} faults with {name}", plan.len()), || {
                 let journal = record(&run.directory.join(&name), Spec::new(server, 3), &plan, self.seed)?;
                 let coverage = journal.coverage();
@@ -81,13 +69,10 @@ pub(crate) fn record(directory: &Path, spec: Spec, plan: &[(Fault, Victim)], see
     // With frequent snapshots, a node that was away catches up from one.
     let spec = Spec { namespaces: true, flags: vec!["--snapshot-count=300".to_owned()], ..spec };
     let mut cluster = Cluster::start(directory, spec)?;
-    let (urls, is_over) = (cluster.urls(), AtomicBool::new(false));
-    let mut journal = thread::scope(|scope| {
-        let clients = scope.spawn(|| workload::run(&urls, seed, &is_over));
-        let faults = plan.iter().try_for_each(|(fault, victim)| suffer(&mut cluster, *fault, *victim));
-        is_over.store(true, Ordering::Relaxed);
-        faults.and(clients.join().map_err(|_| anyhow!("a client has panicked"))?)
-    })?;
+    let urls = cluster.urls();
+    let faults = || plan.iter().try_for_each(|(fault, victim)| suffer(&mut cluster, *fault, *victim));
+    let mut journals = alongside([seed], |seed, is_over| workload::run(&urls, seed, is_over), faults)?;
+    let mut journal = journals.pop().context("no journal")?;
     cluster.ensure_running()?;
     audit::check(&mut journal);
     Ok(journal)

@@ -8,12 +8,12 @@ mod watcher;
 mod workload;
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
-use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Protocol, Server, Spec};
-use synod_etcd_check::process::step;
+use anyhow::Result;
+use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Server, Spec};
+use synod_etcd_check::process::{alongside, step};
 use synod_etcd_check::{Run, Scenario, tools};
 
 use control_plane::{Api, ControlPlane, version};
@@ -51,21 +51,11 @@ impl Scenario for Kubernetes {
     fn run(&self, run: &Run) -> Result<()> {
         let is_sample = run.options.sample;
         let only = self.part.or(is_sample.then_some(Part::Import));
-        let mut servers = vec![run.server()?];
-        if let (Server::Synod { program, .. }, None, false) = (run.server()?, run.options.protocol, is_sample)
-        {
-            servers.push(Server::Synod { program, protocol: Protocol::Paxos });
-        }
-        for server in servers {
-            for part in
-                [Part::Fresh, Part::Import].into_iter().filter(|it| only.is_none_or(|only| only == *it))
-            {
-                let name = match &server {
-                    Server::Etcd => format!("{part:?}-etcd"),
-                    Server::Synod { protocol, .. } => format!("{part:?}-{protocol:?}"),
-                };
-                println!("{}", name.to_lowercase());
-                check(&run.directory.join(name.to_lowercase()), &server, part, is_sample)?;
+        for (name, server) in run.servers()? {
+            for part in only.map_or(vec![Part::Fresh, Part::Import], |only| vec![only]) {
+                let name = format!("{part:?}-{name}").to_lowercase();
+                println!("{name}");
+                check(&run.directory.join(name), &server, part, is_sample)?;
             }
         }
         Ok(())
@@ -157,7 +147,7 @@ fn suffer_faults(
         ("follower", partition),
         ("follower", kill),
     ];
-    workload::delete_namespace(api, "doomed")?;
+    api.delete("/api/v1/namespaces/doomed")?;
     let faults = all.into_iter().take(if is_sample { 1 } else { all.len() });
     for (replicas, (role, Fault { name, inject, repair })) in (4..).zip(faults) {
         let suffer = || {
@@ -176,14 +166,5 @@ fn suffer_faults(
 
 /// Each stream writes and watches on a thread of its own until `work` is done.
 fn while_writing(streams: &mut [Stream<'_>], work: impl FnOnce() -> Result<()>) -> Result<()> {
-    let is_done = &AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let spawn =
-            streams.iter_mut().map(|it| scope.spawn(|| it.write_until(|| is_done.load(Ordering::Relaxed))));
-        let threads = Vec::from_iter(spawn);
-        let result = work();
-        is_done.store(true, Ordering::Relaxed);
-        threads.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a writer has panicked"))?)?;
-        result
-    })
+    alongside(streams, |it, is_done| it.write_until(|| is_done.load(Ordering::Relaxed)), work).map(drop)
 }

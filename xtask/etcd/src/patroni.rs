@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use synod_etcd_check::cluster::{Cluster, Spec};
-use synod_etcd_check::process::{eventually, output, step};
+use synod_etcd_check::process::{eventually, step};
 use synod_etcd_check::{Run, Scenario};
+use synod_kit::output;
 
 use member::{Member, TTL_SECONDS};
 

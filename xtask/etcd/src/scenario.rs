@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use synod_rig::sandbox::{self, Output};
+use xtask::Verdict;
 use xtask::tools::{Unavailable, installed};
-use xtask::{Verdict, workspace_root};
 
 use crate::cluster::{self, Protocol, Server};
 use crate::{process, tools};
@@ -26,7 +26,7 @@ pub trait Scenario {
 /// The arguments that all scenarios take.
 #[derive(Clone, clap::Args)]
 pub struct Options {
-    /// Run the short variant, as CI does.
+    /// Run the short variant.
     #[arg(long, global = true)]
     pub sample: bool,
     /// Test the real etcd instead of synod-etcd.
@@ -57,16 +57,23 @@ impl Run {
         if self.options.real_etcd {
             return Ok(Server::Etcd);
         }
-        // `cargo xtask etcd` builds the debug server next to this program.
-        let debug = std::env::current_exe()?.with_file_name("synod-etcd");
         let program = match &self.options.server {
             Some(path) => std::path::absolute(path)?,
-            None if self.options.release => {
-                debug.ancestors().nth(2).context("no target directory")?.join("release/synod-etcd")
-            }
-            None => debug,
+            None if self.options.release => process::in_target("release/synod-etcd")?,
+            None => process::sibling("synod-etcd")?,
         };
         Ok(Server::Synod { program, protocol: self.options.protocol.unwrap_or(Protocol::Raft) })
+    }
+
+    /// That server with its name, and in a full run with both protocols unless the command line chooses one.
+    pub fn servers(&self) -> Result<Vec<(String, Server)>> {
+        let Server::Synod { program, protocol } = self.server()? else {
+            return Ok(vec![("etcd".to_owned(), Server::Etcd)]);
+        };
+        let second = (self.options.protocol.is_none() && !self.options.sample).then_some(Protocol::Paxos);
+        let named =
+            |protocol| (process::name(&protocol), Server::Synod { program: program.clone(), protocol });
+        Ok([protocol].into_iter().chain(second).map(named).collect())
     }
 }
 
@@ -85,18 +92,10 @@ pub fn execute(name: &str, scenario: &dyn Scenario, options: Options) -> Result<
     }
     tools::etcd()?;
     if run.options.release {
-        build_release()?;
+        tools::build_release(&[])?;
     }
     scenario.prepare(&run)?;
     output.repeat_inside()
-}
-
-/// Builds the optimised server, `target/release/synod-etcd`.
-fn build_release() -> Result<()> {
-    let mut cargo = xtask::cargo();
-    cargo.current_dir(workspace_root()?).args(["build", "--release", "--package", "synod-etcd"]);
-    ensure!(cargo.status().context("cannot start cargo")?.success(), "synod-etcd does not build");
-    Ok(())
 }
 
 fn report(name: &str, result: Result<Instant>, directory: &Path) -> Result<Verdict> {

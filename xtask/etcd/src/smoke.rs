@@ -2,8 +2,9 @@
 
 use anyhow::{Result, ensure};
 use synod_etcd_check::cluster::{Cluster, FAULTS, Fault, Spec};
-use synod_etcd_check::process::{eventually, output, step};
+use synod_etcd_check::process::{eventually, step};
 use synod_etcd_check::{Run, Scenario};
+use synod_kit::output;
 
 #[derive(clap::Args)]
 pub(crate) struct Smoke {}

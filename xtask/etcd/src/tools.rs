@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{FlockOperation, flock};
-use xtask::tools::{Unavailable, conda_forge, extract, installed, output, unpack_etcd};
+use xtask::tools::{Unavailable, conda_forge, installed, output, unpack_etcd};
 use xtask::workspace_root;
 
 /// The server of etcd 3.5.
@@ -29,19 +29,6 @@ pub fn kubernetes(program: &str) -> Result<PathBuf> {
 /// An environment with these packages of conda-forge.
 pub fn conda(name: &str, packages: &[&str]) -> Result<PathBuf> {
     once(name, |root| conda_forge(root, packages))
-}
-
-/// A directory with the files of these packages of the host's Debian release, and of those dependencies that the host lacks.
-pub fn debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
-    once(name, |root| {
-        let archives = root.join("archives");
-        fs::create_dir_all(archives.join("partial"))?;
-        let mut apt = Command::new("apt-get");
-        apt.args(["install", "--download-only", "--reinstall", "--no-install-recommends", "--yes"]);
-        apt.arg("-oDebug::NoLocking=1").arg(format!("-oDir::Cache::Archives={}", archives.display()));
-        output(apt.args(packages)).context("apt-get update may help")?;
-        extract(&archives, root)
-    })
 }
 
 /// A virtual environment of Python with these arguments of `pip install`.
@@ -76,4 +63,12 @@ pub fn once(name: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<Pat
         fs::remove_file(begun)?;
     }
     Ok(root)
+}
+
+/// Builds optimised programs into `target/release`. `targets` are arguments of cargo.
+pub fn build_release(targets: &[&str]) -> Result<()> {
+    let mut cargo = xtask::cargo();
+    cargo.current_dir(workspace_root()?).args(["build", "--release", "--package=synod-etcd"]).args(targets);
+    ensure!(cargo.status().context("cannot start cargo")?.success(), "synod-etcd does not build");
+    Ok(())
 }

@@ -12,26 +12,22 @@ mod groups;
 mod locks;
 mod node;
 mod page;
-mod processes;
 mod report;
 mod traces;
 mod workload;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::stage::Stage;
 use anyhow::{bail, ensure};
 use clap::Parser;
-use rustix::process::Signal;
 use synod::Protocol;
+use synod_kit::Signal;
 use synod_sim::linear::Operation;
 use tokio::signal::unix::{SignalKind, signal};
-
 use xtask::Verdict;
 
-use cluster::{Cluster, Files};
-use processes::Role;
+use node::Role;
 
 /// Runs real nodes, kills, pauses or replaces some of them, and checks every answer that clients got.
 #[derive(Parser)]
@@ -143,13 +139,13 @@ fn run(args: &Args) -> anyhow::Result<Verdict> {
             && (args.plant == Some(Plant::StaleRead)) <= (args.scenario != Scenario::Locks),
         "this fault belongs to another scenario"
     );
-    let files = Files::find()?;
+    let folder = crate::process::in_target("demo")?;
     // A single-threaded runtime, because each server stops when the thread that started it ends.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
-            verdict = show(args, &files) => verdict,
+            verdict = show(args, &folder) => verdict,
             _ = tokio::signal::ctrl_c() => bail!("interrupted; all nodes were stopped"),
             _ = terminate.recv() => bail!("terminated; all nodes were stopped"),
         }
@@ -161,7 +157,7 @@ async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<(
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     match (role, args) {
         (Role::LockNode, [folder, address, seeds @ ..]) => locks::serve(folder, engine, address, seeds).await,
-        (Role::LockWorker, [_, number, file, nodes @ ..]) => locks::work(number, file, nodes).await,
+        (Role::LockWorker, [number, file, nodes @ ..]) => locks::work(number, file, nodes).await,
         (Role::KvNode | Role::GroupNode, [data, address, trace, seeds @ ..]) => {
             node::serve(engine, role, data, address, trace, seeds).await
         }
@@ -169,41 +165,38 @@ async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<(
     }
 }
 
-async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {
+async fn show(args: &Args, folder: &Path) -> anyhow::Result<Verdict> {
     if args.scenario == Scenario::Locks {
-        return locks::show(&files.folder.join("locks"), args).await;
+        return locks::show(&folder.join("locks"), args).await;
     }
-    let folder = args.trace.clone().unwrap_or_else(|| files.folder.join("trace"));
+    let trace = &args.trace.clone().unwrap_or_else(|| folder.join("trace"));
     if args.scenario == Scenario::Groups {
-        return groups::show(args, files, &folder).await;
+        return groups::show(args, folder, trace).await;
     }
-    let mut cluster = Cluster::start(files, Role::KvNode, args.engine.protocol(), &folder)?;
-    let stage = Stage::new(Duration::from_secs(args.seconds));
-    workload::build(&mut cluster, usize::try_from(args.nodes)?).await?;
-    stage.say(format_args!("started {} nodes; their files are in {}", args.nodes, files.folder.display()));
+    let (mut cluster, stage) = workload::build(args, folder, Role::KvNode, trace).await?;
 
-    let clients = workload::Clients::start(args, &cluster, &[], &stage).await?;
+    let clients = workload::start(args, &cluster, &[], &stage).await?;
     let played = match args.scenario {
         Scenario::Faults => faults::play(&mut cluster, &stage).await?,
         _ => faults::replace_all(&mut cluster, &stage).await?,
     };
-    let mut calls = clients.stop().await?;
+    let mut calls = workload::stop(clients).await?;
     stage.finish();
     let run_span = stage.at();
     let ends = audit::read_everything(args, &cluster, &stage, &mut calls).await?;
     cluster.stop().await?;
-    calls::write(&folder, stage.unix_nanos(), &calls)?;
-    calls::write_acts(&folder, stage.unix_nanos(), &played.acts)?;
+    calls::write(trace, stage.unix_nanos(), &calls)?;
+    calls::write_acts(trace, stage.unix_nanos(), &played.acts)?;
 
     let refused = calls.iter().filter(|call| call.refused).count();
     let run = Run { history: calls::history(&calls), refused, failures: played.failures, span: run_span };
-    report::write_history(&files.folder.join("history.ndjson"), &run)?;
+    report::write_history(&folder.join("history.ndjson"), &run)?;
     let judged = Instant::now();
     let findings = audit::check_run(&run, &ends);
-    report::print(&run, &findings, &report::failovers(&run), judged.elapsed(), &files.folder);
-    traces::read_all(&folder, cluster.killed())?;
+    report::print(&run, &findings, &report::failovers(&run), judged.elapsed(), folder);
+    traces::read_all(trace, cluster.killed())?;
     if !args.keep {
-        files.remove_data()?;
+        cluster.remove_data()?;
     }
     if let Some(nothing) = report::vacuous(&run) {
         println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args));
@@ -211,11 +204,11 @@ async fn show(args: &Args, files: &Files) -> anyhow::Result<Verdict> {
     }
     if findings.is_empty() {
         if let Some(html) = &args.html {
-            page::draw(args, &folder, &findings, html)?;
+            page::draw(args, trace, &findings, html)?;
         }
         return Ok(Verdict::Holds);
     }
     println!("To repeat the run: {}", page::command(args));
-    page::draw(args, &folder, &findings, &args.html.clone().map_or_else(|| xtask::page_path("demo"), Ok)?)?;
+    page::draw(args, trace, &findings, &args.html.clone().map_or_else(|| xtask::page_path("demo"), Ok)?)?;
     Ok(Verdict::Broken)
 }

@@ -1,7 +1,5 @@
 //! `cargo xtask deploy`: checks the files in `docs/deploy`, and real clusters of real processes.
 
-mod app;
-mod browser;
 mod client;
 mod cluster;
 mod manifests;
@@ -16,11 +14,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use crate::{network, process};
 use anyhow::{Context as _, Result};
 use clap::Parser;
+use synod::process::{Signals, init_logging};
 use xtask::tools::Unavailable;
 use xtask::{Verdict, workspace_root};
+
+use crate::app::Store;
+use crate::{network, process};
 
 /// Checks deployments. Logs and screenshots go to target/deploy, and downloaded programs to target/tools.
 #[derive(Parser)]
@@ -58,7 +59,7 @@ pub fn main() -> ExitCode {
         Task::Cluster { only } => check("cluster", |out| cluster::run(out, only)),
         Task::Scaling => check("scaling", scaling::run),
         Task::Nat => check("nat", nat::run),
-        Task::Node { config } => app::node(&config).map(|()| Verdict::Holds),
+        Task::Node { config } => node(&config).map(|()| Verdict::Holds),
         Task::Client { config } => client::serve(&config).map(|()| Verdict::Holds),
     })
 }
@@ -82,4 +83,13 @@ fn check(name: &str, run: impl FnOnce(&Path) -> Result<()>) -> Result<Verdict> {
             Ok(Verdict::Broken)
         }
     }
+}
+
+/// A whole node: an application, its configuration, and no operations code.
+#[tokio::main(flavor = "current_thread")]
+async fn node(config: &Path) -> Result<()> {
+    let (_logging, signals) = (init_logging()?, Signals::catch()?);
+    let config = synod::Config::load(config)?;
+    let Some(node) = signals.until_stop(config.serve(Store::default())).await else { return Ok(()) };
+    Ok(signals.run(&node?).await?)
 }

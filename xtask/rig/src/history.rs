@@ -1,6 +1,9 @@
 //! What a history of a key-value store shows besides linearizability, and how it is stored.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
 
 use serde_json::{Value, json};
 use synod_sim::linear::{Answer, Kind, Operation};
@@ -18,8 +21,18 @@ pub(crate) fn lost_writes<'a, 'b>(
     ends.into_iter().flat_map(|(key, value)| lost(value, writes(key))).collect()
 }
 
-/// A line of a history file.
-pub(crate) fn to_json(operation: &Operation) -> Value {
+/// Writes each fault and each operation as a line of JSON.
+pub(crate) fn write<'a>(
+    path: &Path,
+    faults: impl Iterator<Item = Value>,
+    operations: impl Iterator<Item = &'a Operation>,
+) -> anyhow::Result<()> {
+    let mut out = BufWriter::new(File::create(path)?);
+    faults.chain(operations.map(to_json)).try_for_each(|line| writeln!(out, "{line}"))?;
+    Ok(out.flush()?)
+}
+
+fn to_json(operation: &Operation) -> Value {
     let (kind, expect, value) = match &operation.kind {
         Kind::Get => ("get", None, None),
         Kind::Put(value) => ("put", None, Some(value)),

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-
-use crate::process::output;
+use synod_kit::output;
 use xtask::tools::{self, Unavailable};
 
 const SWITCH: &str = "switch";

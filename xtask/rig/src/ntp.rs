@@ -8,10 +8,9 @@ mod follow;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::{Parser, ValueEnum};
 use synod_clock::ntp::Outcome;
-
 use xtask::Verdict;
 
 use chronyd::Chronyd;
@@ -87,14 +86,11 @@ fn agrees(plant: Option<Plant>) -> Result<Option<String>> {
     if plant == Some(Plant::AheadServer) {
         served(&mut Follower::new(server.address())?, 60 * MILLISECOND)?;
     }
-    let output = xtask::cargo()
-        .current_dir(xtask::workspace_root()?)
-        .args(["run", "--quiet", "--package", "synod-clock", "--example", "ntp_client", "--"])
-        .args(["--answers", "8", "--burst-ms", "100", &server.address().to_string()])
-        .output()
-        .context("starting the example")?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "the example failed: {text}{}", String::from_utf8_lossy(&output.stderr));
+    let mut example = xtask::cargo_for_checks("run");
+    example.current_dir(xtask::workspace_root()?);
+    example.args(["--quiet", "--package", "synod-clock", "--example", "ntp_client", "--"]);
+    example.args(["--answers", "8", "--burst-ms", "100", &server.address().to_string()]);
+    let text = synod_kit::output(&mut example)?;
     let last = text.lines().last().unwrap_or_default();
     let numbers: Vec<i64> = last.split(' ').filter_map(|word| word.parse().ok()).collect();
     let [offset_ns, error_ns] = numbers[..] else {
@@ -121,14 +117,20 @@ fn served(follower: &mut Follower, ahead_ns: i64) -> Result<()> {
         .context("chronyd does not change its time")
 }
 
-/// The clock gradually adjusts to the server, by at most 500 ppm.
-fn slews(plant: Option<Plant>, ahead_ns: i64) -> Result<Option<String>> {
+/// Starts a client and a server, whose time then moves ahead. The server runs until the second result is dropped.
+fn follow_shift(plant: Option<Plant>, ahead_ns: i64) -> Result<(Follower, impl Sized)> {
     let server = Chronyd::start()?;
     let mut follower = Follower::new(server.address())?;
     follower.until(STARTING, |seen| seen.outcome.is_some())?.context("chronyd does not answer")?;
-    let shift = if plant == Some(Plant::RightServer) { 0 } else { ahead_ns };
-    let _shift = server.shift(shift)?;
-    served(&mut follower, shift)?;
+    let ahead_ns = if plant == Some(Plant::RightServer) { 0 } else { ahead_ns };
+    let reference = server.shift(ahead_ns)?;
+    served(&mut follower, ahead_ns)?;
+    Ok((follower, (reference, server)))
+}
+
+/// The clock gradually adjusts to the server, by at most 500 ppm.
+fn slews(plant: Option<Plant>, ahead_ns: i64) -> Result<Option<String>> {
+    let (mut follower, _server) = follow_shift(plant, ahead_ns)?;
     let done = follower.until(PATIENCE, |seen| {
         let there = seen.interval.is_some_and(|it| it.contains(seen.system.shifted(ahead_ns)));
         let slewed = seen.off_ns.abs_diff(ahead_ns) < 500_000;
@@ -149,12 +151,7 @@ fn slews(plant: Option<Plant>, ahead_ns: i64) -> Result<Option<String>> {
 
 /// The clock keeps its time until the stepout has passed, and then jumps.
 fn steps(plant: Option<Plant>, ahead_ns: i64) -> Result<Option<String>> {
-    let server = Chronyd::start()?;
-    let mut follower = Follower::new(server.address())?;
-    follower.until(STARTING, |seen| seen.outcome.is_some())?.context("chronyd does not answer")?;
-    let shift = if plant == Some(Plant::RightServer) { 0 } else { ahead_ns };
-    let _shift = server.shift(shift)?;
-    served(&mut follower, shift)?;
+    let (mut follower, _server) = follow_shift(plant, ahead_ns)?;
     let is_stepped = |seen: &Seen| matches!(seen.outcome, Some(Outcome::Stepped { .. }));
     let Some(seen) = follower.until(PATIENCE, is_stepped)? else {
         return Ok(follower.broken.or_else(|| Some(format!("not stepped after {PATIENCE:?}"))));

@@ -6,13 +6,16 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
 
-use crate::process::{Process, catch_interrupts, output};
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::fs::{FlockOperation, flock};
+use synod_kit::{Process, output};
 use xtask::tools::installed;
 use xtask::{Verdict, workspace_root};
+
+use crate::process::catch_interrupts;
 
 /// Tells the inner process where its files go.
 const DIRECTORY: &str = "RIG_SANDBOX";
@@ -46,14 +49,14 @@ impl Output {
     /// Repeats the command line of this process in a sandbox.
     pub fn repeat_inside(&self) -> Result<Verdict> {
         let mut command = command(&self.path)?;
-        verdict(Process::attached(command.args(std::env::args_os().skip(1)), "the sandbox")?.wait()?)
+        verdict(Process::spawn(command.args(std::env::args_os().skip(1)))?.wait(Duration::MAX)?)
     }
 }
 
 /// This program in a new sandbox, still without arguments. It ends with the thread that starts it.
 pub fn command(directory: impl AsRef<OsStr>) -> Result<Command> {
     let mut command = unshare();
-    command.arg(std::env::current_exe()?).env(DIRECTORY, directory);
+    command.arg(std::env::current_exe()?).env(DIRECTORY, directory).stdin(Stdio::null());
     Ok(command)
 }
 

@@ -4,9 +4,8 @@
 //! |---|---|
 //! | commands | `campaign`, `links`, `failover` |
 //! | hosts | `crate::sandbox` contains a run, `cluster` supervises the nodes, `link`, `delay` and `disk` break things |
-//! | under test | `node` is the process, `app` its application, `control` how it is started and asked |
+//! | under test | `node` is the process, `crate::app` its application, `control` how it is started and asked |
 
-mod app;
 mod campaign;
 mod cluster;
 mod control;

@@ -5,8 +5,7 @@ use synod_etcd_check::cluster::Server;
 use synod_etcd_check::load::{KEYS, Operation, Report, Work};
 use synod_etcd_check::process::step;
 
-use super::median::median;
-use super::target::{Programs, Target};
+use super::target::{Programs, Target, median};
 
 /// Otherwise etcd spends time on a warning for each slow request.
 const ETCD_FLAGS: [&str; 1] = ["--log-level=error"];

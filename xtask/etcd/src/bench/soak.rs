@@ -3,8 +3,7 @@
 use anyhow::{Result, ensure};
 use synod_etcd_check::load::{KEYS, Report, Work};
 
-use super::median::median;
-use super::target::Programs;
+use super::target::{Programs, median};
 
 const INTERVALS: u32 = 60;
 /// The first sixth is the warm-up, in which caches fill. The second is compared with the last.

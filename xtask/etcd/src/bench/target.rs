@@ -8,8 +8,10 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use synod_etcd_check::cluster::{Cluster, Server, Spec};
 use synod_etcd_check::load::{Job, Report, Work};
-use synod_etcd_check::process::Process;
+use synod_etcd_check::process::in_target;
 use synod_etcd_check::{Options, Run};
+use synod_kit::process::append;
+use synod_kit::{Process, TIMEOUT};
 
 const NODES: usize = 3;
 
@@ -30,8 +32,7 @@ pub(super) struct Target<'a> {
 impl Programs {
     pub(super) fn find(run: &Run, client: Option<&Path>) -> Result<Self> {
         let (options, directory) = (Options { release: true, ..run.options.clone() }, run.directory.clone());
-        let this = std::env::current_exe()?;
-        let built = this.ancestors().nth(2).context("no target directory")?.join("release/synod-etcd-load");
+        let built = in_target("release/synod-etcd-load")?;
         let server = Run { options, directory: directory.clone() }.server()?;
         Ok(Self { server, client: client.map_or(built, Path::to_owned), directory })
     }
@@ -54,10 +55,11 @@ impl Target<'_> {
         let servers = (0..NODES).map(|node| self.cluster.pid(node)).collect::<Result<_>>()?;
         let (mut client, log) = (Command::new(&self.programs.client), self.directory.join("client.log"));
         client.arg(serde_json::to_string(&Job { address, servers, work })?);
-        let (process, _, output) = Process::with_pipes(&mut client, &log)?;
+        let (mut process, _, output) = Process::with_pipes(client.stderr(append(&log)?))?;
         let read = |line: std::io::Result<String>| Ok(serde_json::from_str(&line?).inspect(&mut progress)?);
         let reports = BufReader::new(output).lines().map(read).collect::<Result<_>>()?;
-        ensure!(process.wait()?.success(), "the client has failed: {}", fs::read_to_string(log)?.trim());
+        let status = process.wait(TIMEOUT)?;
+        ensure!(status.success(), "the client has failed: {}", fs::read_to_string(log)?.trim());
         Ok(reports)
     }
 
@@ -65,4 +67,9 @@ impl Target<'_> {
     pub(super) fn finish(mut self) -> Result<()> {
         (0..NODES).try_for_each(|node| self.cluster.wipe(node))
     }
+}
+
+/// All verdicts use the median, because a busy host causes outliers. It is NaN without any value, so that no goal is met.
+pub(super) fn median(values: impl Iterator<Item = f64>) -> f64 {
+    synod_kit::load::percentile(values, 50.0).unwrap_or(f64::NAN)
 }

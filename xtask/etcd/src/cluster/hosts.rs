@@ -6,9 +6,8 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
+use synod_kit::output;
 use synod_rig::network::{Family, Network};
-
-use crate::process::output;
 
 /// A link-layer address that no host has.
 const NOWHERE: &str = "02:00:00:00:00:00";

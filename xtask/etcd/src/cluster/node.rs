@@ -1,17 +1,18 @@
 //! The addresses, the command line and the log of one node.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
+use synod_kit::Process;
+use synod_rig::servers::etcd_flags;
 
 use super::hosts;
 use super::spec::{Protocol, Server, Spec};
 use super::tls::Certificates;
-use crate::process::Process;
 use crate::tools;
 
 const TAIL_LINES: usize = 12;
@@ -68,27 +69,11 @@ impl Node {
 
     /// Both servers get the same flags.
     pub(super) fn command(&self, spec: &Spec, all: &[Self], tls: Option<&Certificates>) -> Result<Command> {
-        let program = match &spec.server {
-            Server::Etcd => tools::etcd()?,
-            Server::Synod { program, .. } => program.clone(),
-        };
-        let mut command =
-            if spec.namespaces { hosts::command(self.peer.ip(), &program)? } else { Command::new(program) };
-        clean_environment(&mut command);
-        if let Server::Synod { protocol, .. } = spec.server {
-            command.envs((protocol == Protocol::Paxos).then_some(("SYNOD_PROTOCOL", "paxos")));
-            command.envs((spec.namespaces && !spec.tls).then_some(("SYNOD_ALLOW_PLAINTEXT", "true")));
-        }
+        let mut command = program(spec, self.peer.ip())?;
         let members = Vec::from_iter(all.iter().map(|node| format!("{}={}", node.name, node.peer_url(spec))));
-        command.args([
-            format!("--name={}", self.name),
-            format!("--data-dir={}", self.data().display()),
-            format!("--listen-client-urls={}", self.client_url(spec)),
-            format!("--advertise-client-urls={}", self.client_url(spec)),
-            format!("--listen-peer-urls={}", self.peer_url(spec)),
-            format!("--initial-advertise-peer-urls={}", self.peer_url(spec)),
-            format!("--initial-cluster={}", members.join(",")),
-        ]);
+        let (client, peer) = (self.client_url(spec), self.peer_url(spec));
+        command.args(etcd_flags(&self.name, &client, &peer, &members.join(",")));
+        command.arg(format!("--data-dir={}", self.data().display()));
         command.args(tls.into_iter().flat_map(Certificates::server_flags));
         command.args(&spec.flags).envs(spec.variables.iter().cloned());
         Ok(command)
@@ -99,6 +84,21 @@ impl Node {
         self.is_wiped = false;
         Ok(())
     }
+}
+
+/// The server on the host with this address, with its variables and without arguments.
+pub fn program(spec: &Spec, host: IpAddr) -> Result<Command> {
+    let program = match &spec.server {
+        Server::Etcd => tools::etcd()?,
+        Server::Synod { program, .. } => program.clone(),
+    };
+    let mut command = if spec.namespaces { hosts::command(host, &program)? } else { Command::new(program) };
+    clean_environment(&mut command);
+    if let Server::Synod { protocol, .. } = spec.server {
+        command.envs((protocol == Protocol::Paxos).then_some(("SYNOD_PROTOCOL", "paxos")));
+        command.envs((spec.namespaces && !spec.tls).then_some(("SYNOD_ALLOW_PLAINTEXT", "true")));
+    }
+    Ok(command)
 }
 
 /// Hides the variables that a server would take for its settings, such as `SYNOD_ETCD_TOOLS`.

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-
-use crate::process::output;
+use synod_kit::output;
 
 /// The PEM files of a cluster.
 #[derive(Clone, Debug)]

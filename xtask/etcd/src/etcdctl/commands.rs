@@ -1,25 +1,17 @@
 //! Runs etcdctl and curl, in the foreground or in the background. Arguments are separated by spaces.
 
-use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rustix::process::Signal;
 use serde_json::Value;
 use synod_etcd_check::Run;
 use synod_etcd_check::cluster::Cluster;
-use synod_etcd_check::process::{Process, eventually, output};
+use synod_etcd_check::process::eventually;
+use synod_kit::{Process, Signal, output};
 
 pub(super) struct Shell<'a> {
     pub(super) run: &'a Run,
     pub(super) cluster: Cluster,
-}
-
-/// A command in the background. Dropping it sends SIGKILL.
-pub(super) struct Job {
-    process: Process,
-    log: PathBuf,
 }
 
 impl Shell<'_> {
@@ -46,20 +38,19 @@ impl Shell<'_> {
     }
 
     /// Starts etcdctl. The job's name must be new.
-    pub(super) fn start(&self, name: &str, node: usize, arguments: &str) -> Result<Job> {
+    pub(super) fn start(&self, name: &str, node: usize, arguments: &str) -> Result<Process> {
         self.job(name, &mut self.command(node, arguments)?)
     }
 
     /// Starts a request to the JSON gateway.
-    pub(super) fn start_curl(&self, name: &str, node: usize, path: &str, request: &Value) -> Result<Job> {
+    pub(super) fn start_curl(&self, name: &str, node: usize, path: &str, request: &Value) -> Result<Process> {
         let mut curl = Command::new("curl");
         curl.args(["--disable", "--silent", "--show-error", "--no-buffer", "--noproxy", "*", "--data"]);
         self.job(name, curl.arg(request.to_string()).arg(self.cluster.url(node)? + path))
     }
 
-    pub(super) fn job(&self, name: &str, command: &mut Command) -> Result<Job> {
-        let log = self.run.directory.join(format!("{name}.log"));
-        Ok(Job { process: Process::start(command, &log)?, log })
+    pub(super) fn job(&self, name: &str, command: &mut Command) -> Result<Process> {
+        Process::start(command, &self.run.directory.join(format!("{name}.log")))
     }
 
     /// Waits until a lock or an election has this many contenders, including the one that has won.
@@ -72,44 +63,26 @@ impl Shell<'_> {
     }
 }
 
-impl Job {
-    pub(super) fn printed(&self) -> Result<String> {
-        Ok(fs::read_to_string(&self.log)?)
-    }
+/// Waits for a line that starts with this text, and returns that line. A warning may have the same text elsewhere.
+pub(super) fn wait_for(job: &Process, start: &str) -> Result<String> {
+    eventually(&format!("the line {start:?}"), || {
+        let printed = job.printed()?;
+        let line = printed.lines().find(|line| line.starts_with(start));
+        line.map(str::to_owned).with_context(|| format!("the job has printed {printed:?}"))
+    })
+}
 
-    /// Waits for a line that starts with this text, and returns that line.
-    pub(super) fn wait_for(&self, start: &str) -> Result<String> {
-        eventually(&format!("{start:?} in {}", self.log.display()), || {
-            let printed = self.printed()?;
-            let line = printed.lines().find(|line| line.starts_with(start));
-            line.map(str::to_owned).with_context(|| format!("it has {printed:?}"))
-        })
-    }
+/// Fails if the job has ended, or has printed a key of this lock or election.
+pub(super) fn ensure_waiting(job: &mut Process, name: &str) -> Result<()> {
+    ensure!(!job.printed()?.contains(&format!("{name}/")), "a contender has won {name} too early");
+    job.ensure_running()
+}
 
-    /// Fails if the job has ended, or has printed a key of this lock or election.
-    pub(super) fn ensure_waiting(&mut self, name: &str) -> Result<()> {
-        ensure!(!self.printed()?.contains(&format!("{name}/")), "{} has won too early", self.log.display());
-        self.ensure_running()
-    }
-
-    pub(super) fn ensure_running(&mut self) -> Result<()> {
-        self.process.ensure_running()
-    }
-
-    /// Sends SIGINT, on which etcdctl unlocks or resigns.
-    pub(super) fn interrupt(mut self) -> Result<()> {
-        self.process.ensure_running()?;
-        self.process.signal(Signal::INT)?;
-        self.finish().map(drop)
-    }
-
-    /// Waits until the job has succeeded, and returns its output.
-    pub(super) fn finish(mut self) -> Result<String> {
-        let status = eventually("the end of a job", || self.process.ended()?.context("it still runs"))?;
-        let printed = self.printed()?;
-        ensure!(status.success(), "{} has failed ({status}): {printed}", self.log.display());
-        Ok(printed)
-    }
+/// Sends SIGINT, on which etcdctl unlocks or resigns.
+pub(super) fn interrupt(mut job: Process) -> Result<()> {
+    job.ensure_running()?;
+    job.signal(Signal::INT)?;
+    job.finish()
 }
 
 /// The result must be an error with this text.

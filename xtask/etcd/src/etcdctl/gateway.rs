@@ -3,8 +3,9 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use synod_etcd_check::process::eventually;
+use synod_kit::Process;
 
-use super::commands::{Job, Shell, field, refused};
+use super::commands::{Shell, ensure_waiting, field, interrupt, refused, wait_for};
 
 // Names and values in Base64.
 const MIXED: &str = "bWl4ZWQ=";
@@ -26,9 +27,9 @@ pub(super) fn lock(shell: &mut Shell<'_>) -> Result<()> {
     drop(quitter);
     shell.wait_for_contenders("mixed", 2)?;
 
-    etcdctl.ensure_waiting("mixed")?;
+    ensure_waiting(&mut etcdctl, "mixed")?;
     shell.cluster.post(2, "/v3/lock/unlock", &json!({ "key": field(&held, "/key")? }))?;
-    etcdctl.wait_for("mixed/")?;
+    wait_for(&etcdctl, "mixed/")?;
     let curl = shell.start_curl("mixed-curl", 2, "/v3/lock/lock", &request)?;
     let held_again = succeed(shell, "mixed", etcdctl, curl)?;
     ensure!(field(&held_again, "/key")? == field(&held, "/key")?, "the same lease has got {held_again}");
@@ -51,9 +52,9 @@ pub(super) fn election(shell: &mut Shell<'_>) -> Result<()> {
     let proclaim = json!({ "leader": leader, "value": AGAIN });
     post("proclaim", &proclaim)?;
     expect_observed(&observer, &[CURL, AGAIN])?;
-    etcdctl.ensure_waiting("chair")?;
+    ensure_waiting(&mut etcdctl, "chair")?;
     post("resign", &json!({ "leader": leader }))?;
-    etcdctl.wait_for("etcdctl")?;
+    wait_for(&etcdctl, "etcdctl")?;
     refused(post("proclaim", &proclaim), "election: not leader")?;
     let current = post("leader", &name)?;
     ensure!(field(&current, "/kv/value")? == ETCDCTL, "the leader is {current}");
@@ -68,16 +69,17 @@ fn grant(shell: &Shell<'_>) -> Result<Value> {
 }
 
 /// curl must get its response only after etcdctl has made way.
-fn succeed(shell: &Shell<'_>, name: &str, etcdctl: Job, mut curl: Job) -> Result<Value> {
+fn succeed(shell: &Shell<'_>, name: &str, etcdctl: Process, mut curl: Process) -> Result<Value> {
     shell.wait_for_contenders(name, 2)?;
     // A wrong response would need a moment to arrive.
     std::thread::sleep(std::time::Duration::from_millis(300));
     curl.ensure_running()?;
-    etcdctl.interrupt()?;
-    Ok(serde_json::from_str(&curl.finish()?)?)
+    interrupt(etcdctl)?;
+    curl.finish()?;
+    Ok(serde_json::from_str(&curl.printed()?)?)
 }
 
-fn expect_observed(observer: &Job, expected: &[&str]) -> Result<()> {
+fn expect_observed(observer: &Process, expected: &[&str]) -> Result<()> {
     eventually("the observer", || {
         let value = |line| Ok(field(&serde_json::from_str(line)?, "/result/kv/value")?.clone());
         let printed = observer.printed()?;

@@ -2,7 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use synod_etcd_check::process::{eventually, output};
+use synod_etcd_check::process::eventually;
+use synod_kit::output;
 
 use super::commands::{Shell, field, refused};
 

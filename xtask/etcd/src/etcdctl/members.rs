@@ -1,13 +1,14 @@
 //! `etcdctl member` and `move-leader`.
 
-use std::process::Command;
+use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use synod_etcd_check::cluster::{Protocol, Server, clean_environment};
+use synod_etcd_check::cluster::{Spec, program};
 use synod_etcd_check::process::eventually;
-use synod_etcd_check::tools;
+use synod_kit::Process;
+use synod_rig::servers::etcd_flags;
 
-use super::commands::{Job, Shell, refused};
+use super::commands::{Shell, refused};
 
 /// A line of `member list`.
 #[derive(Debug)]
@@ -60,27 +61,17 @@ pub(super) fn remove(shell: &mut Shell<'_>) -> Result<()> {
 }
 
 /// synod-etcd joins by itself. etcd must be announced first.
-fn start_learner(shell: &Shell<'_>) -> Result<Job> {
+fn start_learner(shell: &Shell<'_>) -> Result<Process> {
     let [client, peer] = synod_kit::ports::reserve_many()?.map(|address| format!("http://{address}"));
     let members = String::from_iter(list(shell, 0)?.iter().map(|it| format!("{}={},", it.name, it.peer_url)));
-    let mut command = Command::new(match shell.run.server()? {
-        Server::Synod { program, .. } => program,
-        Server::Etcd => {
-            let add = format!("member add learner --learner --peer-urls={peer}");
-            eventually("a new member", || shell.etcdctl(0, &add))?;
-            tools::etcd()?
-        }
-    });
-    clean_environment(&mut command).env("SYNOD_VOTES", "false").current_dir(&shell.run.directory);
-    command
-        .envs((shell.run.options.protocol == Some(Protocol::Paxos)).then_some(("SYNOD_PROTOCOL", "paxos")));
-    command.args(["--name=learner", "--initial-cluster-state=existing"]).args([
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster={members}learner={peer}"),
-    ]);
+    if shell.run.options.real_etcd {
+        let add = format!("member add learner --learner --peer-urls={peer}");
+        eventually("a new member", || shell.etcdctl(0, &add))?;
+    }
+    let mut command = program(&Spec::new(shell.run.server()?, 1), Ipv4Addr::LOCALHOST.into())?;
+    command.env("SYNOD_VOTES", "false").current_dir(&shell.run.directory);
+    command.args(etcd_flags("learner", &client, &peer, &format!("{members}learner={peer}")));
+    command.arg("--initial-cluster-state=existing");
     shell.job("learner", &mut command)
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use synod_etcd_check::process::eventually;
 
-use super::commands::{Shell, field};
+use super::commands::{Shell, ensure_waiting, field, interrupt, wait_for};
 
 /// Clients renew after a third of it, which leaves time for an election on a busy host.
 const TTL: Duration = Duration::from_secs(8);
@@ -21,7 +21,7 @@ pub(super) fn mutual_exclusion(shell: &mut Shell<'_>) -> Result<()> {
         shell.job(&format!("exclusive-{number}"), command.arg(script).current_dir(&shell.run.directory))
     };
     let jobs = (0..count).map(start).collect::<Result<Vec<_>>>()?;
-    jobs.into_iter().try_for_each(|job| job.finish().map(drop))?;
+    jobs.into_iter().try_for_each(|mut job| job.finish())?;
     let revisions = fs::read_to_string(shell.run.directory.join("revisions"))?;
     let revisions = revisions.lines().map(str::parse).collect::<Result<Vec<u64>, _>>()?;
     ensure!(
@@ -33,29 +33,29 @@ pub(super) fn mutual_exclusion(shell: &mut Shell<'_>) -> Result<()> {
 
 pub(super) fn killed_holder(shell: &mut Shell<'_>) -> Result<()> {
     let holder = shell.start("killed-holder", 0, &format!("lock killed --ttl={}", TTL.as_secs()))?;
-    let lease = holder.wait_for("killed/")?.replace("killed/", "");
+    let lease = wait_for(&holder, "killed/")?.replace("killed/", "");
     let waiter = shell.start("killed-waiter", 1, "lock killed")?;
     shell.wait_for_contenders("killed", 2)?;
     drop(holder);
-    expect_expiry(shell, &lease, || waiter.wait_for("killed/").map(drop))?;
-    waiter.interrupt()
+    expect_expiry(shell, &lease, || wait_for(&waiter, "killed/").map(drop))?;
+    interrupt(waiter)
 }
 
 pub(super) fn lock_across_election(shell: &mut Shell<'_>) -> Result<()> {
     let leader = shell.cluster.leader()?;
     let lock = format!("lock kept --ttl={} --endpoints={}", TTL.as_secs(), shell.cluster.urls().join(","));
     let holder = shell.start("kept-holder", leader, &lock)?;
-    let key = holder.wait_for("kept/")?;
+    let key = wait_for(&holder, "kept/")?;
     let mut waiter = shell.start("kept-waiter", leader, &lock)?;
     shell.wait_for_contenders("kept", 2)?;
     shell.cluster.kill(leader)?;
     let successor = shell.cluster.leader()?;
     sleep(TTL * 2);
-    waiter.ensure_waiting("kept")?;
+    ensure_waiting(&mut waiter, "kept")?;
     shell.expect(successor, &format!("get {key}"), &key)?;
-    holder.interrupt()?;
-    waiter.wait_for("kept/")?;
-    waiter.interrupt()?;
+    interrupt(holder)?;
+    wait_for(&waiter, "kept/")?;
+    interrupt(waiter)?;
     shell.cluster.restart(leader)?;
     shell.cluster.wait_until_ready()
 }
@@ -63,18 +63,18 @@ pub(super) fn lock_across_election(shell: &mut Shell<'_>) -> Result<()> {
 pub(super) fn election(shell: &mut Shell<'_>) -> Result<()> {
     let observer = shell.start("elect-observer", 0, "elect -l office")?;
     let first = shell.start("elect-first", 1, "elect office first")?;
-    first.wait_for("first")?;
-    observer.wait_for("first")?;
+    wait_for(&first, "first")?;
+    wait_for(&observer, "first")?;
     let mut second = shell.start("elect-second", 2, "elect office second")?;
     shell.wait_for_contenders("office", 2)?;
-    second.ensure_waiting("office")?;
-    first.interrupt()?;
-    second.wait_for("second")?;
-    observer.wait_for("second")?;
+    ensure_waiting(&mut second, "office")?;
+    interrupt(first)?;
+    wait_for(&second, "second")?;
+    wait_for(&observer, "second")?;
     let printed = observer.printed()?;
     let leaders = Vec::from_iter(printed.lines().filter(|line| !line.starts_with("office/")));
     ensure!(leaders == ["first", "second"], "the observer has seen {leaders:?}");
-    second.interrupt()
+    interrupt(second)
 }
 
 pub(super) fn lease(shell: &mut Shell<'_>) -> Result<()> {

@@ -7,14 +7,14 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use synod_etcd_check::cluster::Cluster;
-use synod_etcd_check::process::{Process, eventually, fetch, output};
+use synod_etcd_check::process::{eventually, fetch};
 use synod_etcd_check::tools;
+use synod_kit::{Process, output};
+use synod_rig::servers::{API_CERTIFICATE, API_SERVER_FLAGS, write_credentials};
 
 /// Nobody outside the sandbox can reach this address, so the token needs no secrecy.
 const URL: &str = "https://127.0.0.1:6443";
 const TOKEN: &str = "admin";
-/// The API server creates this file.
-const CERTIFICATE: &str = "certs/apiserver.crt";
 
 /// Dropping it kills both programs.
 pub(super) struct ControlPlane([Process; 2]);
@@ -28,11 +28,8 @@ impl ControlPlane {
         for (flag, path) in [("cafile", &tls.ca), ("certfile", &tls.cert), ("keyfile", &tls.key)] {
             server.arg(format!("--etcd-{flag}={}", path.display()));
         }
-        server.args(["--bind-address=127.0.0.1", "--advertise-address=10.0.0.1", "--cert-dir=certs"]);
-        server.args(["--token-auth-file=tokens.csv", "--authorization-mode=RBAC"]);
-        server
-            .args(["--service-account-key-file=signer.key", "--service-account-signing-key-file=signer.key"]);
-        server.args(["--service-account-issuer=test", "--service-cluster-ip-range=10.96.0.0/24"]);
+        server.args(API_SERVER_FLAGS);
+        server.args(["--advertise-address=10.0.0.1", "--service-account-key-file=signer.key"]);
         let mut server = Process::start(server.args(flags), &api.directory.join("apiserver.log"))?;
         eventually("the API server", || match server.ensure_running() {
             Ok(()) => api.text("/readyz", &[]).map(|_| Ok(())),
@@ -62,14 +59,7 @@ impl Api {
     pub(super) fn create(directory: &Path) -> Result<Self> {
         fs::create_dir_all(directory)?;
         output(Command::new("openssl").current_dir(directory).args(["genrsa", "-out", "signer.key"]))?;
-        fs::write(directory.join("tokens.csv"), format!("{TOKEN},admin,admin,system:masters\n"))?;
-        let kubeconfig = json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }],
-            "users": [{ "name": "test", "user": { "token": TOKEN } }],
-            "clusters": [{ "name": "test", "cluster": { "server": URL, "certificate-authority": CERTIFICATE } }],
-        });
-        fs::write(directory.join("kubeconfig"), kubeconfig.to_string())?;
+        write_credentials(directory, URL, TOKEN)?;
         Ok(Self { directory: directory.to_owned() })
     }
 
@@ -102,6 +92,14 @@ impl Api {
         })
     }
 
+    /// Repeats a `DELETE` until it is accepted, or the object is gone.
+    pub(super) fn delete(&self, path: &str) -> Result<()> {
+        eventually("a deletion", || match self.send("DELETE", path, &json!({})) {
+            Err(error) if is_refusal(&error, "NotFound") => Ok(()),
+            result => result.map(drop),
+        })
+    }
+
     /// Whether the object exists.
     pub(super) fn exists(&self, path: &str) -> Result<bool> {
         match self.get(path) {
@@ -114,7 +112,7 @@ impl Api {
     pub(super) fn text(&self, path: &str, arguments: &[&str]) -> Result<String> {
         let mut curl = Command::new("curl");
         curl.current_dir(&self.directory);
-        let common = ["--cacert", CERTIFICATE, "--oauth2-bearer", TOKEN, "--max-time", "3"];
+        let common = ["--cacert", API_CERTIFICATE, "--oauth2-bearer", TOKEN, "--max-time", "3"];
         fetch(curl, &format!("{URL}{path}"), &[&common, arguments].concat())
     }
 

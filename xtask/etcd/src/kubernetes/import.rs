@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use synod_etcd_check::cluster::{Cluster, clean_environment};
-use synod_etcd_check::process::output;
+use synod_kit::output;
 
 /// Kubernetes' own leases may expire during the comparison. This one doesn't.
 const LEASE: &str = "47";

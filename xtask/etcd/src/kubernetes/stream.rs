@@ -102,7 +102,8 @@ impl<'a> Stream<'a> {
         }
         self.check_list()?;
         if !self.was_retried {
-            self.delete()?;
+            self.api.delete(&self.path())?;
+            self.written.push(Event::Deleted(self.object.0.clone()));
         }
         self.create()
     }
@@ -137,15 +138,6 @@ impl<'a> Stream<'a> {
             Ok(object)
         })?;
         self.record(Event::Modified, &updated)
-    }
-
-    fn delete(&mut self) -> Result<()> {
-        eventually("a deletion", || match self.api.send("DELETE", &self.path(), &json!({})) {
-            Err(error) if is_refusal(&error, "NotFound") => Ok(()),
-            result => result.map(drop),
-        })?;
-        self.written.push(Event::Deleted(self.object.0.clone()));
-        Ok(())
     }
 
     /// A list must contain the last write. The watch cache relies on progress notifications for that.

@@ -7,7 +7,8 @@ use std::io::{BufRead as _, BufReader};
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use synod_etcd_check::process::{Process, append};
+use synod_kit::Process;
+use synod_kit::process::append;
 
 use super::control_plane::Api;
 use super::events::{Checker, Event};
@@ -92,7 +93,7 @@ impl<'a> Watcher<'a> {
         }
         let file = self.api.directory.join(self.resource.name);
         kubectl.stdout(append(&file.with_extension("jsonl"))?).stderr(append(&file.with_extension("log"))?);
-        self.kubectl = Some(Process::attached(&mut kubectl, "kubectl")?);
+        self.kubectl = Some(Process::spawn(&mut kubectl)?);
         self.starts += 1;
         Ok(())
     }

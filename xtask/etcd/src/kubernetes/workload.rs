@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use synod_etcd_check::process::{eventually, output};
+use synod_etcd_check::process::eventually;
+use synod_kit::output;
 
 use super::control_plane::{Api, is_refusal, items, text, version};
 
@@ -35,15 +36,6 @@ pub(super) fn scale(api: &Api, namespace: &str, replicas: usize) -> Result<()> {
         let pods = items(&api.get(&format!("/api/v1/namespaces/{namespace}/pods"))?)?.len();
         ensure!(pods == replicas, "there are {pods} Pods instead of {replicas}");
         Ok(())
-    })
-}
-
-/// Asks for the deletion of a namespace.
-pub(super) fn delete_namespace(api: &Api, namespace: &str) -> Result<()> {
-    let path = format!("/api/v1/namespaces/{namespace}");
-    eventually("a deletion", || match api.send("DELETE", &path, &json!({})) {
-        Err(error) if is_refusal(&error, "NotFound") => Ok(()),
-        result => result.map(drop),
     })
 }
 

@@ -1,10 +1,9 @@
 //! Workloads of unary calls.
 
 use std::collections::HashMap;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use prost::Message as _;
 use synod_etcd::internal::{
@@ -15,6 +14,7 @@ use crate::load::connection::{COMPACT, Connection, PUT, RANGE, StreamId, TXN};
 use crate::load::job::{Job, Operation, Report};
 use crate::load::keys::{self, KEYS, Random, VALUE_BYTES};
 use crate::load::meter::Meter;
+use crate::process::in_parallel;
 
 const FILL_CALLERS: usize = 64;
 
@@ -38,7 +38,7 @@ pub(crate) fn fill(job: &Job, puts: usize, compact_every: usize) -> Result<Repor
             compactions += 1;
         }
     }
-    meter.finish(puts, latencies)
+    meter.finish(puts, &latencies)
 }
 
 /// Each connection has a thread, and an equal share of the callers.
@@ -57,17 +57,10 @@ pub(crate) fn measure(
     let groups = (0..connections).map(open).collect::<Result<Vec<_>>>()?;
     let meter = Meter::start(&job.servers)?;
     let end = Instant::now() + Duration::from_secs_f64(seconds);
-    let latencies = thread::scope(|scope| {
-        let start = |(first, group): (usize, Callers)| {
-            scope.spawn(move || group.run((first..callers).step_by(connections), callers, end))
-        };
-        let threads = Vec::from_iter(groups.into_iter().enumerate().map(start));
-        let results =
-            threads.into_iter().map(|it| it.join().map_err(|_| anyhow!("a caller has panicked"))?);
-        results.collect::<Result<Vec<_>>>()
-    })?
-    .concat();
-    meter.finish(latencies.len(), latencies)
+    let run =
+        |(first, group): (usize, Callers)| group.run((first..callers).step_by(connections), callers, end);
+    let latencies = in_parallel(groups.into_iter().enumerate(), run)?.concat();
+    meter.finish(latencies.len(), &latencies)
 }
 
 pub(crate) fn compact(connection: &mut Connection, revision: i64) -> Result<StreamId> {

@@ -44,7 +44,7 @@ pub(crate) fn latency(job: &Job, watchers: usize, share_key: bool, seconds: f64)
             }
         }
     }
-    meter.finish(puts, latencies)
+    meter.finish(puts, &latencies)
 }
 
 /// A tick begins once the watchers have all events of the last one. After a delay, ticks follow at once until the schedule is met again.
@@ -83,7 +83,7 @@ pub(crate) fn steady(
                 next_compaction = latest + COMPACT_EVERY;
             }
         }
-        output(meter.finish(latencies.len(), latencies)?)?;
+        output(meter.finish(latencies.len(), &latencies)?)?;
     }
     Ok(())
 }

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use anyhow::Result;
 use serde_json::json;
-use synod_etcd_check::process::{Process, output};
 use synod_etcd_check::tools;
+use synod_kit::{Process, output};
 
 /// That of the leader key. Patroni permits no less.
 pub(super) const TTL_SECONDS: u64 = 20;

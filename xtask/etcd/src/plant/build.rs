@@ -8,6 +8,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use synod_rig::process::in_target;
 use xtask::workspace_root;
 
 use super::fault::Fault;
@@ -36,17 +37,11 @@ pub(super) fn write_workspace(workspace: &Path) -> Result<()> {
 }
 
 pub(super) fn build(workspace: &Path) -> Result<()> {
-    let (mut cargo, program) = (xtask::cargo_for_checks("build"), program()?);
-    cargo.current_dir(workspace).args([
-        "--offline",
-        "--package",
-        PACKAGE,
-        "--examples",
-        "--bin",
-        PACKAGE,
-        "--target-dir",
-    ]);
-    cargo.arg(program.ancestors().nth(2).context("no target directory")?);
+    let mut cargo = xtask::cargo_for_checks("build");
+    cargo.current_dir(workspace).args(["--offline", "--package", PACKAGE, "--bin", PACKAGE]);
+    // Any example enables the dev-dependencies, so the libraries are those that `cargo xtask etcd` has built.
+    cargo.args(["--package", "synod-membership", "--example", "replace_voter"]);
+    cargo.arg("--target-dir").arg(in_target("")?.components().as_path());
     ensure!(cargo.status().context("cannot start cargo")?.success(), "the edited server does not build");
     Ok(())
 }

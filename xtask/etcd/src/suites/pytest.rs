@@ -1,13 +1,15 @@
 //! Installs and runs one suite, on `localhost:2379`.
 
 use std::collections::BTreeSet;
+use std::fmt;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fmt, fs};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use synod_etcd_check::process::{Process, output};
 use synod_etcd_check::tools;
+use synod_kit::{Process, output};
 
 const PYTEST: &[&str] = &["pytest==7.4.4", "pytest-timeout==2.3.1", "testtools==2.7.2", "fixtures==4.1.0"];
 const GATEWAY: &[&str] = &["etcd3gw==2.8.0", "oslotest==5.0.0"];
@@ -66,7 +68,7 @@ impl Suite {
     /// The output goes to `pytest.log` in the directory.
     pub(super) fn run(self, directory: &Path) -> Result<Outcomes> {
         let log = directory.join("pytest.log");
-        let status = Process::start(&mut self.pytest(directory)?, &log)?.wait()?;
+        let status = Process::start(&mut self.pytest(directory)?, &log)?.wait(Duration::MAX)?;
         // 1 means that tests have failed.
         ensure!(
             matches!(status.code(), Some(0 | 1)),
@@ -110,7 +112,7 @@ impl Suite {
 
 impl fmt::Display for Suite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(clap::ValueEnum::to_possible_value(self).ok_or(fmt::Error)?.get_name())
+        f.write_str(&synod_rig::process::name(self))
     }
 }
 

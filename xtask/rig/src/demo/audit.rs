@@ -1,14 +1,14 @@
 //! Checks a run: is the history linearizable, does every acknowledged write exist, and do all nodes agree?
 
-use crate::history::lost_writes;
-use crate::stage::Stage;
 use anyhow::Context as _;
 use synod_sim::linear::{Answer, Failure, Kind, Operation, check};
 
-use super::calls::Call;
 use super::cluster::Cluster;
 use super::workload::{Client, Key, key_name, read, read_stale, text};
 use super::{Args, Run, faults};
+use crate::history::lost_writes;
+use crate::load::Call;
+use crate::stage::Stage;
 
 /// The value of a key at the end.
 pub(super) struct End {

@@ -12,17 +12,7 @@ use synod_transport::trace::{Fields, Ndjson, Recorder, TraceEvent, Value, named}
 
 use super::faults::Act;
 use super::traces;
-
-/// One operation of one client. Times are nanoseconds since the start.
-#[derive(Clone, Debug)]
-pub(super) struct Call {
-    /// The operation as the linearizability checker needs it.
-    pub(super) operation: Operation,
-    /// When the client got an answer or gave up.
-    pub(super) ended: u64,
-    /// The request certainly had no effect, so it is not part of the history.
-    pub(super) refused: bool,
-}
+use crate::load::Call;
 
 /// The history to check, ordered by the start of each call.
 pub(super) fn history(calls: &[Call]) -> Vec<Operation> {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::stage::Stage;
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use synod::{Admin, NodeStatus};
-use tokio::time::{Instant, sleep, timeout};
+use synod_kit::{Signal, Wait};
+use tokio::time::{sleep, timeout};
 
 use super::cluster::Cluster;
+use crate::stage::Stage;
 
 /// A leader that was killed or paused.
 #[derive(Clone, Debug)]
@@ -49,19 +50,19 @@ impl Played {
 /// The time before each fault.
 const CALM: Duration = Duration::from_millis(1500);
 /// The longest time without a leader.
-const ELECTION: Duration = Duration::from_secs(10);
+const ELECTION: Wait = Wait::within(Duration::from_secs(10));
 
 /// Causes faults until the time is up. All nodes run again at the end.
 pub(super) async fn play(cluster: &mut Cluster, stage: &Stage) -> anyhow::Result<Played> {
     let mut played = Played::default();
     for act in 0u32.. {
         sleep(CALM.min(stage.left())).await;
-        cluster.check()?;
+        cluster.nodes.ensure_running()?;
         if act > 0 && stage.left() < 2 * CALM {
             break;
         }
         let leader = leader(cluster, None).await?;
-        let follower = (leader + 1) % cluster.members().len();
+        let follower = (leader + 1) % cluster.members.len();
         match act % 3 {
             0 => kill(cluster, stage, leader, &mut played).await?,
             1 => pause(cluster, stage, follower, "a follower", &mut played).await?,
@@ -82,7 +83,7 @@ async fn kill(
     leader: usize,
     played: &mut Played,
 ) -> anyhow::Result<()> {
-    cluster.kill(leader)?;
+    cluster.nodes.kill(leader)?;
     played.failures.push(Failure { at: stage.nanos(), node: leader, how: "killed" });
     played.note(stage, leader, "Crash");
     stage.say(format_args!("killed node {}, the leader", leader + 1));
@@ -101,11 +102,11 @@ async fn pause(
     what: &str,
     played: &mut Played,
 ) -> anyhow::Result<()> {
-    cluster.pause(node)?;
+    cluster.nodes.signal(node, Signal::STOP)?;
     played.note(stage, node, "Pause");
     stage.say(format_args!("paused node {}, {what}", node + 1));
     sleep(CALM).await;
-    cluster.resume(node)?;
+    cluster.nodes.signal(node, Signal::CONT)?;
     played.note(stage, node, "Resume");
     stage.say(format_args!("resumed node {}", node + 1));
     Ok(())
@@ -114,7 +115,7 @@ async fn pause(
 /// Replaces every node by a new one while clients read and write.
 pub(super) async fn replace_all(cluster: &mut Cluster, stage: &Stage) -> anyhow::Result<Played> {
     let mut played = Played::default();
-    for old in cluster.members().to_vec() {
+    for old in cluster.members.clone() {
         sleep(CALM / 3).await;
         let new = cluster.add()?;
         let admin = Admin::connect(cluster.addresses());
@@ -131,45 +132,36 @@ pub(super) async fn replace_all(cluster: &mut Cluster, stage: &Stage) -> anyhow:
 
 /// What a node says about itself, if it answers soon.
 async fn status(cluster: &Cluster, node: usize) -> Option<NodeStatus> {
-    let admin = Admin::connect([cluster.address(node)]);
+    let admin = Admin::connect([cluster.nodes.address(node).to_owned()]);
     timeout(Duration::from_millis(200), admin.status()).await.ok()?.ok()
 }
 
 /// Finds the leader of the highest term, ignoring the node `gone`.
 async fn leader(cluster: &Cluster, gone: Option<usize>) -> anyhow::Result<usize> {
-    let search = async {
-        loop {
-            let mut best = None;
-            for node in cluster.members().iter().filter(|node| Some(**node) != gone) {
-                // Another answer, or none, may change soon.
-                if let Some(status) = status(cluster, *node).await.filter(|it| it.leader == Some(it.id)) {
-                    best = best.max(Some((status.term, *node)));
-                }
-            }
-            match best {
-                Some((_, node)) => return node,
-                None => sleep(Duration::from_millis(10)).await,
+    let search = async || {
+        let mut best = None;
+        for node in cluster.members.iter().filter(|node| Some(**node) != gone) {
+            // Another answer, or none, may change soon.
+            if let Some(status) = status(cluster, *node).await.filter(|it| it.leader == Some(it.id)) {
+                best = best.max(Some((status.term, *node)));
             }
         }
+        best.map(|(_, node)| node).context("none was elected")
     };
-    timeout(ELECTION, search).await.context("no leader was elected")
+    ELECTION.eventually_async("a leader", search).await
 }
 
 /// Waits until all nodes have applied the same entries.
 pub(super) async fn level(cluster: &Cluster) -> anyhow::Result<()> {
-    let end = Instant::now() + ELECTION;
-    loop {
+    let compare = async || {
         let mut applied = Vec::new();
-        for node in cluster.members() {
+        for node in &cluster.members {
             applied.extend(status(cluster, *node).await.map(|status| (status.applied, status.committed)));
         }
         let most = applied.iter().map(|(_, committed)| *committed).max().unwrap_or(0);
-        if applied.len() == cluster.members().len() && applied.iter().all(|(applied, _)| *applied == most) {
-            return Ok(());
-        }
-        if Instant::now() > end {
-            bail!("the nodes do not catch up; applied and committed entries: {applied:?}");
-        }
-        sleep(Duration::from_millis(20)).await;
-    }
+        let current = applied.iter().filter(|(applied, _)| *applied == most).count();
+        ensure!(current == cluster.members.len(), "applied and committed entries: {applied:?}");
+        Ok(())
+    };
+    ELECTION.eventually_async("the nodes to catch up", compare).await
 }

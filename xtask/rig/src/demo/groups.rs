@@ -8,7 +8,6 @@ mod script;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::stage::Stage;
 use anyhow::{Context as _, ensure};
 use synod::groups::{GroupSpec, Groups};
 use synod::{Protocol, Remote};
@@ -16,8 +15,7 @@ use synod_sim::linear::{Kind, Operation};
 use tokio::task::JoinSet;
 use xtask::Verdict;
 
-use super::cluster::{Cluster, Files};
-use super::processes::Role;
+use super::node::Role;
 use super::{Args, Run, audit, calls, node, page, report, workload};
 use census::Census;
 use script::Script;
@@ -26,22 +24,19 @@ const GROUPS: usize = 64;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The nodes trace only their default group.
-pub(super) async fn show(args: &Args, files: &Files, trace: &Path) -> anyhow::Result<Verdict> {
+pub(super) async fn show(args: &Args, folder: &Path, trace: &Path) -> anyhow::Result<Verdict> {
     ensure!(args.html.is_none(), "--html draws a single group, so it belongs to another scenario");
-    let mut cluster = Cluster::start(files, Role::GroupNode, args.engine.protocol(), trace)?;
-    let stage = Stage::new(Duration::from_secs(args.seconds));
-    workload::build(&mut cluster, usize::try_from(args.nodes)?).await?;
-    stage.say(format_args!("started {} nodes; their files are in {}", args.nodes, files.folder.display()));
+    let (mut cluster, stage) = workload::build(args, folder, Role::GroupNode, trace).await?;
     let groups = Remote::connect(cluster.addresses()).groups();
     let names = create(&groups).await?;
     stage.say(format_args!(
         "created {GROUPS} groups with 3 replicas each, half with Raft and half with Multi-Paxos"
     ));
 
-    let clients = workload::Clients::start(args, &cluster, &names, &stage).await?;
+    let clients = workload::start(args, &cluster, &names, &stage).await?;
     let script = Script { cluster: &mut cluster, groups: &groups, stage: &stage, failures: Vec::new() };
     let failures = script.play().await?;
-    let mut calls = clients.stop().await?;
+    let mut calls = workload::stop(clients).await?;
     stage.finish();
     let span = stage.at();
     let census = Census::settled(&groups, &mut cluster).await?;
@@ -51,15 +46,15 @@ pub(super) async fn show(args: &Args, files: &Files, trace: &Path) -> anyhow::Re
 
     let refused = calls.iter().filter(|call| call.refused).count();
     let run = Run { history: calls::history(&calls), refused, failures, span };
-    report::write_history(&files.folder.join("history.ndjson"), &run)?;
+    report::write_history(&folder.join("history.ndjson"), &run)?;
     let judged = Instant::now();
     let findings = audit::Findings { misplaced: census.problems(), ..audit::check_run(&run, &ends) };
     let fewest = names.iter().map(|name| writes_in(name, &run.history)).min().unwrap_or(0);
     let mut rows = vec![("groups", format!("{GROUPS}, each with {fewest} writes or more"))];
     rows.extend(census.rows());
-    report::print(&run, &findings, &rows, judged.elapsed(), &files.folder);
+    report::print(&run, &findings, &rows, judged.elapsed(), folder);
     if !args.keep {
-        files.remove_data()?;
+        cluster.remove_data()?;
     }
     let unused = (fewest == 0).then(|| "a group has acknowledged no write".to_owned());
     match report::vacuous(&run).or(unused).filter(|_| findings.is_empty()) {

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::stage::Stage;
-use anyhow::{Context as _, ensure};
-use rustix::process::Signal;
+use anyhow::Context as _;
 use synod::{Admin, LockHolder, Locks};
-use tokio::time::{Instant, sleep, timeout};
+use synod_kit::{Cluster, Signal, Wait};
+use tokio::time::sleep;
 use xtask::Verdict;
 
-use super::processes::{Processes, Role};
+use super::node::Role;
 use super::{Args, Plant};
+use crate::stage::Stage;
 use file::{File, Line};
 use process::{LOCK, TTL};
 pub(super) use process::{serve, work};
@@ -28,29 +28,32 @@ const WORKERS: usize = 4;
 /// The time before each fault.
 const CALM: Duration = Duration::from_millis(1500);
 
+/// For a leader of the lock service.
+const WAIT: Wait = Wait::within(Duration::from_secs(20));
+
 /// Runs the scenario.
 pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> {
     super::cluster::remove_own(folder).context("cannot remove the files of the previous run")?;
     std::fs::create_dir_all(folder)?;
     let file = File::serve(&folder.join("lines.txt"), args.plant != Some(Plant::NoFence)).await?;
-    let mut nodes = Processes::new(folder, args.engine.protocol());
-    let mut addresses = Vec::new();
-    for _ in 0..NODES {
-        let address = synod_kit::ports::reserve()?.to_string();
-        nodes.start(Role::LockNode, [address.clone()].into_iter().chain(addresses.first().cloned()))?;
-        addresses.push(address);
+    let mut nodes = Cluster::in_directory(&folder.join("nodes"), NODES)?;
+    let addresses = nodes.addresses().to_vec();
+    for node in 0..NODES {
+        let mut command = Role::LockNode.command(args.engine.protocol())?;
+        command.arg(nodes.data(node)).arg(nodes.address(node)).args(addresses.first().filter(|_| node > 0));
+        nodes.start(node, command)?;
     }
     let admin = Admin::connect(&addresses);
-    let all_vote = async {
-        while admin.overview().await.map_or(0, |it| it.members.iter().filter(|it| it.votes).count()) < NODES {
-            sleep(Duration::from_millis(50)).await;
-        }
+    let all_vote = async || {
+        let voters = admin.overview().await?.members.iter().filter(|it| it.votes).count();
+        (voters >= NODES).then_some(()).context("not all nodes vote")
     };
-    timeout(Duration::from_secs(20), all_vote).await.context("the lock service doesn't start")?;
-    let mut workers = Processes::new(folder, args.engine.protocol());
-    for worker in 1..=WORKERS {
-        let own = [worker.to_string(), file.address.to_string()];
-        workers.start(Role::LockWorker, own.into_iter().chain(addresses.iter().cloned()))?;
+    WAIT.every(Duration::from_millis(50)).eventually_async("the lock service", all_vote).await?;
+    let mut workers = Cluster::in_directory(&folder.join("workers"), 0)?;
+    for worker in 0..WORKERS {
+        let mut command = Role::LockWorker.command(args.engine.protocol())?;
+        command.args([(worker + 1).to_string(), file.address.to_string()]).args(&addresses);
+        workers.start(worker, command)?;
     }
     let stage = Stage::new(Duration::from_secs(args.seconds));
     stage.say(format_args!(
@@ -75,7 +78,7 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
             }
             1 => {
                 let leader = usize::try_from(admin.overview().await?.leader)? - 1;
-                nodes.kill_and_restart(leader)?;
+                nodes.restart(leader)?;
                 format!("killed node {}, the leader of the lock service", leader + 1)
             }
             2 => {
@@ -83,7 +86,7 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
                 format!("a clock of {} jumped by an hour", holder.name)
             }
             _ => {
-                workers.kill_and_restart(worker)?;
+                workers.restart(worker)?;
                 // Until then, the service believes that it still has the lock.
                 sleep(TTL).await;
                 format!("killed {}, which had the lock", holder.name)
@@ -100,16 +103,10 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
 
 /// Who has the lock: the number of its process, from 0.
 async fn holder(locks: &Locks) -> anyhow::Result<(usize, LockHolder)> {
-    let end = Instant::now() + Duration::from_secs(20);
-    loop {
-        // Without a leader, there is no answer for a while.
-        if let Some(holder) = locks.holders(LOCK).await.ok().and_then(|mut holders| holders.pop()) {
-            let number = holder.name.strip_prefix("worker ").and_then(|number| number.parse::<usize>().ok());
-            return Ok((number.context("a holder with a surprising name")? - 1, holder));
-        }
-        ensure!(Instant::now() < end, "nobody gets the lock");
-        sleep(Duration::from_millis(5)).await;
-    }
+    let ask = async || locks.holders(LOCK).await?.pop().context("nobody gets the lock");
+    let holder = WAIT.every(Duration::from_millis(5)).eventually_async("a holder", ask).await?;
+    let number = holder.name.strip_prefix("worker ").and_then(|number| number.parse::<usize>().ok());
+    Ok((number.context("a holder with a surprising name")? - 1, holder))
 }
 
 fn judge(lines: &[Line], acts: usize) -> Verdict {

@@ -1,5 +1,6 @@
 //! A node of the key-value service, without the HTTP interface, TLS and configuration files of `synod-kv`, which take long to build.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Error;
@@ -7,10 +8,30 @@ use synod::{Node, Protocol, Start};
 use synod_kv::service::KeyValue;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::processes::Role;
-
 /// The kind of all further groups.
 pub(super) const KIND: &str = "key-value";
+
+/// What a process of this program does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(super) enum Role {
+    /// It is a node of the lock service.
+    LockNode,
+    /// It appends to the file.
+    LockWorker,
+    /// It is a node of the key-value service.
+    KvNode,
+    /// The same, with further groups.
+    GroupNode,
+}
+
+impl Role {
+    /// Still lacks the arguments of the role.
+    pub(super) fn command(self, protocol: Protocol) -> anyhow::Result<Command> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["--role", &crate::process::name(&self), "--engine", &protocol.to_string(), "--"]);
+        Ok(command)
+    }
+}
 
 /// Runs until SIGTERM. Without seeds, the node bootstraps the cluster.
 pub(super) async fn serve(

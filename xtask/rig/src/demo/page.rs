@@ -7,23 +7,17 @@ use synod_sim::linear::{Failure, Operation};
 use synod_transport::trace::Value;
 
 use super::audit::Findings;
-use super::{Args, Engine, Plant, Scenario};
+use super::{Args, Engine, Scenario};
+use crate::process::name;
 
 /// The command that repeats the run. Timing differs each time.
 pub(super) fn command(args: &Args) -> String {
-    let plant = match args.plant {
-        Some(Plant::StaleRead) => " --plant stale-read",
-        _ => "",
-    };
+    let plant = args.plant.map(|it| format!(" --plant {}", name(&it))).unwrap_or_default();
     let scenario = match args.scenario {
-        Scenario::RollingReplace => " --scenario rolling-replace",
-        Scenario::Groups => " --scenario groups",
-        _ => "",
+        Scenario::Faults => String::new(),
+        other => format!(" --scenario {}", name(&other)),
     };
-    let engine = match args.engine {
-        Engine::Paxos => " --engine paxos",
-        _ => "",
-    };
+    let engine = if args.engine == Engine::Paxos { " --engine paxos" } else { "" };
     let Args { nodes, seconds, clients, keys, seed, .. } = args;
     format!(
         "cargo xtask demo --nodes {nodes} --seconds {seconds} --clients {clients} --keys {keys} --seed {seed}{scenario}{engine}{plant}"

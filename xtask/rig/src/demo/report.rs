@@ -1,12 +1,10 @@
 //! Writes the history to a file and prints a summary.
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::history::to_json;
 use serde_json::json;
+use synod_kit::load::percentile;
 use synod_sim::linear::{Kind, Operation};
 
 use super::Run;
@@ -18,15 +16,8 @@ pub(super) type Row = (&'static str, String);
 
 /// Writes each operation and each failure as a line of JSON.
 pub(super) fn write_history(path: &Path, run: &Run) -> anyhow::Result<()> {
-    let mut out = BufWriter::new(File::create(path)?);
-    for failure in &run.failures {
-        let line = json!({ "at": failure.at, "node": failure.node + 1, "event": failure.how });
-        writeln!(out, "{line}")?;
-    }
-    for operation in &run.history {
-        writeln!(out, "{}", to_json(operation))?;
-    }
-    Ok(out.flush()?)
+    let failures = run.failures.iter().map(|it| json!({ "at": it.at, "node": it.node + 1, "event": it.how }));
+    crate::history::write(path, failures, run.history.iter())
 }
 
 /// Prints what is wrong, then the summary with the scenario's own rows.
@@ -96,14 +87,9 @@ fn failover(run: &Run, at: u64) -> String {
 
 /// The median and the 99th percentile of how long operations took.
 fn percentiles<'a>(operations: impl Iterator<Item = &'a Operation>) -> String {
-    let times = operations.filter_map(|it| Some(it.complete?.saturating_sub(it.invoke)));
-    let mut times: Vec<u64> = times.collect();
-    times.sort_unstable();
-    let ms = |percent: usize| {
-        let time = times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).copied();
-        Duration::from_nanos(time.unwrap_or(0)).as_secs_f64() * 1000.0
-    };
-    format!("{:.2} / {:.2} ms", ms(50), ms(99))
+    let times = Vec::from_iter(operations.filter_map(|it| Some(it.complete?.saturating_sub(it.invoke))));
+    let ms = |percent| percentile(&times, percent).map_or(0.0, |nanos| *nanos as f64 / 1e6);
+    format!("{:.2} / {:.2} ms", ms(50.0), ms(99.0))
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! The clients. Each sends a request, waits for the answer, and records both.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::stage::Stage;
 use anyhow::Context;
 use synod::{Admin, CallError, Remote};
 use synod_kv::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
@@ -13,9 +13,11 @@ use synod_transport::rng::Rng;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::calls::Call;
 use super::cluster::Cluster;
+use super::node::Role;
 use super::{Args, Plant};
+use crate::load::{self, Call, Workload};
+use crate::stage::Stage;
 
 pub(super) type Client = synod::Client<KeyValue>;
 
@@ -34,64 +36,57 @@ fn patience(client: u64) -> Duration {
     Duration::from_millis(if client % 3 == 2 { 300 } else { 8000 })
 }
 
-/// Adds one node after another, and checks that the cluster accepts a write.
-pub(super) async fn build(cluster: &mut Cluster, count: usize) -> anyhow::Result<()> {
-    for node in 1..count {
+/// Starts one node after another, and checks that the cluster accepts a write.
+pub(super) async fn build(
+    args: &Args,
+    folder: &Path,
+    role: Role,
+    trace: &Path,
+) -> anyhow::Result<(Cluster, Stage)> {
+    let mut cluster = Cluster::start(folder, role, args.engine.protocol(), trace)?;
+    let stage = Stage::new(Duration::from_secs(args.seconds));
+    for id in 2..=args.nodes {
         cluster.add()?;
-        let added = Admin::connect(cluster.addresses()).promote(node as u64 + 1).await;
-        added.with_context(|| format!("node {} can't join", node + 1))?;
+        let added = Admin::connect(cluster.addresses()).promote(id).await;
+        added.with_context(|| format!("node {id} can't join"))?;
     }
     let client = synod::connect(cluster.addresses());
     write(&client, "ready", Some("yes"), Expect::Anything)
         .await
         .context("the cluster does not accept writes")?;
-    Ok(())
+    stage.say(format_args!("started {} nodes; their files are in {}", args.nodes, folder.display()));
+    Ok((cluster, stage))
 }
 
-/// The running clients.
-pub(super) struct Clients {
-    tasks: JoinSet<anyhow::Result<Worker>>,
+/// Starts all clients. They use these groups, or the default group if there are none, and end with what they have recorded.
+pub(super) async fn start(
+    args: &Args,
+    cluster: &Cluster,
+    groups: &[String],
+    stage: &Stage,
+) -> anyhow::Result<JoinSet<anyhow::Result<Vec<Call>>>> {
+    let (mut rng, done, mut workers) = (Rng::new(args.seed), Arc::default(), Vec::new());
+    for id in 0..args.clients {
+        let nodes = cluster.addresses().into_iter().filter(|_| groups.is_empty());
+        workers.push(Worker {
+            id,
+            keys: keys(args, cluster, groups, patience(id)).await?,
+            current: 0,
+            single: nodes.map(|node| synod::connect([node]).with_timeout(patience(id))).collect(),
+            stage: stage.clone(),
+            rng: rng.fork(id),
+            reads_stale: args.plant == Some(Plant::StaleRead),
+            calls: Vec::new(),
+            done: Arc::clone(&done),
+        });
+    }
+    // Only now, because the load of the first ones would delay the others.
+    Ok(workers.into_iter().map(Worker::run).collect())
 }
 
-impl Clients {
-    /// Starts them all. They use these groups, or the default group if there are none.
-    pub(super) async fn start(
-        args: &Args,
-        cluster: &Cluster,
-        groups: &[String],
-        stage: &Stage,
-    ) -> anyhow::Result<Self> {
-        let done = Arc::new(AtomicU64::new(0));
-        let (mut rng, mut tasks) = (Rng::new(args.seed), JoinSet::new());
-        // Before any of them runs, because their load would delay the others.
-        let mut all = Vec::new();
-        for id in 0..args.clients {
-            all.push(keys(args, cluster, groups, patience(id)).await?);
-        }
-        for (id, keys) in (0..).zip(all) {
-            let nodes = cluster.addresses().into_iter().filter(|_| groups.is_empty());
-            let worker = Worker {
-                id,
-                single: nodes.map(|node| synod::connect([node]).with_timeout(patience(id))).collect(),
-                stage: stage.clone(),
-                rng: rng.fork(id),
-                plant: args.plant,
-                written: 0,
-                calls: Vec::new(),
-            };
-            tasks.spawn(worker.run(keys, Arc::clone(&done)));
-        }
-        Ok(Self { tasks })
-    }
-
-    /// Waits until all have stopped, and returns what they recorded.
-    pub(super) async fn stop(mut self) -> anyhow::Result<Vec<Call>> {
-        let mut calls = Vec::new();
-        while let Some(ended) = self.tasks.join_next().await {
-            calls.extend(ended??.calls);
-        }
-        Ok(calls)
-    }
+/// Waits until all clients have stopped, and returns what they recorded.
+pub(super) async fn stop(clients: JoinSet<anyhow::Result<Vec<Call>>>) -> anyhow::Result<Vec<Call>> {
+    Ok(clients.join_all().await.into_iter().collect::<anyhow::Result<Vec<_>>>()?.concat())
 }
 
 /// All keys of these groups, or of the default group if there are none, with a new session in each group.
@@ -153,120 +148,84 @@ async fn write(client: &Client, key: &str, value: Option<&str>, expect: Expect) 
 
 struct Worker {
     id: u64,
+    keys: Vec<Key>,
+    /// The position of the last key.
+    current: usize,
     /// One client for each node, to read outdated values from the default group.
     single: Vec<Client>,
     stage: Stage,
     rng: Rng,
-    plant: Option<Plant>,
-    written: u64,
+    reads_stale: bool,
     calls: Vec<Call>,
+    /// The number of operations of all clients.
+    done: Arc<AtomicU64>,
 }
 
 impl Worker {
-    async fn run(mut self, mut keys: Vec<Key>, done: Arc<AtomicU64>) -> anyhow::Result<Self> {
-        while !self.stage.is_over() {
-            let at = usize::try_from(self.rng.below(keys.len() as u64))?;
-            let key = keys.get_mut(at).context("a key")?;
-            match self.rng.below(100) {
-                0..45 => self.get(key).await?,
-                45..75 => {
-                    self.put(key).await?;
-                    if self.plant.is_some() {
-                        // Read at once, while followers may not know yet that the write is committed.
-                        self.get(key).await?;
-                    }
-                }
-                75..93 => self.compare_and_set(key).await?,
-                _ => self.delete(key).await?,
+    async fn run(mut self) -> anyhow::Result<Vec<Call>> {
+        load::run(self.id, &self.stage.clone(), &mut self).await?;
+        Ok(self.calls)
+    }
+}
+
+impl Workload for Worker {
+    async fn next(&mut self) -> anyhow::Result<(String, Kind)> {
+        if let Some(Operation { key, kind, result, .. }) = self.calls.last().map(|it| &it.operation) {
+            // A stale read follows a put at once, while followers may not know yet that it is committed.
+            if *result == Answer::Swapped(false) || (self.reads_stale && matches!(kind, Kind::Put(_))) {
+                return Ok((key.clone(), Kind::Get));
             }
-            self.stage.tick(done.fetch_add(1, Ordering::Relaxed) + 1);
-            sleep(Duration::from_micros(self.rng.below(4000))).await;
         }
-        Ok(self)
+        sleep(Duration::from_micros(self.rng.below(4000))).await;
+        self.current = usize::try_from(self.rng.below(self.keys.len() as u64))?;
+        let key = self.keys.get(self.current).context("a key")?;
+        let new = format!("{}-{}", self.id, self.calls.len());
+        let kind = match self.rng.below(100) {
+            0..45 => Kind::Get,
+            45..75 => Kind::Put(new),
+            75..93 => Kind::CompareAndSet { expect: key.seen.clone().map(|(value, _)| value), new },
+            _ => Kind::Delete,
+        };
+        Ok((key.name.clone(), kind))
     }
 
-    async fn get(&mut self, key: &mut Key) -> anyhow::Result<()> {
-        let invoke = self.stage.nanos();
-        let found = match self.plant {
-            Some(Plant::StaleRead) => {
+    async fn send(&mut self, key: &str, kind: &Kind) -> anyhow::Result<Option<Answer>> {
+        let Key { client, seen, .. } = self.keys.get_mut(self.current).context("a key")?;
+        let reply = match kind {
+            Kind::Get if self.reads_stale => {
                 let node = usize::try_from(self.rng.below(self.single.len().max(1) as u64))?;
-                read_stale(self.single.get(node).unwrap_or(&key.client), &key.name).await
+                read_stale(self.single.get(node).unwrap_or(client), key).await.map(Reply::Found)
             }
-            _ => read(&key.client, &key.name).await,
-        };
-        let answer = found.map(|found| {
-            key.seen = found.as_ref().map(|found| (text(found), found.version));
-            Answer::Value(found.as_ref().map(text))
-        });
-        self.note(key.name.clone(), Kind::Get, invoke, answer)
-    }
-
-    async fn put(&mut self, key: &mut Key) -> anyhow::Result<()> {
-        let (value, invoke) = (self.new_value(), self.stage.nanos());
-        let answer = match write(&key.client, &key.name, Some(&value), Expect::Anything).await {
-            Ok(Reply::Stored(version)) => {
-                key.seen = Some((value.clone(), version));
-                Ok(Answer::Done)
+            Kind::Get => read(client, key).await.map(Reply::Found),
+            Kind::Put(value) => write(client, key, Some(value), Expect::Anything).await,
+            // Compares versions, while the history has values. Both mean the same, because no value is written twice.
+            Kind::CompareAndSet { new, .. } => {
+                let expect = seen.as_ref().map_or(Expect::Absent, |(_, version)| Expect::Version(*version));
+                write(client, key, Some(new), expect).await
             }
-            other => other.and(Err(CallError::Reply)),
+            Kind::Delete => write(client, key, None, Expect::Anything).await,
         };
-        self.note(key.name.clone(), Kind::Put(value), invoke, answer)
-    }
-
-    /// Compares versions, while the history has values. Both mean the same, because no value is written twice.
-    async fn compare_and_set(&mut self, key: &mut Key) -> anyhow::Result<()> {
-        let (expect, condition) = match key.seen.clone() {
-            None => (None, Expect::Absent),
-            Some((value, version)) => (Some(value), Expect::Version(version)),
-        };
-        let (new, invoke) = (self.new_value(), self.stage.nanos());
-        let answer = match write(&key.client, &key.name, Some(&new), condition).await {
-            Ok(Reply::Stored(version)) => {
-                key.seen = Some((new.clone(), version));
-                Ok(Answer::Swapped(true))
+        let answer;
+        (answer, *seen) = match (kind, reply) {
+            (Kind::Get, Ok(Reply::Found(found))) => {
+                (Answer::Value(found.as_ref().map(text)), found.map(|it| (text(&it), it.version)))
             }
-            Ok(Reply::Mismatch(_)) => Ok(Answer::Swapped(false)),
-            other => other.and(Err(CallError::Reply)),
-        };
-        let missed = matches!(answer, Ok(Answer::Swapped(false)));
-        self.note(key.name.clone(), Kind::CompareAndSet { expect, new }, invoke, answer)?;
-        if missed { self.get(key).await } else { Ok(()) }
-    }
-
-    async fn delete(&mut self, key: &mut Key) -> anyhow::Result<()> {
-        let invoke = self.stage.nanos();
-        let answer = match write(&key.client, &key.name, None, Expect::Anything).await {
-            Ok(Reply::Deleted(_)) => {
-                key.seen = None;
-                Ok(Answer::Done)
+            (Kind::Put(value), Ok(Reply::Stored(version))) => (Answer::Done, Some((value.clone(), version))),
+            (Kind::CompareAndSet { new, .. }, Ok(Reply::Stored(version))) => {
+                (Answer::Swapped(true), Some((new.clone(), version)))
             }
-            other => other.and(Err(CallError::Reply)),
+            (Kind::CompareAndSet { .. }, Ok(Reply::Mismatch(_))) => return Ok(Some(Answer::Swapped(false))),
+            (Kind::Delete, Ok(Reply::Deleted(_))) => (Answer::Done, None),
+            (_, Err(CallError::Unknown(_))) => return Ok(Some(Answer::Unknown)),
+            (_, Err(CallError::Unavailable(_))) => return Ok(None),
+            // No server should give any other answer.
+            (_, other) => return Err(other.err().unwrap_or(CallError::Reply).into()),
         };
-        self.note(key.name.clone(), Kind::Delete, invoke, answer)
+        Ok(Some(answer))
     }
 
-    fn new_value(&mut self) -> String {
-        self.written += 1;
-        format!("{}-{}", self.id, self.written)
-    }
-
-    /// Records an operation. An answer that no server should give ends the run.
-    fn note(
-        &mut self,
-        key: String,
-        kind: Kind,
-        invoke: u64,
-        answer: Result<Answer, CallError>,
-    ) -> anyhow::Result<()> {
-        let ended = self.stage.nanos();
-        let (result, complete, refused) = match answer {
-            Ok(answer) => (answer, Some(ended), false),
-            Err(CallError::Unknown(_)) => (Answer::Unknown, None, false),
-            Err(CallError::Unavailable(_)) => (Answer::Unknown, None, true),
-            Err(error) => return Err(error).with_context(|| format!("{kind:?} of {key}")),
-        };
-        let operation = Operation { client: self.id, key, kind, invoke, complete, result };
-        self.calls.push(Call { operation, ended, refused });
-        Ok(())
+    async fn note(&mut self, call: Call) {
+        self.calls.push(call);
+        self.stage.tick(self.done.fetch_add(1, Ordering::Relaxed) + 1);
     }
 }

@@ -1,21 +1,21 @@
 //! A client in a process of its own, so that it can be in a network namespace. It gets one line of JSON per request, and answers with one.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{ChildStdin, ChildStdout, Command};
+use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::process::Process;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::{CallError, Config, Lock, Remote};
+use synod_kit::Piped;
+use synod_kit::process::append;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use crate::deploy::app::{All, Ledger};
+use crate::app::{self, Ledger, Store};
 
 const WRITERS: u64 = 4;
 /// After each write. It bounds the load.
@@ -43,24 +43,18 @@ pub(crate) struct Member {
 }
 
 /// The process, as a check sees it.
-pub(crate) struct Client {
-    requests: ChildStdin,
-    replies: BufReader<ChildStdout>,
-    _process: Process,
-}
+pub(crate) struct Client(Piped);
 
 impl Client {
     /// `program` starts this program, and still lacks its arguments.
     pub(crate) fn start(mut program: Command, host: &Path) -> Result<Self> {
         program.arg("client").arg(host.join("synod.toml"));
-        let (process, requests, replies) = Process::with_pipes(&mut program, &host.join("client.log"))?;
-        Ok(Self { requests, replies: BufReader::new(replies), _process: process })
+        Piped::start(program.stderr(append(&host.join("client.log"))?)).map(Self)
     }
 
     pub(crate) fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T> {
-        let mut line = String::new();
-        writeln!(self.requests, "{}", json!(request))?;
-        ensure!(self.replies.read_line(&mut line)? > 0, "the client has ended");
+        self.0.send(&json!(request).to_string())?;
+        let line = self.0.receive(Duration::MAX).context("the client has ended")?;
         serde_json::from_str::<Result<T, String>>(&line)?.map_err(|why| anyhow!("{request:?}: {why}"))
     }
 }
@@ -121,7 +115,7 @@ impl State {
                 for member in admin.overview().await?.members {
                     self.config.bootstrap = vec![member.name().context("a member has no name")?.to_owned()];
                     let remote = self.config.remote()?;
-                    let stored = remote.client::<Ledger>().ask(&All).await?;
+                    let stored = remote.client::<Store>().ask(&Ledger).await?;
                     ensure!(remote.admin().status().await?.id == member.id, "another node has answered");
                     lock(&self.writes).check(&stored).with_context(|| format!("on node {}", member.id))?;
                 }
@@ -148,10 +142,10 @@ impl Writes {
     }
 }
 
-async fn write(client: synod::Client<Ledger>, mut number: u64, writes: Arc<Mutex<Writes>>) -> Result<()> {
+async fn write(client: synod::Client<Store>, mut number: u64, writes: Arc<Mutex<Writes>>) -> Result<()> {
     while !lock(&writes).is_over {
-        match client.call(&number).await {
-            Ok(()) => drop(lock(&writes).acknowledged.insert(number)),
+        match client.call(&app::Command::Append(number)).await {
+            Ok(_) => drop(lock(&writes).acknowledged.insert(number)),
             Err(CallError::Unknown(_)) => drop(lock(&writes).unknown.insert(number)),
             Err(CallError::Unavailable(why)) => eprintln!("write {number} has failed: {why}"),
             Err(error) => return Err(error).context("a writer has given up"),

@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::credentials::{Credentials, Phase};
-use crate::network::{Family, Network};
-use crate::process::{Process, eventually, fetch, step};
 use anyhow::{Context as _, Result, ensure};
 use synod::Role;
+use synod_kit::Process;
 use xtask::tools;
 
+use crate::credentials::{Credentials, Phase};
 use crate::deploy::client::{Client, Member, Request};
+use crate::deploy::pods::label;
+use crate::network::{Family, Network};
+use crate::process::{eventually, fetch, step};
 
 const NODES: [&str; 3] = ["db-0", "db-1", "db-2"];
 const CLIENT: &str = "client";
@@ -96,7 +98,7 @@ impl Cluster {
             it.relocate([11, 12, 13], Process::terminate)
         })?;
         survive("kill all, and swap their addresses", &|it| {
-            it.relocate([12, 13, 11], |mut it| it.ensure_running())
+            it.relocate([12, 13, 11], Process::ensure_running)
         })?;
         survive("rotate the CA without a restart", &Self::rotate)?;
         // Open connections prove nothing about the new CA.
@@ -144,8 +146,8 @@ impl Cluster {
         progress(client)
     }
 
-    fn relocate(&mut self, numbers: [u8; 3], stop: fn(Process) -> Result<()>) -> Result<()> {
-        std::mem::take(&mut self.nodes).into_values().try_for_each(stop)?;
+    fn relocate(&mut self, numbers: [u8; 3], stop: fn(&mut Process) -> Result<()>) -> Result<()> {
+        std::mem::take(&mut self.nodes).into_values().try_for_each(|mut it| stop(&mut it))?;
         self.network.assign(NODES.into_iter().zip(numbers))?;
         NODES.into_iter().try_for_each(|node| self.start(node))
     }
@@ -187,13 +189,8 @@ impl Cluster {
         for node in NODES {
             self.get(node, "/readyz")?;
             let metrics = self.get(node, "/metrics")?;
-            let series =
-                metrics.lines().find(|line| line.starts_with("synod_term{")).context("no metrics yet")?;
-            let label =
-                |key| series.split_once(&format!("{key}=\"")).and_then(|(_, rest)| rest.split('"').next());
-            let (cluster, id) = label("cluster_id").zip(label("node")).context("no labels")?;
-            clusters.insert(cluster.to_owned());
-            ids.insert(node, id.parse()?);
+            clusters.insert(label(&metrics, "cluster_id")?.to_owned());
+            ids.insert(node, label(&metrics, "node")?.parse()?);
         }
         ensure!(clusters.len() == 1, "there are several clusters: {clusters:?}");
         let voter =
@@ -209,13 +206,10 @@ impl Cluster {
     /// Kills the node first, if it runs.
     fn start(&mut self, node: &'static str) -> Result<()> {
         self.nodes.remove(node);
-        let (mut command, directory) =
-            (self.network.command(node, std::env::current_exe()?), self.network.directory(node));
-        let process = Process::start(
-            command.arg("node").arg(directory.join("synod.toml")),
-            &directory.join("node.log"),
-        )?;
-        self.nodes.insert(node, process);
+        let directory = self.network.directory(node);
+        let mut command = self.network.command(node, std::env::current_exe()?);
+        command.arg("node").arg(directory.join("synod.toml"));
+        self.nodes.insert(node, Process::start(&mut command, &directory.join("node.log"))?);
         Ok(())
     }
 

@@ -4,11 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{Process, eventually, output, step};
 use anyhow::{Result, ensure};
 use synod::{Authority, Config};
-use xtask::tools;
-use xtask::workspace_root;
+use synod_kit::{Process, output};
+use xtask::{tools, workspace_root};
+
+use crate::process::{eventually, step};
+use crate::servers::{API_SERVER_FLAGS, etcd_flags, write_credentials};
 
 pub(crate) fn run(out: &Path) -> Result<()> {
     let files = Files { source: workspace_root()?.join("docs/deploy"), out };
@@ -91,41 +93,18 @@ impl ApiServer {
     fn start(out: &Path) -> Result<Self> {
         let [clients, peers, api] = synod_kit::ports::reserve_many()?;
         let mut etcd = Command::new(tools::kubernetes("etcd")?);
-        etcd.current_dir(out).args(["--data-dir=etcd", &format!("--initial-cluster=default=http://{peers}")]);
-        etcd.args(
-            ["listen-client", "advertise-client"].map(|flag| format!("--{flag}-urls=http://{clients}")),
-        );
-        etcd.args(
-            ["listen-peer", "initial-advertise-peer"].map(|flag| format!("--{flag}-urls=http://{peers}")),
-        );
+        let [clients, peers] = [clients, peers].map(|address| format!("http://{address}"));
+        etcd.current_dir(out).arg("--data-dir=etcd");
+        etcd.args(etcd_flags("default", &clients, &peers, &format!("default={peers}")));
 
         let (signer, token) = (Authority::generate()?, Authority::new_secret()?);
         fs::write(out.join("signer.pem"), signer.certificate_pem())?;
         fs::write(out.join("signer.key"), signer.key_pem())?;
-        fs::write(out.join("tokens.csv"), format!("{token},test,test,system:masters\n"))?;
-        let kubeconfig = serde_json::json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }],
-            "users": [{ "name": "test", "user": { "token": token } }],
-            "clusters": [{
-                "name": "test",
-                "cluster": { "server": format!("https://{api}"), "certificate-authority": "certs/apiserver.crt" },
-            }],
-        });
-        fs::write(out.join("kubeconfig"), kubeconfig.to_string())?;
+        write_credentials(out, &format!("https://{api}"), &token)?;
         let mut server = Command::new(tools::kubernetes("kube-apiserver")?);
-        server
-            .current_dir(out)
-            .args([format!("--etcd-servers=http://{clients}"), format!("--secure-port={}", api.port())]);
-        server.args([
-            "--bind-address=127.0.0.1",
-            "--advertise-address=127.0.0.1",
-            "--endpoint-reconciler-type=none",
-        ]);
-        server.args(["--cert-dir=certs", "--token-auth-file=tokens.csv", "--authorization-mode=RBAC"]);
-        server
-            .args(["--service-account-key-file=signer.pem", "--service-account-signing-key-file=signer.key"]);
-        server.args(["--service-account-issuer=test", "--service-cluster-ip-range=10.96.0.0/24"]);
+        server.current_dir(out).args(API_SERVER_FLAGS).arg("--service-account-key-file=signer.pem");
+        server.args([format!("--etcd-servers={clients}"), format!("--secure-port={}", api.port())]);
+        server.args(["--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"]);
 
         let kubectl = tools::kubernetes("kubectl")?;
         let processes = [

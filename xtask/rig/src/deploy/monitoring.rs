@@ -6,17 +6,17 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::credentials::{Credentials, Phase};
-use crate::process::{Process, eventually, fetch, step};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod::Role;
-use xtask::tools;
-use xtask::workspace_root;
+use synod_kit::Process;
+use synod_kit::browser::Browser;
+use xtask::{tools, workspace_root};
 
-use crate::deploy::browser::Browser;
+use crate::credentials::{Credentials, Phase};
 use crate::deploy::client::{Client, Request};
+use crate::process::{eventually, fetch, step};
 
 const HOSTILE_NAME: &str =
     "</bdi></table><script>document.title='owned'</script><img src=x onerror=alert(1)>";

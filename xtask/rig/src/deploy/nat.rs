@@ -7,11 +7,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use synod_kit::output;
 use xtask::tools;
 
 use super::pods::{Pods, host};
 use crate::network::Family;
-use crate::process::{output, step};
+use crate::process::step;
 
 const ALL: [u8; 3] = [0, 1, 2];
 /// The same behind every NAT.

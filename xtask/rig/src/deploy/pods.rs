@@ -9,11 +9,13 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use synod::Authority;
+use synod_kit::http::Response;
+use synod_kit::{Process, TIMEOUT, output};
 use xtask::tools;
 
 use super::pod_spec::{NAMESPACE, PodSpec};
 use crate::network::{Family, Network};
-use crate::process::{Process, eventually, output};
+use crate::process::{eventually, sibling};
 
 /// The host of the kubelet and of the clients.
 const CLIENT: &str = "client";
@@ -23,13 +25,6 @@ const SECRET: &str = "/etc/synod/tls/cluster.secret";
 pub(super) struct Member {
     pub(super) id: u64,
     pub(super) voter: bool,
-}
-
-/// The response to a request, with the status 0 if there is none.
-#[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) body: String,
 }
 
 pub(super) struct Pods {
@@ -49,10 +44,6 @@ impl Pods {
     /// Prepares this many pods, and starts none. Pod N has the address 10.0.0.N+1.
     pub(super) fn new(out: &Path, count: u8) -> Result<Self> {
         tools::installed("curl", "curl")?;
-        for program in ["synod-kv", "synodctl"] {
-            let path = std::env::current_exe()?.with_file_name(program);
-            ensure!(path.exists(), "{} is missing; `cargo xtask deploy` builds it", path.display());
-        }
         let (mut network, manifest) = (Network::create(out.to_owned(), Family::Ipv4)?, PodSpec::read()?);
         let hosts: Vec<_> = (0..count).map(host).chain([CLIENT.to_owned()]).collect();
         hosts.iter().try_for_each(|host| network.add_host(host))?;
@@ -88,8 +79,7 @@ impl Pods {
 
     /// Waits until the pod has failed, and returns the last line of its log.
     pub(super) fn failure(&mut self, pod: u8) -> Result<String> {
-        let mut process = self.running.remove(&pod).context("the pod doesn't run")?;
-        let status = eventually("the end of the pod", || process.ended()?.context("it still runs"))?;
+        let status = self.running.remove(&pod).context("the pod doesn't run")?.wait(TIMEOUT)?;
         ensure!(!status.success(), "the pod has ended without an error");
         Ok(self.log(pod)?.lines().last().unwrap_or_default().to_owned())
     }
@@ -113,14 +103,11 @@ impl Pods {
 
     /// The id that a running pod has.
     pub(super) fn id(&self, pod: u8) -> Result<u64> {
-        let metrics = self.request(pod, "/metrics", &[])?.body;
-        let series = metrics.lines().find(|line| line.starts_with("synod_term{")).context("no term yet")?;
-        let id = series.split_once("node=\"").and_then(|(_, rest)| rest.split('"').next());
-        Ok(id.context("no label")?.parse()?)
+        Ok(label(&self.request(pod, "/metrics", &[])?.body, "node")?.parse()?)
     }
 
     /// Probes as a kubelet does: by IP address, without a certificate, and without verifying that of the pod.
-    pub(super) fn probe(&self, pod: u8, kind: &str, scheme: &str) -> Result<Answer> {
+    pub(super) fn probe(&self, pod: u8, kind: &str, scheme: &str) -> Result<Response> {
         let (address, path) = (Family::Ipv4.address(pod + 1), self.manifest.probe(kind)?);
         self.curl(
             &format!("{scheme}://{address}:7080{path}"),
@@ -129,7 +116,7 @@ impl Pods {
     }
 
     /// A request with a client certificate.
-    pub(super) fn request(&self, pod: u8, path: &str, flags: &[&str]) -> Result<Answer> {
+    pub(super) fn request(&self, pod: u8, path: &str, flags: &[&str]) -> Result<Response> {
         // A pod without `advertise` may lack its own name in its certificate, but every node has this one.
         let target = format!("peer.synod:7080:{}", Family::Ipv4.address(pod + 1));
         let flags = [&["--cacert", "ca.pem", "--cert", "client.pem", "--resolve", &target], flags].concat();
@@ -183,7 +170,7 @@ impl Pods {
 
     /// A program of the image, in the pod's network and with its variables.
     fn command(&self, pod: u8, program: &str) -> Result<Command> {
-        let mut command = self.network.command(&host(pod), std::env::current_exe()?.with_file_name(program));
+        let mut command = self.network.command(&host(pod), sibling(program)?);
         let (root, mut variables) =
             (self.network.directory(&host(pod)), self.manifest.variables(&host(pod))?);
         variables.retain(|name, _| !self.unset.contains(&name.as_str()));
@@ -193,14 +180,15 @@ impl Pods {
         Ok(command)
     }
 
-    fn curl(&self, url: &str, flags: &[&str]) -> Result<Answer> {
+    /// The status is 0 if there is no response.
+    fn curl(&self, url: &str, flags: &[&str]) -> Result<Response> {
         let mut curl = self.network.command(CLIENT, "curl");
         curl.args(["--disable", "--silent", "--globoff", "--noproxy", "*", "--max-time", "10"]);
         curl.args(["--write-out", "%{http_code}"]).args(flags).arg(url);
         let mut body = String::from_utf8(curl.current_dir(self.network.directory(CLIENT)).output()?.stdout)?;
         let status =
             body.split_off(body.len().checked_sub(3).context("curl has printed no status")?).parse()?;
-        Ok(Answer { status, body })
+        Ok(Response { status, head: String::new(), bytes: body.clone().into(), body })
     }
 
     fn issue_certificate(&self) -> Result<()> {
@@ -213,11 +201,10 @@ impl Pods {
     }
 }
 
-impl Answer {
-    fn ok(self) -> Result<String> {
-        ensure!(self.status == 200, "{self:?}");
-        Ok(self.body)
-    }
+/// The value of a label by which a node identifies itself in its metrics.
+pub(super) fn label<'a>(metrics: &'a str, name: &str) -> Result<&'a str> {
+    let series = metrics.lines().find(|line| line.starts_with("synod_term{")).context("no term yet")?;
+    series.split_once(&format!("{name}=\"")).and_then(|(_, rest)| rest.split('"').next()).context("no label")
 }
 
 /// The name of a pod, and of its host in the network.

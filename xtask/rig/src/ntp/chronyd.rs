@@ -3,13 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::process::Command;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
+use synod_kit::Process;
 
 /// Where to find it, in addition to `PATH`.
 const PLACES: [&str; 3] = ["/usr/sbin/chronyd", "/usr/local/sbin/chronyd", "/sbin/chronyd"];
@@ -20,15 +19,9 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(20);
 
 /// A running server. It stops when this is dropped.
 pub(super) struct Chronyd {
-    child: Child,
+    _process: Process,
     address: SocketAddr,
     folder: tempfile::TempDir,
-}
-
-/// A reference clock, which decides the time that the server serves. It stops when this is dropped.
-pub(super) struct Shift {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
 }
 
 impl Chronyd {
@@ -58,45 +51,27 @@ impl Chronyd {
         if rustix::process::geteuid().is_root() {
             command.args(["-u", "root"]);
         }
-        let log = std::fs::File::create(at("log"))?;
-        let child = command.stdout(Stdio::null()).stderr(log).spawn().context(MISSING)?;
-        Ok(Self { child, address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), folder })
+        let process = Process::start(&mut command, &folder.path().join("log"))?;
+        Ok(Self { _process: process, address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), folder })
     }
 
     pub(super) const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Makes the server believe that the correct time is `ahead_ns` ahead of the system clock.
-    pub(super) fn shift(&self, ahead_ns: i64) -> Result<Shift> {
-        let path = socket(self.folder.path());
-        let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
-        let reference = UnixDatagram::unbound()?;
-        let thread = std::thread::spawn(move || {
-            while !stopped.load(Ordering::Relaxed) {
+    /// Runs a reference clock that is `ahead_ns` ahead of the system clock, until the result is dropped. The server then serves that time.
+    pub(super) fn shift(&self, ahead_ns: i64) -> Result<Sender<()>> {
+        let (path, reference) = (socket(self.folder.path()), UnixDatagram::unbound()?);
+        let (guard, dropped) = channel();
+        std::thread::spawn(move || {
+            let mut pause = Duration::ZERO;
+            while dropped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 // This fails if chronyd has not created its socket yet or has stopped.
                 let sent = sample(ahead_ns).is_some_and(|bytes| reference.send_to(&bytes, &path).is_ok());
-                std::thread::sleep(if sent { SAMPLE_EVERY } else { SAMPLE_EVERY * 5 });
+                pause = if sent { SAMPLE_EVERY } else { SAMPLE_EVERY * 5 };
             }
         });
-        Ok(Shift { stop, thread: Some(thread) })
-    }
-}
-
-impl Drop for Chronyd {
-    fn drop(&mut self) {
-        // This fails if the process has already ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Drop for Shift {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        // There is nothing to clean up if the thread panicked.
-        let _ = self.thread.take().map(JoinHandle::join);
+        Ok(guard)
     }
 }
 
@@ -105,12 +80,8 @@ fn socket(folder: &Path) -> PathBuf {
 }
 
 fn program() -> Result<PathBuf> {
-    let in_path = std::env::var_os("PATH")
-        .and_then(|path| std::env::split_paths(&path).map(|it| it.join("chronyd")).find(|it| it.is_file()));
-    match in_path.or_else(|| PLACES.iter().map(PathBuf::from).find(|it| it.is_file())) {
-        Some(program) => Ok(program),
-        None => bail!(MISSING),
-    }
+    let in_path = xtask::tools::installed("chronyd", "chrony").ok();
+    in_path.into_iter().chain(PLACES.map(PathBuf::from)).find(|it| it.is_file()).context(MISSING)
 }
 
 /// One message of a SOCK reference clock (chrony's `refclock_sock.c`): a `timeval` of the system clock, the offset

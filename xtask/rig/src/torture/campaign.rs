@@ -32,7 +32,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::stage::Stage;
 use anyhow::{Context as _, Result};
 use synod::transport::rng::Rng;
 use synod_sim::linear::{Answer, Kind, Operation};
@@ -40,6 +39,7 @@ use xtask::Verdict;
 use xtask::tools::installed;
 
 use crate::sandbox::{self, Output};
+use crate::stage::Stage;
 use crate::torture::cluster::Cluster;
 use crate::torture::control::{IDS, Options, Request};
 use crate::torture::{disk, link};
@@ -66,7 +66,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         link::check_tools()?;
         installed("strace", "strace")?;
         libfaketime()?;
-        args.operator.then(site::synodctl_path).transpose()?;
+        args.operator.then(|| crate::process::sibling("synodctl")).transpose()?;
         return Output::claim("torture", &args.name())?.repeat_inside();
     };
     let mut cluster = start(args, &directory)?;

@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::credentials::{Credentials, Phase};
-use crate::network::{Family, Network};
-use crate::process::{Process, append, eventually};
 use anyhow::{Context as _, Result, ensure};
-use rustix::process::Signal;
 use serde_json::json;
 use synod::{Remote, Role, Tls};
+use synod_kit::process::append;
+use synod_kit::{Process, Signal};
 
+use crate::credentials::{Credentials, Phase};
+use crate::network::{Family, Network};
+use crate::process::eventually;
 use crate::torture::control::{AUTOPILOT_VOTERS, Engine, Options, Request, Settings, Status};
 use crate::torture::disk;
 use crate::torture::host::Host;
@@ -150,8 +151,7 @@ impl Cluster {
         let (mut command, log) = (self.command(host)?, self.log(host));
         let node = self.node(host);
         node.log_offset = append(&log)?.metadata()?.len();
-        node.process =
-            Some(Process::attached(command.stdout(append(&log)?).stderr(stderr), &log.to_string_lossy())?);
+        node.process = Some(Process::spawn(command.stdout(append(&log)?).stderr(stderr))?);
         Ok(())
     }
 

@@ -8,10 +8,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{Process, eventually, output};
 use anyhow::{Context as _, Result, ensure};
 use synod::transport::rng::Rng;
+use synod_kit::{Process, output};
 
+use crate::process::eventually;
 use crate::torture::host::Host;
 
 const SIZE_BYTES: u64 = 2 << 30;
@@ -50,7 +51,7 @@ pub(crate) fn tamper_with_syncs(process: u32, effect: &str, log: &Path) -> Resul
     strace.arg(format!("inject=fsync,fdatasync:{effect}")).args(["-p", &process.to_string()]);
     let strace = Process::start(&mut strace, log)?;
     eventually("strace", || {
-        let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+        let status = synod_kit::proc::read(process, "status")?;
         // A sync may have failed at once, and ended the process.
         let is_attached = !status.contains("TracerPid:\t0\n") || status.contains("State:\tZ");
         ensure!(is_attached, "it hasn't attached; see {}", log.display());

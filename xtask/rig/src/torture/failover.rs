@@ -3,24 +3,23 @@
 //! Both get the same client. From the kill on, it begins a write over HTTP every 10 ms, at the two survivors in turn, without waiting for
 //! earlier ones. The outage ends with the first acknowledgement, so no timeout or backoff of the client is part of it.
 
-mod http;
 mod system;
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::process::output;
 use anyhow::{Context as _, Result, bail, ensure};
 use synod::transport::rng::Rng;
 use synod::{Client, Remote};
+use synod_kit::load::percentile;
+use synod_kit::output;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
-use xtask::Verdict;
-use xtask::tools;
+use xtask::{Verdict, tools};
 
+use crate::app::{Command, Store};
 use crate::sandbox::{self, Output};
-use crate::torture::app::{Command, Store};
 use crate::torture::control::Engine;
 use system::{ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Program, System};
 
@@ -56,8 +55,8 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn compare(args: &Args, directory: &Path, etcd: &Path) -> Result<Verdict> {
-    let mut ours = System::start(Program::Synod(args.engine), directory.join("synod"))?;
-    let mut theirs = System::start(Program::Etcd(etcd.to_owned()), directory.join("etcd"))?;
+    let mut ours = System::start(Program::Synod(args.engine), &directory.join("synod"))?;
+    let mut theirs = System::start(Program::Etcd(etcd.to_owned()), &directory.join("etcd"))?;
     let client = Remote::connect(ours.peers()).client::<Store>();
     let (mut rng, mut outages) = (Rng::new(1), [const { Vec::new() }; 3]);
     theirs.leader().await?;
@@ -75,13 +74,13 @@ async fn compare(args: &Args, directory: &Path, etcd: &Path) -> Result<Verdict> 
     ours.remove_data()?;
     theirs.remove_data()?;
 
-    outages.iter_mut().for_each(|all| all.sort_unstable());
     println!("\n  outage in ms                 median      p90      max");
     for (name, all) in ["Synod", "Synod, Remote with defaults", "etcd"].into_iter().zip(&outages) {
-        let [median, high, most] = [50, 90, 100].map(|percent| percentile(all, percent).as_millis());
+        let [median, high, most] =
+            [50.0, 90.0, 100.0].map(|percent| percentile(all, percent).map_or(0, Duration::as_millis));
         println!("  {name:27}{median:8} {high:8} {most:8}");
     }
-    let [synod, _, etcd] = outages.map(|all| percentile(&all, 50));
+    let [synod, _, etcd] = outages.map(|all| percentile(all, 50.0).unwrap_or_default());
     let ratio = synod.div_duration_f64(etcd);
     println!("\nRatio of the medians: {ratio:.3}. The goal is at most {GOAL}.");
     Ok(if ratio <= GOAL { Verdict::Holds } else { Verdict::Broken })
@@ -102,12 +101,12 @@ async fn kill_leader(
     // At any point between two heartbeats.
     sleep(HEARTBEAT_INTERVAL.mul_f64(rng.below(1000) as f64 / 1000.0)).await;
     let begun = Instant::now();
-    let survivors = system.kill(leader);
+    let survivors = system.kill(leader)?;
     let (outage, remote) =
         tokio::join!(async { first_write(&survivors).await.map(|()| begun.elapsed()) }, async {
             call().await.map(|()| begun.elapsed())
         },);
-    system.start_node(leader)?;
+    system.nodes.restart(leader)?;
     system.leader().await?;
     Ok((outage?, remote?))
 }
@@ -117,16 +116,11 @@ async fn first_write(nodes: &[SocketAddr]) -> Result<()> {
     let mut nodes = nodes.iter().copied().cycle();
     while begun.elapsed() < LONGEST_OUTAGE {
         tokio::select! {
-            _ = ticks.tick() => drop(writes.spawn(timeout(WRITE_TIMEOUT, http::put(nodes.next().context("no nodes")?)))),
+            _ = ticks.tick() => drop(writes.spawn(timeout(WRITE_TIMEOUT, system::put(nodes.next().context("no nodes")?)))),
             Some(write) = writes.join_next() => if matches!(write?, Ok(Ok(()))) {
                 return Ok(());
             },
         }
     }
     bail!("no write was acknowledged within {LONGEST_OUTAGE:?}")
-}
-
-/// By nearest rank.
-fn percentile(sorted: &[Duration], percent: usize) -> Duration {
-    sorted.get((sorted.len() * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
 }

@@ -1,16 +1,17 @@
 //! The link between a host and the switch, and how it breaks.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::network::Network;
-use crate::process::{Process, output};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
+use synod_kit::process::append;
+use synod_kit::{Piped, TIMEOUT, output};
 use xtask::tools::installed;
 
+use crate::network::Network;
+use crate::process::in_parallel;
 use crate::torture::host::Host;
 
 /// How much a slow link buffers before it drops packets.
@@ -93,10 +94,7 @@ impl Firewall {
             output(network.command(&name, "iptables-restore").args(["--wait", "--noflush"]).arg(path))
                 .map(drop)
         };
-        std::thread::scope(|scope| {
-            let threads = Vec::from_iter(self.rules.iter().map(|it| scope.spawn(move || change(it))));
-            threads.into_iter().try_for_each(|it| it.join().ok().context("a thread has panicked")?)
-        })
+        in_parallel(&self.rules, change).map(drop)
     }
 }
 
@@ -112,7 +110,7 @@ fn rule_for(socket: &str) -> Result<String> {
 /// A link with a limited rate in both directions, and a longer round trip.
 pub(crate) struct SlowLink {
     host: Host,
-    delay: Option<(Rule, Process)>,
+    delay: Option<(Rule, Piped)>,
 }
 
 impl SlowLink {
@@ -129,16 +127,11 @@ impl SlowLink {
         if round_trip.is_zero() {
             return Ok(Self { host, delay: None });
         }
-        let (name, mut line) = (host.to_string(), String::new());
-        let (mut command, log) =
-            (network.command(&name, std::env::current_exe()?), network.directory(&name).join("delay.log"));
-        let (process, _, ready) =
-            Process::with_pipes(command.args(["delay", &round_trip.as_millis().to_string()]), &log)?;
-        ensure!(
-            BufReader::new(ready).read_line(&mut line)? > 0,
-            "cannot delay packets; see {}",
-            log.display()
-        );
+        let mut command = network.command(&host.to_string(), std::env::current_exe()?);
+        let log = network.directory(&host.to_string()).join("delay.log");
+        command.args(["delay", &round_trip.as_millis().to_string()]).stderr(append(&log)?);
+        let mut process = Piped::start(&mut command)?;
+        process.receive(TIMEOUT).with_context(|| format!("cannot delay packets; see {}", log.display()))?;
         // In another table than the rules that drop, because a delayed packet skips the rest of its table.
         let rule = Rule { host, table: "mangle", words: "INPUT -i net -j NFQUEUE --queue-num 0".to_owned() };
         Ok(Self { host, delay: Some((rule.add(network)?, process)) })

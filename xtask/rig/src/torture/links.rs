@@ -6,11 +6,13 @@ mod row;
 use std::fs;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
-use crate::process::Process;
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
+use synod_kit::Process;
 use xtask::Verdict;
 
+use crate::process::in_parallel;
 use crate::sandbox::{self, Output};
 use crate::torture::control::Engine;
 use measure::Outcome;
@@ -58,20 +60,14 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 fn run_all(directory: &Path, rows: Vec<(usize, Row)>, jobs: u8) -> Result<Vec<(usize, Row, Outcome)>> {
     let (count, waiting) = (rows.len(), Mutex::new(rows));
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).pop();
-    let work = || {
+    let work = |_| {
         let run = |(number, row)| {
             Ok((number, row, run_one(directory, number).with_context(|| format!("row {number}"))?))
         };
         std::iter::from_fn(next).map(run).collect::<Result<Vec<_>>>()
     };
     println!("Running {count} rows, {jobs} at a time.");
-    std::thread::scope(|scope| {
-        let mut done = Vec::new();
-        for thread in Vec::from_iter((0..jobs).map(|_| scope.spawn(work))) {
-            done.extend(thread.join().map_err(|_| anyhow!("a thread has panicked"))??);
-        }
-        Ok(done)
-    })
+    Ok(in_parallel(0..jobs, work)?.into_iter().flatten().collect())
 }
 
 fn run_one(root: &Path, number: usize) -> Result<Outcome> {
@@ -79,7 +75,7 @@ fn run_one(root: &Path, number: usize) -> Result<Outcome> {
     fs::create_dir(&directory)?;
     let mut command = sandbox::command(&directory)?;
     let status =
-        Process::attached(command.args(["links", "--rows", &number.to_string()]), "a row")?.wait()?;
+        Process::spawn(command.args(["links", "--rows", &number.to_string()]))?.wait(Duration::MAX)?;
     ensure!(status.success(), "it wasn't completed ({status}); see {}", directory.display());
     let outcome: Outcome = serde_json::from_slice(&fs::read(directory.join(OUTCOME))?)?;
     println!("row {number} has ended after {:.1} s", outcome.time.as_secs_f64());

@@ -23,7 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::torture::app::{Command, EXECUTED, GetAll, Sequence, Store};
+use crate::app::{Command, EXECUTED, GetAll, Sequence, Store};
 use crate::torture::control::{AUTOPILOT_VOTERS, Engine, IDS, KIND, PROBE_PORT, Request, Settings, Status};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -120,7 +120,7 @@ async fn start_registers(settings: &Settings, tls: Option<Tls>) -> Result<Runnin
 
 async fn make_ids(locks: Locks, path: PathBuf, mask: u64) {
     let generate = async || -> Result<()> {
-        let (mut file, ids) = (crate::process::append(&path)?, locks.snowflakes("ids").await?);
+        let (mut file, ids) = (synod_kit::process::append(&path)?, locks.snowflakes("ids").await?);
         loop {
             file.write_all(format!("{}\n", ids.next().await?.as_u64() & mask).as_bytes())?;
             sleep(ID_INTERVAL).await;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
+use synod_rig::process::alongside;
 
-use crate::cluster::{Node, client, retry, shards_client};
+use crate::cluster::{Node, WAIT, client, shards_client};
 
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -28,9 +29,8 @@ impl Writer<'_> {
     fn put(self, key: &str) -> Result<u64> {
         match self {
             Self::Http(node) => {
-                let (status, response) = node.request("PUT", &format!("/kv/{key}"), key.as_bytes())?;
-                ensure!(status == 200, "{response}");
-                let body: Value = serde_json::from_str(body(&response))?;
+                let response = node.request(&format!("PUT /kv/{key}"), key.as_bytes())?;
+                let body: Value = serde_json::from_str(&response.ok()?)?;
                 body.get("version").and_then(Value::as_u64).context("no version")
             }
             Self::Program(programs, nodes) => Ok(client(programs, nodes, &["put", key, key])?
@@ -46,40 +46,34 @@ pub(crate) struct Load<'a> {
     pub(crate) writers: Vec<Writer<'a>>,
     /// The number of the writer, the key and the version.
     acknowledged: Mutex<Vec<(usize, String, u64)>>,
-    is_over: AtomicBool,
 }
 
 impl<'a> Load<'a> {
     pub(crate) fn new(writers: Vec<Writer<'a>>) -> Self {
-        Self { writers, acknowledged: Mutex::default(), is_over: AtomicBool::new(false) }
+        Self { writers, acknowledged: Mutex::default() }
     }
 
     /// Runs all writers as long as `work`.
-    pub(crate) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
-        std::thread::scope(|scope| {
-            for (number, writer) in self.writers.iter().enumerate() {
-                scope.spawn(move || {
-                    for count in (0u64..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
-                        let key = format!("{number}-{count}");
-                        // Writes fail while nodes are down. `wait_for_writes` notices if they never succeed.
-                        if let Ok(version) = writer.put(&key) {
-                            self.acknowledged().push((number, key, version));
-                        }
-                        std::thread::sleep(PAUSE);
-                    }
-                });
+    pub(crate) fn during(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let write = |(number, writer): (usize, &Writer<'_>), is_over: &AtomicBool| {
+            for count in (0u64..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                let key = format!("{number}-{count}");
+                // Writes fail while nodes are down. `wait_for_writes` notices if they never succeed.
+                if let Ok(version) = writer.put(&key) {
+                    self.acknowledged().push((number, key, version));
+                }
+                std::thread::sleep(PAUSE);
             }
-            let result = work();
-            self.is_over.store(true, Ordering::Relaxed);
-            result
-        })
+            Ok(())
+        };
+        alongside(self.writers.iter().enumerate(), write, work).map(drop)
     }
 
     /// Waits until each writer has a few more acknowledgements.
     pub(crate) fn wait_for_writes(&self) -> Result<()> {
         let before = self.acknowledged().len();
         self.writers.iter().enumerate().try_for_each(|(number, writer)| {
-            retry(|| {
+            WAIT.eventually("writes", || {
                 let count = self.acknowledged().iter().skip(before).filter(|write| write.0 == number).count();
                 ensure!(count >= 3, "this client can't write: {writer:?}");
                 Ok(())
@@ -90,11 +84,12 @@ impl<'a> Load<'a> {
     /// Checks that a node has every acknowledged write with its version, and returns their number.
     pub(crate) fn verify(&self, node: &Node) -> Result<usize> {
         let acknowledged = self.acknowledged();
-        retry(|| node.check_current())?;
+        WAIT.eventually("a current node", || node.check_current())?;
         for (_, key, version) in acknowledged.iter() {
-            let (_, response) = node.request("GET", &format!("/kv/{key}?consistency=stale"), b"")?;
-            let is_there = response.contains(&format!("etag: \"{version}\"")) && body(&response) == key;
-            ensure!(is_there, "node {} has lost version {version} of {key}: {response}", node.id);
+            let response = node.request(&format!("GET /kv/{key}?consistency=stale"), b"")?;
+            let is_there =
+                response.header("etag") == Some(&format!("\"{version}\"")) && response.body == *key;
+            ensure!(is_there, "node {} has lost version {version} of {key}: {response:?}", node.id);
         }
         Ok(acknowledged.len())
     }
@@ -103,7 +98,7 @@ impl<'a> Load<'a> {
     pub(crate) fn verify_shards(&self, programs: &Path, nodes: &[Node]) -> Result<usize> {
         let acknowledged = self.acknowledged();
         for (_, key, _) in acknowledged.iter() {
-            let value = retry(|| shards_client(programs, nodes, "get", &[key]))?;
+            let value = WAIT.eventually("a read", || shards_client(programs, nodes, "get", &[key]))?;
             ensure!(value.trim() == key, "the key {key} has the value {value:?}");
         }
         Ok(acknowledged.len())
@@ -112,8 +107,4 @@ impl<'a> Load<'a> {
     fn acknowledged(&self) -> MutexGuard<'_, Vec<(usize, String, u64)>> {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn body(response: &str) -> &str {
-    response.split_once("\r\n\r\n").map_or("", |(_, body)| body)
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::cargo::Workspace;
-use crate::cluster::{Cluster, Node, SHARDS, client, retry};
+use crate::cluster::{Cluster, Node, SHARDS, WAIT, client};
 use crate::load::{Load, Writer};
 use crate::release;
 
@@ -26,8 +26,14 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             }
         }
     }
-    let (old, new) = (release::shards(root)?, workspace.build(SHARDS)?);
-    passes(&format!("{} with groups", release::LATEST), "raft", |cluster| run_groups(cluster, &old, &new))
+    let new = workspace.build(SHARDS)?;
+    for commit in release::WITH_GROUPS {
+        let old = release::programs(root, commit)?;
+        if !passes(&format!("{commit} with groups"), "raft", |cluster| run_groups(cluster, &old, &new))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Runs one upgrade in a new folder, which is kept if it fails.
@@ -78,7 +84,7 @@ fn run(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
     let [first, second, third] = nodes.as_slice() else { return Err(anyhow!("three nodes are needed")) };
     for node in &nodes {
         cluster.start(node, old)?;
-        retry(|| client(old, &cluster.running(), &["add", &node.id.to_string()]))?;
+        WAIT.eventually("a new voter", || client(old, &cluster.running(), &["add", &node.id.to_string()]))?;
     }
     let programs = [old, new].map(|programs| Writer::Program(programs, &nodes));
     let load = Load::new(nodes.iter().map(Writer::Http).chain(programs).collect());
@@ -96,9 +102,9 @@ fn run(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
         step(&mut cluster, first, old, CatchUp::Snapshot)?;
         step(&mut cluster, third, new, CatchUp::Log)?;
         step(&mut cluster, first, new, CatchUp::Log)?;
-        // A cluster of d5204a4 uses CBOR already, and must accept the request all the same.
+        // A cluster of d5204a4 or later uses CBOR already, and must accept the request all the same.
         println!("migration to CBOR");
-        retry(|| client(new, &nodes, &["migrate"]))?;
+        WAIT.eventually("the migration", || client(new, &nodes, &["migrate"]))?;
         load.wait_for_writes()?;
         take_snapshots(&mut cluster)?;
         load.wait_for_writes()
@@ -128,7 +134,8 @@ fn replace(cluster: &mut Cluster, node: &Node, programs: &Path, catch_up: CatchU
     if catch_up == CatchUp::Snapshot {
         ensure!(node.snapshot_time() != before, "the node has installed no snapshot");
     }
-    retry(|| client(programs, &cluster.nodes, &["transfer", &node.id.to_string()])).map(drop)
+    WAIT.eventually("a transfer", || client(programs, &cluster.nodes, &["transfer", &node.id.to_string()]))
+        .map(drop)
 }
 
 /// Writes until every running node has a new snapshot.
@@ -137,14 +144,10 @@ fn take_snapshots(cluster: &mut Cluster) -> Result<()> {
         cluster.running().into_iter().map(|node| (node.snapshot_time(), node)).collect();
     let value = vec![b'x'; BULK_BYTES];
     for _ in 0..MOST_BULK_WRITES {
-        cluster.check_running()?;
+        cluster.processes.ensure_running()?;
         waiting.retain(|(before, node)| node.snapshot_time() == *before);
         let Some((_, node)) = waiting.first() else { return Ok(()) };
-        retry(|| {
-            let (status, response) = node.request("PUT", "/kv/bulk", &value)?;
-            ensure!(status == 200, "{response}");
-            Ok(())
-        })?;
+        WAIT.eventually("a write", || node.request("PUT /kv/bulk", &value)?.ok())?;
     }
     Err(anyhow!("a node takes no snapshot"))
 }

@@ -50,7 +50,7 @@ impl Census {
                 })
             });
         }
-        let members = cluster.members().iter().map(|node| *node as u64 + 1).collect();
+        let members = cluster.members.iter().map(|node| *node as u64 + 1).collect();
         Ok(Self { members, groups: tasks.join_all().await.into_iter().collect::<Result<_, _>>()? })
     }
 
@@ -58,7 +58,7 @@ impl Census {
     pub(super) async fn settled(groups: &Groups, cluster: &mut Cluster) -> anyhow::Result<Self> {
         let end = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            cluster.check()?;
+            cluster.nodes.ensure_running()?;
             let census = Self::take(groups, cluster).await?;
             if census.problems().is_empty() || Instant::now() > end {
                 return Ok(census);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::stage::Stage;
 use anyhow::{Context as _, ensure};
 use synod::Admin;
 use synod::groups::Groups;
@@ -11,6 +10,7 @@ use tokio::time::sleep;
 use super::census::{Census, SETTLE_TIMEOUT};
 use crate::demo::cluster::Cluster;
 use crate::demo::faults::Failure;
+use crate::stage::Stage;
 
 /// The time before each step.
 const CALM: Duration = Duration::from_secs(1);
@@ -43,9 +43,9 @@ impl Script<'_> {
     }
 
     async fn kill_and_restart(&mut self, node: usize) -> anyhow::Result<()> {
-        self.cluster.check()?;
+        self.cluster.nodes.ensure_running()?;
         let (id, leaders) = (node as u64 + 1, Census::take(self.groups, self.cluster).await?.leaders());
-        self.cluster.kill(node)?;
+        self.cluster.nodes.kill(node)?;
         self.failures.push(Failure { at: self.stage.nanos(), node, how: "killed" });
         self.stage
             .say(format_args!("killed node {id}, the leader of {} groups", leaders.get(&id).unwrap_or(&0)));

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 
 use super::kind::{Kind, Procedure};
+use crate::process::name;
 use crate::torture::control::Engine;
 
 #[derive(clap::Args)]
@@ -153,11 +154,6 @@ impl Args {
         ]);
         command + &self.plant.map(|it| format!(" --plant {}", name(&it))).unwrap_or_default()
     }
-}
-
-/// As on the command line.
-pub(super) fn name(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
 }
 
 /// An option with its values, or nothing if there are none.

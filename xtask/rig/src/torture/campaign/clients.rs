@@ -5,13 +5,14 @@ use std::time::Duration;
 use anyhow::Result;
 use synod::transport::rng::Rng;
 use synod::{CallError, ChangeError, Client, RegisterClient, Remote};
-use synod_sim::linear::{Answer, Kind, Operation};
+use synod_sim::linear::{Answer, Kind};
 use tokio::time::{sleep, timeout};
 
 use super::args::Plant;
 use super::groups;
 use super::journal::{Recorder, group_of, reason};
-use crate::torture::app::{Command, Get, Store};
+use crate::app::{Command, Get, Store};
+use crate::load::{self, Call, Workload};
 use crate::torture::control::Engine;
 
 pub(super) const COUNT: u64 = 4;
@@ -31,6 +32,8 @@ pub(super) struct Worker {
     recorder: Recorder,
     rng: Rng,
     written: u64,
+    /// How many operations it has begun.
+    begun: u64,
     /// The key and value that it saw last.
     seen: Option<(String, Option<String>)>,
 }
@@ -38,12 +41,6 @@ pub(super) struct Worker {
 enum Backend {
     Log(Client<Store>),
     Registers(RegisterClient),
-}
-
-enum Failure {
-    Unknown,
-    /// It certainly had no effect, for this reason.
-    Refused(String),
 }
 
 impl Worker {
@@ -72,6 +69,7 @@ impl Worker {
             written: recorder.stage.nanos() / 1_000_000,
             recorder,
             rng,
+            begun: 0,
             seen: None,
         }
     }
@@ -83,14 +81,7 @@ impl Worker {
 
     #[tokio::main(flavor = "current_thread")]
     pub(super) async fn run(mut self) -> Result<()> {
-        while !self.recorder.stage.is_over() {
-            sleep(Duration::from_nanos(TICK_NANOS - self.recorder.stage.nanos() % TICK_NANOS)).await;
-            for _ in 0..OPERATIONS_PER_TICK {
-                let (key, kind) = self.choose();
-                self.perform(key, kind).await;
-            }
-        }
-        Ok(())
+        load::run(self.id, &self.recorder.stage.clone(), &mut self).await
     }
 
     /// No value is written twice.
@@ -120,47 +111,6 @@ impl Worker {
         groups::name(if turn < groups::BUSY { turn } else { turn + epoch % others.max(1) }) + "/"
     }
 
-    async fn perform(&mut self, key: String, kind: Kind) {
-        let invoke = self.recorder.stage.nanos();
-        let (result, complete) = match self.send(key.clone(), kind.clone()).await {
-            Ok(answer) => (answer, Some(self.recorder.stage.nanos())),
-            Err(Failure::Unknown) => (Answer::Unknown, None),
-            Err(Failure::Refused(why)) => {
-                return *self.recorder.journal().refusals.entry(why).or_default() += 1;
-            }
-        };
-        if let Some(complete) = complete.filter(|_| kind != Kind::Get) {
-            self.recorder.journal().last_writes.insert(self.id, complete);
-        }
-        if let Answer::Value(value) = &result {
-            self.seen = Some((key.clone(), value.clone()));
-        }
-        if self.plant == Some(Plant::LostWrite) && key.contains("once-") {
-            // It isn't recorded, and if it fails, a later one will do.
-            drop(self.send(key.clone(), Kind::Delete).await);
-        }
-        self.recorder.journal().history.push(Operation {
-            client: self.id,
-            key,
-            kind,
-            invoke,
-            complete,
-            result,
-        });
-    }
-
-    async fn send(&self, key: String, kind: Kind) -> Result<Answer, Failure> {
-        match &self.backend {
-            Backend::Log(default) => {
-                let client = group_of(&key).and_then(|name| self.groups.get(name)).unwrap_or(default);
-                Ok(self.to_log(client, key, kind).await?)
-            }
-            Backend::Registers(client) => Ok(timeout(self.timeout, to_registers(client, key, kind))
-                .await
-                .map_err(|_| Failure::Unknown)??),
-        }
-    }
-
     async fn to_log(&self, client: &Client<Store>, key: String, kind: Kind) -> Result<Answer, CallError> {
         let group = group_of(&key).map(str::to_owned);
         let command = match kind {
@@ -186,6 +136,50 @@ impl Worker {
     }
 }
 
+impl Workload for Worker {
+    async fn next(&mut self) -> Result<(String, Kind)> {
+        if self.begun % OPERATIONS_PER_TICK == 0 {
+            sleep(Duration::from_nanos(TICK_NANOS - self.recorder.stage.nanos() % TICK_NANOS)).await;
+        }
+        self.begun += 1;
+        Ok(self.choose())
+    }
+
+    async fn send(&mut self, key: &str, kind: &Kind) -> Result<Option<Answer>> {
+        let (key, kind) = (key.to_owned(), kind.clone());
+        let answer = match &self.backend {
+            Backend::Log(default) => {
+                let client = group_of(&key).and_then(|name| self.groups.get(name)).unwrap_or(default);
+                match self.to_log(client, key, kind).await {
+                    Err(error) if error.may_have_happened() => Ok(Answer::Unknown),
+                    answer => answer.map_err(|error| reason(&error)),
+                }
+            }
+            Backend::Registers(client) => {
+                match timeout(self.timeout, to_registers(client, key, kind)).await {
+                    Err(_) | Ok(Err(ChangeError::Unknown | ChangeError::Stopped)) => Ok(Answer::Unknown),
+                    Ok(answer) => answer.map_err(|error| reason(&error)),
+                }
+            }
+        };
+        Ok(answer.map_err(|why| *self.recorder.journal().refusals.entry(why).or_default() += 1).ok())
+    }
+
+    async fn note(&mut self, Call { operation, refused, .. }: Call) {
+        if let Some(complete) = operation.complete.filter(|_| operation.kind != Kind::Get) {
+            self.recorder.journal().last_writes.insert(self.id, complete);
+        }
+        if let Answer::Value(value) = &operation.result {
+            self.seen = Some((operation.key.clone(), value.clone()));
+        }
+        if !refused && self.plant == Some(Plant::LostWrite) && operation.key.contains("once-") {
+            // It isn't recorded, and if it fails, a later one will do.
+            drop(self.send(&operation.key, &Kind::Delete).await);
+        }
+        self.recorder.journal().history.extend((!refused).then_some(operation));
+    }
+}
+
 async fn to_registers(client: &RegisterClient, key: String, kind: Kind) -> Result<Answer, ChangeError> {
     match kind {
         Kind::Get => {
@@ -196,21 +190,5 @@ async fn to_registers(client: &RegisterClient, key: String, kind: Kind) -> Resul
             client.compare_and_set(key, expect.map(Into::into), new).await.map(Answer::Swapped)
         }
         Kind::Delete => client.remove(key).await.map(|()| Answer::Done),
-    }
-}
-
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Self {
-        if error.may_have_happened() { Self::Unknown } else { Self::Refused(reason(&error)) }
-    }
-}
-
-impl From<ChangeError> for Failure {
-    fn from(error: ChangeError) -> Self {
-        if matches!(error, ChangeError::Unknown | ChangeError::Stopped) {
-            Self::Unknown
-        } else {
-            Self::Refused(reason(&error))
-        }
     }
 }

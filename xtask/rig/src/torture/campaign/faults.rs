@@ -3,9 +3,8 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use crate::process::Process;
 use anyhow::{Result, ensure};
-use rustix::process::Signal;
+use synod_kit::Signal;
 
 use super::scene::{Injected, Scene};
 use crate::torture::cluster::Cluster;
@@ -27,7 +26,7 @@ pub(super) fn kill_all(scene: &mut Scene<'_>) -> Result<Injected> {
 
 pub(super) fn stop(scene: &mut Scene<'_>) -> Result<Injected> {
     let host = scene.victim;
-    if let Some(Err(error)) = scene.cluster.node(host).process.take().map(Process::terminate) {
+    if let Some(Err(error)) = scene.cluster.node(host).process.take().map(|mut it| it.terminate()) {
         scene.cluster.problems.push(format!("{host} doesn't stop cleanly: {error:#}"));
     }
     kill(scene)

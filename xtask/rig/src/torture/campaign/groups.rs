@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::args::Args;
 use super::journal::{Recorder, reason};
-use crate::torture::app::{Command, Get, Sequence, Store};
+use crate::app::{Command, Get, Sequence, Store};
 use crate::torture::cluster::{Cluster, Formation};
 use crate::torture::control::{KIND, Request};
 use crate::torture::host::Host;

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::args::Plant;
 use super::journal::{Recorder, Tenure};
-use crate::torture::app::{Command, Store};
+use crate::app::{Command, Store};
 
 pub(super) const COUNT: u64 = 2;
 /// The shortest that a cluster allows.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use synod::transport::rng::Rng;
 
-use super::args::{Args, Plant, name};
+use super::args::{Args, Plant};
 use super::groups;
 use super::journal::Recorder;
 use super::kind::Fault;
@@ -17,6 +17,7 @@ use super::load::Load;
 use super::nemesis::{Nemesis, choose};
 use super::operator::Operator;
 use super::site::{NotYet, Site};
+use crate::process::name;
 use crate::torture::cluster::{Cluster, is_removed_by_autopilot};
 use crate::torture::control::{Options, Request};
 use crate::torture::disk::pick;

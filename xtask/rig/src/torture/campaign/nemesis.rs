@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use synod::transport::rng::Rng;
 
-use super::args::name;
 use super::journal::Recorder;
 use super::kind::{Fault, Kind};
 use super::scene::{Heal, Injected, RECOVERY_TIMEOUT, Scene};
 use super::{accidents, faults, groups, stalls};
+use crate::process::name;
 use crate::torture::cluster::{Cluster, Formation, leader};
 use crate::torture::disk::pick;
 use crate::torture::host::Host;

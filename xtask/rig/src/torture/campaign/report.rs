@@ -1,20 +1,18 @@
 //! The table at the end of a run, and its files.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufWriter, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::history::to_json;
 use anyhow::Result;
 use serde_json::json;
 use synod_sim::linear;
 
-use super::args::{Args, name};
+use super::args::Args;
 use super::checks::Check;
 use super::journal::{Journal, group_of};
 use super::kind::Fault;
+use crate::process::name;
 
 /// How many problems of each check are printed.
 const MAX_PROBLEMS: usize = 5;
@@ -95,15 +93,10 @@ impl Run<'_> {
     }
 
     fn write_history(&self, path: &Path) -> Result<()> {
-        let mut out = BufWriter::new(File::create(path)?);
-        for Fault { kind, begin, end, description } in self.faults {
-            let line = json!({ "event": name(kind), "at": begin.as_nanos(), "until": end.as_nanos(), "what": description });
-            writeln!(out, "{line}")?;
-        }
-        for operation in self.journal.history.iter().chain(&self.journal.last_reads) {
-            writeln!(out, "{}", to_json(operation))?;
-        }
-        Ok(out.flush()?)
+        let faults = self.faults.iter().map(|Fault { kind, begin, end, description }| {
+            json!({ "event": name(kind), "at": begin.as_nanos(), "until": end.as_nanos(), "what": description })
+        });
+        crate::history::write(path, faults, self.journal.history.iter().chain(&self.journal.last_reads))
     }
 }
 

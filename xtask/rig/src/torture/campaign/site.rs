@@ -1,16 +1,17 @@
 //! All that the operator can see and do: the probes, `synodctl`, and a service manager on each host. Faults strike whenever the operator waits.
 
+use std::fmt;
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::io::Write as _;
+use std::net::SocketAddr;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
-use std::{env, fmt};
 
 use anyhow::{Result, ensure};
-use rustix::process::Signal;
 use synod::transport::rng::Rng;
+use synod_kit::http::{Response, request_within};
+use synod_kit::process::append;
+use synod_kit::{Process, Signal};
 
 use super::args::Args;
 use super::kind::{Fault, Kind};
@@ -18,7 +19,7 @@ use super::load::Load;
 use super::nemesis::{Nemesis, choose};
 use super::scene::{Heal, RECOVERY_TIMEOUT};
 use super::{disaster, groups};
-use crate::process::{Process, append};
+use crate::process::sibling;
 use crate::torture::cluster::{Formation, addresses};
 use crate::torture::control::{PROBE_PORT, Request, Status};
 use crate::torture::disk::pick;
@@ -46,13 +47,6 @@ pub(super) struct Site<'a, 'b> {
     last_strike: Instant,
     /// Since when the clients are stopped.
     paused_at: Option<Duration>,
-}
-
-/// `cargo xtask torture` builds it next to this program.
-pub(super) fn synodctl_path() -> Result<PathBuf> {
-    let path = env::current_exe()?.with_file_name("synodctl");
-    ensure!(path.exists(), "{} is missing: cargo build --package synodctl", path.display());
-    Ok(path)
 }
 
 impl<'a, 'b> Site<'a, 'b> {
@@ -94,25 +88,16 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Succeeds if the status is 200.
     pub(super) fn probe(&self, host: Host, path: &str) -> Result<()> {
-        let get = || {
-            let mut stream =
-                TcpStream::connect_timeout(&SocketAddr::new(host.ip(), PROBE_PORT), PROBE_TIMEOUT)?;
-            stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
-            stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-            let mut response = String::new();
-            stream.read_to_string(&mut response).map(|_| response)
-        };
-        let response = get().map_err(|error| NotYet(format!("{path} of {host}: {error}")))?;
-        let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
-        ensure!(response.split(' ').nth(1) == Some("200"), NotYet(format!("{path} of {host}: {body}")));
-        Ok(())
+        let (address, head) = (SocketAddr::new(host.ip(), PROBE_PORT), format!("GET {path}"));
+        let body = request_within(PROBE_TIMEOUT, address, &head, "").and_then(Response::ok);
+        body.map(drop).map_err(|error| NotYet(format!("{path} of {host}: {error}")).into())
     }
 
     /// The standard output, if the exit status is 0.
     pub(super) fn synodctl(&mut self, words: &[&str]) -> Result<String> {
         let (cluster, line) = (&self.nemesis.cluster, format!("synodctl {}", words.join(" ")));
         let [out, error] = ["stdout", "stderr"].map(|it| cluster.directory(Host::CLIENT).join(it));
-        let mut command = Command::new(synodctl_path()?);
+        let mut command = Command::new(sibling("synodctl")?);
         command.env_clear().env("SYNOD_BOOTSTRAP", addresses(&cluster.members).join(","));
         command.envs(cluster.secret(Host::CLIENT).map(|it| ("SYNOD_TLS_SECRET_FILE", it)));
         command
@@ -120,7 +105,7 @@ impl<'a, 'b> Site<'a, 'b> {
             .args(["--timeout", "3s"])
             .stdout(File::create(&out)?)
             .stderr(File::create(&error)?);
-        let status = self.outlast(Process::attached(&mut command, &line)?, &line)?;
+        let status = self.outlast(Process::spawn(&mut command)?, &line)?;
         let (out, error) = (fs::read_to_string(out)?, fs::read_to_string(error)?);
         self.note(&format!("{line}: {status}\n{out}{error}"))?;
         if !matches!(status.code(), Some(0 | 1)) {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, open};
+use synod_kit::Wait;
+use synod_kit::process::append;
 
 use super::scene::{Injected, RECOVERY_TIMEOUT, Scene};
-use crate::process::append;
 use crate::torture::cluster::{Cluster, leader};
 use crate::torture::control::{Request, Status};
 use crate::torture::host::Host;
@@ -80,12 +81,9 @@ pub(super) fn blocked_log(scene: &mut Scene<'_>) -> Result<Injected> {
 fn expect_writes(scene: &mut Scene<'_>, hosts: &[Host], since: &str) -> String {
     let (recorder, groups) = (scene.recorder, scene.groups);
     let (begun, begun_nanos) = (recorder.stage.at(), recorder.stage.nanos());
-    let time_until = |is_done: &dyn Fn() -> bool| loop {
-        let (is_done, time) = (is_done(), recorder.stage.at().saturating_sub(begun));
-        if is_done || time >= WATCH_FOR {
-            return time;
-        }
-        std::thread::sleep(POLL_INTERVAL);
+    let time_until = |is_done: &dyn Fn() -> bool| {
+        let done = || is_done().then(|| recorder.stage.at().saturating_sub(begun)).context("not yet");
+        Wait::within(WATCH_FOR).every(POLL_INTERVAL).eventually("writes", done).unwrap_or(WATCH_FOR)
     };
     let writes = |host: &Host| {
         let failures = || host.ask::<Vec<String>>(&Request::ProbeGroups(groups.to_vec()));

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::args::Plant;
 use super::journal::{Recorder, Seen};
-use crate::torture::app::{Sequence, Store};
+use crate::app::{Sequence, Store};
 
 pub(super) const COUNT: usize = 2;
 const PAUSE: Duration = Duration::from_millis(200);

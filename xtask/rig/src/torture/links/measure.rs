@@ -9,7 +9,7 @@ use synod::Remote;
 use tokio::task::JoinSet;
 
 use super::row::Row;
-use crate::torture::app::{Command, Store};
+use crate::app::{Command, Store};
 use crate::torture::cluster::{Cluster, leader};
 use crate::torture::control::{Options, Request, Status};
 use crate::torture::disk;
@@ -133,7 +133,7 @@ fn has_snapshot(host: Host, row: &Row) -> Result<()> {
 fn retransmitted_segments(cluster: &mut Cluster, hosts: &[Host]) -> Result<u64> {
     let mut sum = 0;
     for host in hosts {
-        let counters = std::fs::read_to_string(format!("/proc/{}/net/snmp", cluster.process(*host)?.id()))?;
+        let counters = synod_kit::proc::read(cluster.process(*host)?.id(), "net/snmp")?;
         let mut lines = counters.lines().filter(|line| line.starts_with("Tcp:")).map(str::split_whitespace);
         let (names, values) = lines.next().zip(lines.next()).context("the kernel has no TCP counters")?;
         let (_, value) =

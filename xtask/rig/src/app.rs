@@ -1,4 +1,4 @@
-//! The application under test: a key-value store that numbers its commands.
+//! The application of `torture` and `deploy`: a key-value store that numbers its commands.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +16,8 @@ pub(crate) struct Store {
     pub(crate) sequence: u64,
     /// The highest fencing token so far.
     token: u64,
+    /// Only grows, so that both lost and repeated writes show.
+    ledger: Vec<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -37,6 +39,7 @@ pub(crate) enum Command {
         token: u64,
     },
     Nothing,
+    Append(u64),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,7 +57,7 @@ impl Command {
     pub(crate) fn value(&self) -> Option<&str> {
         match self {
             Self::Put { value, .. } | Self::CompareAndSet { new: value, .. } => Some(value),
-            Self::Delete { .. } | Self::Guarded { .. } | Self::Nothing => None,
+            Self::Delete { .. } | Self::Guarded { .. } | Self::Nothing | Self::Append(_) => None,
         }
     }
 }
@@ -78,6 +81,7 @@ impl App for Store {
             Command::Delete { key } => drop(self.values.remove(&key)),
             Command::Guarded { token } => self.token = self.token.max(token),
             Command::Nothing => {}
+            Command::Append(number) => self.ledger.push(number),
         }
         Reply { sequence: self.sequence, is_done, token: self.token }
     }
@@ -86,6 +90,7 @@ impl App for Store {
         queries.add::<Get>();
         queries.add::<GetAll>();
         queries.add::<Sequence>();
+        queries.add::<Ledger>();
     }
 }
 
@@ -122,5 +127,17 @@ impl Query<Store> for Sequence {
 
     fn run(self, store: &Store) -> u64 {
         store.sequence
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Ledger;
+
+impl Query<Store> for Ledger {
+    const NAME: &str = "ledger";
+    type Reply = Vec<u64>;
+
+    fn run(self, store: &Store) -> Vec<u64> {
+        store.ledger.clone()
     }
 }
