@@ -8,14 +8,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::cargo::{Features, Workspace, api_file, output};
 use crate::release;
-
-/// Items at the root of a released package that it now re-exports from another one: the package, the other one, and the names.
-const MOVED: [(&str, &str, &[&str]); 1] =
-    [("synod", "synod-gossip", &["Event", "JoinError", "MemberOptions", "Members", "MembersError"])];
 
 pub(crate) fn check(root: &Path) -> Result<bool> {
     let checker = output(&mut Command::new(root.join(".ci/install-semver-checks")))?;
@@ -29,18 +25,11 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             holds = false;
             continue;
         };
-        let (mut before, after) = (read(&old_api, package)?, read(&new_api, package)?);
+        let (before, after) = (read(&old_api, package)?, read(&new_api, package)?);
         let mut lost = lost_features(old_features, new_features);
         lost.extend(lost_exports(&before, &after));
         lost.iter().for_each(|what| println!("{package}: {what} is gone"));
         holds &= lost.is_empty();
-        for (_, home, names) in MOVED.iter().filter(|it| it.0 == package) {
-            let moved = split_off(&mut before, names)?;
-            let mut now = read(&new_api, home)?;
-            // The checker finds items by their paths, which begin with the name of the root.
-            root_mut(&mut now)?.insert("name".to_owned(), package.replace('-', "_").into());
-            holds &= compare(&checker, &format!("{package}, in {home}"), &moved, &now)?;
-        }
         if before.get("index") == after.get("index") {
             println!("{package}: unchanged");
         } else {
@@ -48,27 +37,6 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
         }
     }
     Ok(holds)
-}
-
-/// Removes the items with these names from the root of a crate, and returns a crate that has only them.
-fn split_off(api: &mut Value, names: &[&str]) -> Result<Value> {
-    let mut moved = api.clone();
-    let index = api.get("index").cloned().context("no index")?;
-    let is_moved = |id: &Value| {
-        let name =
-            index.get(id.to_string()).and_then(|it| it.pointer("/inner/use").unwrap_or(it).get("name"));
-        name.and_then(Value::as_str).is_some_and(|name| names.contains(&name))
-    };
-    for (api, keeps_moved) in [(api, false), (&mut moved, true)] {
-        let items = root_mut(api)?.get_mut("inner").and_then(|it| it.pointer_mut("/module/items"));
-        items.and_then(Value::as_array_mut).context("no items")?.retain(|id| is_moved(id) == keeps_moved);
-    }
-    Ok(moved)
-}
-
-fn root_mut(api: &mut Value) -> Result<&mut Map<String, Value>> {
-    let root = format!("/index/{}", api.get("root").context("no root")?);
-    api.pointer_mut(&root).and_then(Value::as_object_mut).context("no root module")
 }
 
 /// Runs `cargo-semver-checks` and prints its result.

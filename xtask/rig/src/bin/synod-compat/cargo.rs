@@ -1,6 +1,8 @@
 //! Runs cargo in a workspace, which is this one or a copy of a release.
 
 use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -10,10 +12,15 @@ use serde_json::Value;
 /// The features of a package, each with what it enables.
 pub(crate) type Features = BTreeMap<String, Vec<String>>;
 
+/// A script in the copy of a release that only runs the compiler. Cargo hashes its path into the file names of that workspace's crates.
+/// Without it, Cargo would mistake the crates of one workspace for those of another in a shared build directory.
+const WRAPPER: &str = "run-rustc";
+
 pub(crate) struct Workspace {
     root: PathBuf,
     pub(crate) target: PathBuf,
-    is_release: bool,
+    /// For a release, the directory in which it shares compiled dependencies. Its programs and documentation stay in `target`.
+    shared: Option<PathBuf>,
     /// The published libraries.
     pub(crate) published: BTreeMap<String, Features>,
 }
@@ -34,17 +41,28 @@ impl Workspace {
             }
         }
         let target = text(&metadata, "target_directory").context("no target directory")?.into();
-        Ok(Self { root: root.to_owned(), target, is_release: false, published })
+        Ok(Self { root: root.to_owned(), target, shared: None, published })
     }
 
-    pub(crate) fn open_release(root: &Path) -> Result<Self> {
-        // In a shared target directory, cargo would mistake the crates of one workspace for those of the other.
-        Ok(Self { target: root.join("target"), is_release: true, ..Self::open(root)? })
+    /// Opens a copy of a release that shares compiled dependencies with this workspace.
+    pub(crate) fn open_release(self, root: &Path) -> Result<Self> {
+        fs::write(root.join(WRAPPER), "#!/bin/sh\nexec \"$@\"\n")?;
+        fs::set_permissions(root.join(WRAPPER), Permissions::from_mode(0o755))?;
+        Ok(Self { target: root.join("target"), shared: Some(self.target), ..Self::open(root)? })
     }
 
-    /// Builds the programs of a package, and returns their directory.
+    /// Builds the programs of a package as the other checks do, and returns their directory.
     pub(crate) fn build(&self, package: &str) -> Result<PathBuf> {
-        output(self.command("build").args(["--package", package]))?;
+        let mut cargo = xtask::cargo_for_checks("build");
+        // Any example enables the dev-dependencies, so the libraries are those of the tests.
+        cargo.args(["--quiet", "--package", "synod-membership", "--example", "replace_voter"]);
+        output(cargo.current_dir(&self.root).args(["--package", package, "--bins"]))?;
+        Ok(self.target.join(xtask::CHECKS))
+    }
+
+    /// Builds the programs of a release's packages, with only the features that they need. Returns their directory.
+    pub(crate) fn build_release(&self, packages: &[&str]) -> Result<PathBuf> {
+        output(self.command("build").args(packages.iter().flat_map(|name| ["--package", name])))?;
         Ok(self.target.join("debug"))
     }
 
@@ -62,9 +80,10 @@ impl Workspace {
     fn command(&self, task: &str) -> Command {
         let mut cargo = command(&self.root);
         cargo.args([task, "--quiet", "--target-dir"]).arg(&self.target);
-        if self.is_release {
-            // A release is built once, and nobody debugs it.
-            cargo.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
+        if let Some(shared) = &self.shared {
+            cargo
+                .env("CARGO_BUILD_BUILD_DIR", shared)
+                .env("RUSTC_WORKSPACE_WRAPPER", self.root.join(WRAPPER));
         }
         cargo
     }

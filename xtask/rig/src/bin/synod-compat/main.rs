@@ -44,9 +44,8 @@ fn run(args: &Args) -> Result<Verdict> {
         let holds = match part {
             Part::Api => api::check(&root)? & features::check(&root)?,
             Part::Fixtures => {
-                // With the features of `cargo test --workspace`, so nothing is built twice.
-                let mut test = cargo::command(&root);
-                test.arg("test").args(xtask::WORKSPACE);
+                let mut test = xtask::cargo_for_checks("test");
+                test.current_dir(&root).args(["--workspace", "--features=synod-slow/run"]);
                 test.args(["--no-fail-fast", "--tests", "--", "compat::", "compat_api::"]);
                 test.status().context("cannot start cargo")?.success()
             }

@@ -7,32 +7,39 @@ use std::{env, fs};
 use anyhow::{Context as _, Result};
 
 use crate::cargo::{Workspace, api_file, output};
-use crate::cluster::SHARDS;
 
-pub(crate) const LATEST: &str = "d5204a4";
+pub(crate) const LATEST: &str = "2078c7b4";
 /// The releases that allow a rolling upgrade. 9390a1f has another handshake.
-pub(crate) const UPGRADABLE: [&str; 2] = ["9fda05c", LATEST];
+pub(crate) const UPGRADABLE: [&str; 3] = ["9fda05c", "d5204a4", LATEST];
+/// The releases that have groups, and so `synod-shards`.
+pub(crate) const WITH_GROUPS: [&str; 2] = ["d5204a4", LATEST];
 
-/// Extracts a release into `target/compat`.
+/// Extracts a release into `target/compat`. It gets the flags and profiles of this workspace, so that they can share compiled dependencies.
 pub(crate) fn extract(root: &Path, commit: &str) -> Result<Workspace> {
     let folder = root.join("target/compat").join(commit);
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let archive = folder.with_extension("tar");
     output(Command::new("git").current_dir(root).args(["archive", commit, "--output"]).arg(&archive))
         .context("the release is missing; a shallow clone needs `git fetch --unshallow`")?;
-    output(Command::new("tar").current_dir(&folder).arg("-xf").arg(&archive))?;
-    Workspace::open_release(&folder)
+    output(Command::new("tar").current_dir(&folder).args(["--exclude=.cargo", "-xf"]).arg(&archive))?;
+    let ((manifest, _), (_, profiles)) = (split_manifest(&folder)?, split_manifest(root)?);
+    fs::write(folder.join("Cargo.toml"), manifest + &profiles)?;
+    Workspace::open(root)?.open_release(&folder)
 }
 
-/// The directory with a release's `synod-kv` and `synod-kv-client`.
+/// Splits a workspace's manifest before the profiles, which are at its end.
+fn split_manifest(root: &Path) -> Result<(String, String)> {
+    let mut manifest = fs::read_to_string(root.join("Cargo.toml"))?;
+    let profiles = manifest.split_off(manifest.find("\n[profile.").context("the manifest has no profiles")?);
+    Ok((manifest, profiles))
+}
+
+/// The directory with a release's `synod-kv` and `synod-kv-client`, and its `synod-shards` if it has groups.
 pub(crate) fn programs(root: &Path, commit: &str) -> Result<PathBuf> {
-    let files = ["synod-kv", "synod-kv-client"].map(String::from);
-    cached(commit, "programs", files, || extract(root, commit)?.build("synod-kv"))
-}
-
-/// The directory with the latest release's `synod-shards`. Earlier releases have no groups.
-pub(crate) fn shards(root: &Path) -> Result<PathBuf> {
-    cached(LATEST, SHARDS, [SHARDS.to_owned()], || extract(root, LATEST)?.build(SHARDS))
+    let mut packages = vec!["synod-kv"];
+    packages.extend(WITH_GROUPS.contains(&commit).then_some("synod-shards"));
+    let files = packages.iter().copied().chain(["synod-kv-client"]).map(String::from);
+    cached(commit, "bin", files, || extract(root, commit)?.build_release(&packages))
 }
 
 /// The directory with the latest release's API. Its format depends on the toolchain.
