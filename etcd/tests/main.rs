@@ -1,5 +1,6 @@
 //! The server as its clients see it. Most tests run three nodes in memory and in virtual time.
 
+mod compat;
 mod connections;
 mod decoders;
 mod embedded;

@@ -5,6 +5,7 @@
 
 mod ledger;
 mod lock_service;
+mod lock_store;
 mod signatures;
 
 use std::path::Path;
@@ -18,8 +19,8 @@ use tempfile::TempDir;
 use ledger::{COUNTS, Ledger, Whole, command};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Written by 9fda05c and d5204a4.
-const VERSIONS: [(&str, Format); 2] = [("v2", Format::Postcard), ("v3", Format::Cbor)];
+/// Written by 9fda05c, d5204a4 and 2078c7b4.
+const VERSIONS: [(&str, Format); 3] = [("v2", Format::Postcard), ("v3", Format::Cbor), ("v4", Format::Cbor)];
 
 fn unpack(version: &str, name: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
@@ -156,14 +157,19 @@ async fn registers_keep_their_values() {
 
 #[tokio::test]
 async fn a_node_keeps_its_locks_registers_and_groups() {
-    services_continue(unpack("v3", "services").path(), "data").await;
+    for version in ["v3", "v4"] {
+        services_continue(unpack(version, "services").path(), "data").await;
+    }
 }
 
 #[tokio::test]
 async fn a_backup_restores_its_locks_registers_and_groups() {
-    let folder = unpack("v3", "services");
-    synod::backup::restore(folder.path().join("backup"), folder.path().join("restored"), |_, _| ()).unwrap();
-    services_continue(folder.path(), "restored").await;
+    for version in ["v3", "v4"] {
+        let folder = unpack(version, "services");
+        synod::backup::restore(folder.path().join("backup"), folder.path().join("restored"), |_, _| ())
+            .unwrap();
+        services_continue(folder.path(), "restored").await;
+    }
 }
 
 async fn services_continue(folder: &Path, data: &str) {

@@ -1,4 +1,4 @@
-//! The signatures of release d5204a4, because `cargo-semver-checks` misses a changed type or bound.
+//! The signatures of the releases d5204a4 and 2078c7b4, because `cargo-semver-checks` misses a changed type or bound.
 //!
 //! Nothing here runs: the test is that it compiles. Each function has the weakest bounds that the release accepts, so never add one.
 //! An `async fn` makes calls whose arguments needn't be `Send`. The function after it checks that their futures are `Send` if they are.
@@ -11,7 +11,7 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -19,6 +19,7 @@ use synod::backup::{self, BackupError, BackupInfo, Inspection};
 use synod::groups::{GroupError, GroupInfo, GroupSpec, Groups, NodeInfo};
 use synod::lease::holder::{NotEnough, Reading};
 use synod::lease::local::LocalError;
+use synod::lock_store::{LockStore, Stored, conformance};
 use synod::membership::configuration::{Configuration, History, StoreId};
 use synod::membership::gossip::{Entry, Member};
 use synod::testing::{Cluster, MemoryNetwork};
@@ -350,6 +351,35 @@ fn cluster<A: App>(
     let _: [(); 2] = [cluster.crash(at), cluster.wipe(at)];
     is_send::<usize>(cluster.leader());
     is_send::<Result<(), StartError>>(cluster.restart(at));
+}
+
+fn timers<A: App>(app: &mut A, cx: &mut Context<A>, reason: impl Display + Copy, error: impl Error) {
+    let timer: TimerId = cx.schedule(any::<Duration>(), &any::<A::Command>());
+    let _: (bool, u64, SystemTime, ()) = (A::USES_TIME, cx.index(), cx.now(), cx.cancel(timer));
+    let _: (u64, TimerId) = (timer.get(), TimerId::new(any::<u64>()));
+    let _: Result<A::Reply, ApplyError> = app.execute(any::<A::Command>(), cx);
+    let _: [ApplyError; 3] = [ApplyError::local(reason), ApplyError::refused(reason), error.into()];
+}
+
+fn database(state: &mut impl State, directory: &Path) {
+    let _: Result<(), service::StoreError> = state.open_in(directory);
+    let _: (Result<bool, service::StoreError>, Option<String>) = (state.rollback(), state.cannot_apply());
+}
+
+async fn locks_in_a_store(store: impl LockStore, restart: impl Future<Output = ()>) -> Locks {
+    let stored = Stored::new(any::<Option<Vec<u8>>>(), any::<Duration>(), any::<Duration>());
+    let _: (Option<Vec<u8>>, Duration, Duration) = (stored.value, stored.epoch, stored.now);
+    let _: Result<(), String> = conformance([&store, &store], restart).await;
+    Locks::on(store).with_ttl(any::<Duration>()).with_lock_delay(any::<Duration>())
+}
+
+fn operations<A: App>(node: &Node<Replica<A>>, admin: &Admin, id: u64) {
+    is_send::<Result<(), String>>(node.check_ready());
+    is_send::<Result<(), GroupError>>(node.groups().recover(any::<&str>()));
+    is_send::<Result<(), AdminError>>(admin.can_stop(any::<&[u64]>()));
+    is_send::<Result<(), AdminError>>(admin.resume_locks(any::<Duration>()));
+    is_send::<Result<NodeDetails, AdminError>>(admin.details());
+    is_send::<Result<SnapshotReport, AdminError>>(admin.snapshot(id));
 }
 
 fn any<T>() -> T {

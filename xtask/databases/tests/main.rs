@@ -2,6 +2,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
+mod compat;
 mod faults;
 mod judge;
 mod memory;
@@ -30,6 +31,7 @@ macro_rules! on_both {
 }
 
 on_both! {
+    compat::stored_locks_continue,
     recipes::the_store_conforms,
     recipes::locks_work_as_on_a_node,
     recipes::snowflakes_stay_unique,

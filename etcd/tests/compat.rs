@@ -1,0 +1,83 @@
+//! A data directory of release 2078c7b4, and its signatures. `fixtures/generate.sh` says what is in the directory.
+#![allow(clippy::unwrap_used, reason = "a mistake in a test is a panic")]
+
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod::{Node, Role, Start};
+use synod_etcd::internal::KeyValue;
+use synod_etcd::{Etcd, Options, Server};
+
+use crate::support::{Connection, all_keys_from, assert_refused};
+
+/// Each key with its value, the revisions of its creation and last change, its version and its lease.
+async fn keys(etcd: &Connection, revision: i64) -> Vec<String> {
+    let show = |KeyValue { key, value, create_revision, mod_revision, version, lease }| {
+        let (key, value) = (key.escape_ascii(), value.escape_ascii());
+        format!("{key}={value} {create_revision}..{mod_revision} v{version} {lease}")
+    };
+    etcd.everything(revision).await.unwrap().kvs.into_iter().map(show).collect()
+}
+
+#[tokio::test]
+async fn a_data_directory_keeps_its_keys_history_and_leases() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/v4/etcd.tar.gz");
+    synod_kit::output(Command::new("tar").args(["-xzf", archive, "-C"]).arg(folder.path())).unwrap();
+    // One lease ends in each run, and takes its key along. The second run also reads what this version has added.
+    for (lease, ttl, key, revision) in [(7, 100, "early", 10), (8, 300, "late", 12)] {
+        let builder = Node::builder(folder.path(), Etcd::default()).listen("127.0.0.1:0");
+        let builder = builder.options(|it| it.driver.max_frame_bytes = Options::default().frame_bytes());
+        let node = builder.start(Start::Existing).await.unwrap();
+        let server = Server::start(&node, Options::default()).await.unwrap();
+        let etcd = Connection::to(Arc::new(server), Role::Admin).await;
+        assert_refused(etcd.everything(2).await, "compacted");
+        assert_eq!(keys(&etcd, 4).await, ["a=2 2..3 v2 0", "b=1 4..4 v1 0"]);
+        assert_eq!(keys(&etcd, 9).await, ["a=3 2..7 v3 0", "early=x 6..6 v1 7", "late=y 8..8 v1 8"]);
+        let history = etcd.watch(all_keys_from(4)).await.revisions_through(revision - 1).await;
+        assert_eq!(history, Vec::from_iter((4..=7).chain(7..revision)));
+
+        assert_eq!(etcd.keep_alive(lease).await.unwrap(), ttl);
+        let mut watch = etcd.watch(all_keys_from(revision)).await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(ttl.unsigned_abs() + 1)).await;
+        tokio::time::resume();
+        assert_eq!(watch.revisions_through(revision).await, [revision]);
+        assert!(!keys(&etcd, 0).await.iter().any(|it| it.starts_with(key)));
+        assert_eq!(etcd.put("a", "new").await, revision + 1);
+        node.stop().await;
+    }
+}
+
+/// These have the weakest bounds that the release accepts. The test is that they compile.
+#[allow(dead_code, reason = "only type-checked")]
+mod signatures {
+    use std::time::Duration;
+
+    use synod::{Node, Queries, Replica, Role, Stream, Tls};
+    use synod_etcd::*;
+    use tokio::net::TcpListener;
+
+    fn embedded<A: Embed>(app: &A, node: &Node<Replica<A>>, queries: &mut Queries<A>, store: &mut Store) {
+        let _: (&Store, A::Command) = (app.store(), A::command(any::<Command>()));
+        let _: (Option<Reply>, ()) = (A::reply(any::<A::Reply>()), add_queries::<A>(queries));
+        let _: (Reply, Option<&[u8]>) =
+            (store.apply(any::<Command>(), any::<u64>()), store.get(any::<&[u8]>()));
+        is_send::<Result<Server, StartError>>(Server::start::<A>(node, any::<Options>()));
+    }
+
+    fn server(server: &Server, options: &Options, stream: impl Stream, url: impl Into<String>) {
+        let _: (usize, Result<(), &'static str>) = (options.frame_bytes(), options.check());
+        is_send::<()>(server.serve(any::<TcpListener>(), any::<Option<Tls>>()));
+        is_send::<std::io::Result<()>>(server.serve_connection(stream, any::<Role>()));
+        let endpoint = Endpoint::new(url, any::<Option<Tls>>());
+        is_send::<Result<Imported, ImportError>>(import(&endpoint, &endpoint, any::<Duration>()));
+    }
+
+    fn any<T>() -> T {
+        unreachable!()
+    }
+
+    fn is_send<T>(_: impl Future<Output = T> + Send) {}
+}

@@ -1,0 +1,65 @@
+//! Opens a data directory and a backup of release 2078c7b4, with migrations and pending timers. `fixtures/generate.rs` says what is in them.
+
+mod notes;
+mod signatures;
+
+use std::path::Path;
+use std::time::Duration;
+
+use synod::{Consistency, Start};
+use synod_kit::{TIMEOUT, until_async};
+use tempfile::TempDir;
+
+use notes::{Command, InMemory, Texts};
+
+#[tokio::test]
+async fn a_database_keeps_its_rows_and_timers() {
+    continues(unpack().path(), "data").await;
+}
+
+#[tokio::test]
+async fn the_snapshot_and_the_log_yield_the_same_times_and_random_numbers() {
+    let folder = unpack();
+    std::fs::remove_dir_all(folder.path().join("data/replica-state/default")).unwrap();
+    continues(folder.path(), "data").await;
+}
+
+#[tokio::test]
+async fn a_backup_restores_its_rows_and_timers() {
+    let folder = unpack();
+    synod::backup::restore(folder.path().join("backup"), folder.path().join("restored"), |_, _| ()).unwrap();
+    continues(folder.path(), "restored").await;
+}
+
+fn unpack() -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures/v4/notes.tar.gz");
+    synod_kit::output(std::process::Command::new("tar").args(["-xzf", archive, "-C"]).arg(folder.path()))
+        .unwrap();
+    folder
+}
+
+/// The stored timers fire after the first start, in the order of their deadlines, and not again after the second.
+async fn continues(folder: &Path, data: &str) {
+    let mut rows = std::fs::read_to_string(folder.join("rows")).unwrap();
+    let mut expected = vec!["early", "late", "fired"];
+    for pending in [&["late timer", "early timer", "new"][..], &["new"]] {
+        let node = notes::start(folder.join(data), Start::Existing).await;
+        let memory = node.groups().with_timeout(TIMEOUT).open::<InMemory>("memory").await.unwrap();
+        let (sql, memory) = (node.client().with_timeout(TIMEOUT), memory.with_timeout(TIMEOUT));
+        let texts = async || [sql.ask(&Texts).await.unwrap(), memory.ask(&Texts).await.unwrap()];
+        let last = Command::AddAfter { seconds: 180, text: "new".into() };
+        tokio::try_join!(sql.call(&last), memory.call(&last)).unwrap();
+        assert_eq!(texts().await, [&expected[..]; 2]);
+        assert_eq!(node.read(Consistency::Stale, notes::dump).await.unwrap(), rows);
+
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(200)).await;
+        tokio::time::resume();
+        expected.extend(pending);
+        until_async(async || texts().await.iter().all(|it| it.len() >= expected.len())).await;
+        assert_eq!(texts().await, [&expected[..]; 2]);
+        rows = node.read(Consistency::Stale, notes::dump).await.unwrap();
+        node.stop().await;
+    }
+}
