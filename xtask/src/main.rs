@@ -110,7 +110,8 @@ struct Forward {
 const DEMO: Tool = Tool::of("synod-rig", "a minute")
     .program("synod-demo")
     .alone(&["--no-default-features", "--features=demo"]);
-const DEPLOY: Tool = Tool::of("synod-rig", "two minutes").program("synod-deploy");
+const DEPLOY: Tool =
+    Tool::of("synod-rig", "two minutes").program("synod-deploy").companions(&["synod-kv", "synodctl"]);
 const NTP: Tool = Tool::of("synod-rig", "two minutes").program("synod-ntp");
 const TORTURE: Tool = Tool::of("synod-rig", "two minutes").program("synod-torture").companions(&["synodctl"]);
 const ETCD: Tool = Tool::of("synod-etcd-check", "three minutes").companions(&["synod-etcd"]);

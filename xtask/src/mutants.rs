@@ -81,15 +81,14 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     if !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with all tests of the package");
-        let has_campaigns = ["idgen", "node-check", "raft-check"].contains(&&*args.name);
-        let tests = if has_campaigns { WITH_CAMPAIGNS } else { ["--", "--tests"] };
-        mutate(&root, &folder, args, &[&["--iterate"][..], &tests].concat())?;
+        let tests = if args.name == "idgen" { WITH_CAMPAIGNS } else { ["--", "--tests"] };
+        mutate(&root, &folder, args, &[&["--iterate"][..], &WITH_SLOW_TESTS, &tests].concat())?;
     }
     if args.name == "raft" && !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with the tests of synod-verify");
         // A long timeout, because a slow test would otherwise count as one that noticed the change.
-        let simulate = ["--iterate", "--test-package=synod-verify", "--minimum-test-timeout=300"];
-        mutate(&root, &folder, args, &[&simulate[..], &WITH_CAMPAIGNS].concat())?;
+        let simulate = ["--iterate", "--test-package=synod-verify", "--minimum-test-timeout=900"];
+        mutate(&root, &folder, args, &[&simulate[..], &WITH_SLOW_TESTS, &WITH_CAMPAIGNS].concat())?;
     }
     let path = root.join(format!("docs/reports/mutants-{}.txt", args.name));
     let list = if path.exists() { std::fs::read_to_string(&path)? } else { String::new() };
@@ -117,6 +116,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 
 /// A pattern, because the baseline tests the mutated packages, which may have no campaigns. `--tests` would override it.
 const WITH_CAMPAIGNS: [&str; 2] = ["--cargo-arg=--lib", "--cargo-arg=--test=*"];
+
+const WITH_SLOW_TESTS: [&str; 2] =
+    ["--cargo-arg=--package=synod-slow", "--cargo-arg=--features=synod-slow/run"];
 
 /// Leaves out tests that take longer than all others together.
 const QUICK_TESTS: [&str; 5] = ["--", "--tests", "--", "--skip", "arbitrary_input"];

@@ -49,7 +49,7 @@ const EVERYWHERE: &[(&str, &str)] = &[
     ("todo!", "write it, or leave the feature out"),
     ("unimplemented!", "write it, or return a typed error"),
     ("dbg!", "remove it, or record a trace event"),
-    ("#[ignore", "make the test quick enough to run, or delete it"),
+    ("#[ignore", "move the test to the second tier with `#[synod_slow::slow]`"),
     ("unsafe", "find the safe way, or a crate that has one"),
     ("lazy_static!", "use `std::sync::LazyLock`"),
 ];

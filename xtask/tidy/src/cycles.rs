@@ -48,7 +48,10 @@ fn path<'i>(
 
 /// The file of this crate that an import refers to. A crate's root isn't one, because it declares all modules.
 fn imported_file(importer: &str, path: &str, files: &BTreeSet<&str>) -> Option<String> {
-    let root = importer.get(..importer.find("/src/")? + "/src".len())?;
+    let folders = importer.rmatch_indices('/').filter_map(|(at, _)| importer.get(..at));
+    let is_root =
+        |folder: &&str| folder.ends_with("/src") || files.contains(format!("{folder}/main.rs").as_str());
+    let root = folders.filter(|folder| folder.contains("/src")).find(is_root)?;
     let is_file = |module: &str| files.contains(format!("{module}.rs").as_str());
     // The folder of a module's children, which is also the path of its file without `.rs`.
     let own = importer.trim_end_matches(".rs");

@@ -10,11 +10,14 @@ mod layers;
 mod lengths;
 mod links;
 mod manifests;
+mod modules;
 mod paths;
 mod purity;
 mod rust;
+mod targets;
 #[cfg(test)]
 mod testing;
+mod tiers;
 mod traits;
 mod tree;
 
@@ -81,6 +84,7 @@ const RULES: &[Rule] = &[
     layers::check,
     paths::check,
     links::check,
+    tiers::check,
 ];
 
 fn main() -> std::process::ExitCode {

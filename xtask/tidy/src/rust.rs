@@ -31,6 +31,8 @@ pub(super) struct RustFile {
     pub(super) functions: Vec<Function>,
     /// The paths of all private imports, with their lines.
     pub(super) imports: Vec<(String, usize)>,
+    /// Where the files of its modules can be.
+    pub(super) module_files: Vec<String>,
     /// Why it could not be parsed.
     pub(super) error: Option<(usize, String)>,
     test_lines: Vec<RangeInclusive<usize>>,
@@ -47,7 +49,10 @@ impl RustFile {
             Err(error) => file.error = Some((error.span().start().line, error.to_string())),
         }
         match syn::parse_file(text) {
-            Ok(parsed) => file.visit_file(&parsed),
+            Ok(parsed) => {
+                file.module_files = super::modules::files(path, &parsed.items);
+                file.visit_file(&parsed);
+            }
             Err(error) => file.error = Some((error.span().start().line, error.to_string())),
         }
         file

@@ -83,6 +83,8 @@ pub(super) struct Tree {
     pub(super) packages: Vec<Package>,
     /// The members in the root manifest.
     pub(super) members: Vec<String>,
+    /// Those that `cargo test` runs.
+    pub(super) default_members: Vec<String>,
     /// The Rust sources.
     pub(super) rust: Vec<RustFile>,
 }
@@ -116,7 +118,8 @@ impl Tree {
         }
         for (path, text) in &tree.files {
             if path == "Cargo.toml" {
-                tree.members = members(text).context("Cargo.toml")?;
+                tree.members = members(text, "members").context("Cargo.toml")?;
+                tree.default_members = members(text, "default-members").context("Cargo.toml")?;
             }
             if path == "Cargo.toml" || path.ends_with("/Cargo.toml") {
                 tree.packages.extend(Package::parse(path, text)?);
@@ -150,9 +153,9 @@ impl Tree {
     }
 }
 
-fn members(root_manifest: &str) -> anyhow::Result<Vec<String>> {
+fn members(root_manifest: &str, key: &str) -> anyhow::Result<Vec<String>> {
     let manifest: toml::Table = root_manifest.parse()?;
-    let listed = manifest.get("workspace").and_then(|it| it.get("members")).and_then(toml::Value::as_array);
+    let listed = manifest.get("workspace").and_then(|it| it.get(key)).and_then(toml::Value::as_array);
     Ok(listed.into_iter().flatten().filter_map(toml::Value::as_str).map(str::to_owned).collect())
 }
 

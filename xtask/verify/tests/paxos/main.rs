@@ -160,7 +160,8 @@ fn logs_are_consistent_with_churn() {
 /// So CI doesn't depend on a lucky seed.
 #[test]
 fn each_quarter_of_the_seeds_of_ci_finds_the_faults_that_need_churn() {
-    let script = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/run")).unwrap();
+    let script =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/areas/paxos")).unwrap();
     for seeds in churn::quarters_of_seeds(&script, "paxos").unwrap() {
         for (fault, invariant) in
             [(Fault::ReadAcrossChanges, "read-freshness"), (Fault::LearnerKeepsLeading, "leader votes")]

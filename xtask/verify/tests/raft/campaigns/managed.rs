@@ -33,7 +33,8 @@ fn voters_change_all_the_time_while_links_are_delayed() {
 /// So CI doesn't depend on a lucky seed.
 #[test]
 fn each_quarter_of_the_seeds_of_ci_finds_a_learner_that_keeps_leading() {
-    let script = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/run")).unwrap();
+    let script =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/areas/raft")).unwrap();
     let plant = Some(Plant::Core(Fault::LearnerKeepsLeading));
     for seeds in churn::quarters_of_seeds(&script, "raft").unwrap() {
         let found = seeds.clone().find_map(|seed| simulate(seed, CHURN, plant).0.violation);
