@@ -55,6 +55,7 @@ fn no_order_is_denied(steps: &[Step], merges: bool) -> Result<(), TestCaseError>
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn clock_bloom_ordered_events_are_always_reported_as_ordered(steps in steps(4)) {
         no_order_is_denied(&steps, true)?;
@@ -131,6 +132,7 @@ fn excess<const CELLS: usize, const HASHES: usize>(
     (most, ratio)
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_bloom_errors_are_no_more_frequent_than_stated() {
     for (small, large) in [
@@ -172,6 +174,7 @@ fn by_sums(small: &BloomClock<64, 3>, large: &BloomClock<64, 3>) -> f64 {
     (1.0 - missed_once.powi(sum(large))).powi(sum(small))
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_bloom_the_check_finds_a_bound_that_is_wrong_after_merges() {
     for (small, large) in

@@ -148,6 +148,7 @@ fn clock_p26_only_the_shortest_encoding_is_accepted() {
 }
 
 /// Recursion at the maximum depth fits on the small stack of a test thread.
+#[synod_slow::slow]
 #[test]
 fn clock_p26_depth_is_bounded() {
     let mut stamp = Stamp::seed();

@@ -33,12 +33,14 @@ fn compile_error(name: &str, features: &str) -> Option<String> {
     (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_crate_compiles_without_the_standard_library() {
     assert_eq!(compile_error("synod-clock-no-std", ""), None);
     assert_eq!(compile_error("synod-clock-no-std-serde", "'ntp', 'serde', 'smear'"), None);
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_check_finds_the_standard_library() {
     let said = compile_error("synod-clock-with-std", "'std'").expect("the standard library was not found");

@@ -261,6 +261,7 @@ impl Clocks for Dense {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn clock_vector_order_is_happened_before(steps in steps(4)) {
         order_is_happened_before(&steps, Mistake::None)?;

@@ -336,6 +336,7 @@ fn paxos_s21_s26_a_change_with_an_unknown_outcome_can_be_the_base_of_the_next() 
 }
 
 /// No node has all registers, and there are more than are copied at once.
+#[synod_slow::slow]
 #[test]
 pub(crate) fn paxos_s18_registers_move_to_the_new_members() {
     let mut cluster = Cluster::new();

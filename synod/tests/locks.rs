@@ -89,6 +89,7 @@ async fn locks_in_one_process() {
     assert!(Locks::local(folder.path()).is_err(), "another process could use the same folder");
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_in_a_cluster_survive_its_leader() {
     let folder = tempfile::tempdir().unwrap();
@@ -159,6 +160,7 @@ fn somebody_notices_work_that_blocks_the_runtime() {
 }
 
 /// Nobody gets a lock before the work of its last holder has ended.
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn work_never_overlaps() {
     let folder = tempfile::tempdir().unwrap();
@@ -221,6 +223,7 @@ async fn a_folder_can_be_used_again_at_once() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_cannot_harm_each_other() {
     type Command = <LockTable as App>::Command;

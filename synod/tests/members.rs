@@ -78,6 +78,7 @@ async fn the_older_of_two_processes_with_the_same_id_stops() {
     until(&mut new, &[(1, State::Alive), (2, State::Alive)]).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn others_know_the_last_of_many_values() {
     let one = Members::start(options(1, &[])).await.unwrap();

@@ -37,6 +37,7 @@ async fn nodes_join_vote_and_are_replaced_while_clients_go_on() {
 }
 
 #[cfg(feature = "paxos")]
+#[synod_slow::slow]
 #[tokio::test]
 async fn nodes_of_multi_paxos_do_the_same() {
     join_vote_and_replace(Protocol::Paxos).await;
@@ -120,6 +121,7 @@ impl App for Unordered {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn nodes_notice_that_their_states_differ_and_readers_follow_changes() {
     let data = tempfile::tempdir().unwrap();
@@ -153,6 +155,7 @@ async fn nodes_notice_that_their_states_differ_and_readers_follow_changes() {
 
 /// Whoever runs the same command after losing a disk must not end up with more and more dead voters, or with other nodes that believe to
 /// be removed.
+#[synod_slow::slow]
 #[tokio::test]
 async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
     let data = tempfile::tempdir().unwrap();
@@ -188,6 +191,7 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
     assert_eq!(first.client().query(&0).await, Ok(0));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn with_an_autopilot_a_spare_node_takes_the_place_of_a_dead_one() {
     let data = tempfile::tempdir().unwrap();
@@ -221,6 +225,7 @@ async fn a_node_keeps_its_protocol() {
     assert!(matches!(other, Err(StartError::Protocol("raft"))), "{other:?}");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn an_empty_folder_is_not_an_existing_node() {
     let data = tempfile::tempdir().unwrap();

@@ -50,6 +50,7 @@ async fn every_node_changes_registers_and_a_node_without_its_disk_is_refused() {
     assert_eq!(one.get("greeting").await, Ok(None));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn registers_survive_when_every_node_is_replaced() {
     let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
@@ -97,6 +98,7 @@ async fn a_failed_first_start_does_not_spoil_the_folder() {
     assert_eq!(node.set("key", "value").await, Ok(()));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_of_another_cluster_is_not_added() {
     let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());
@@ -105,6 +107,7 @@ async fn a_node_of_another_cluster_is_not_added() {
     assert_says(one.add_node(2, foreign.address()).await.unwrap_err(), "belongs to another cluster");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_new_node_refuses_a_wiped_one_that_it_has_never_met() {
     let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());

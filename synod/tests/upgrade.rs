@@ -73,6 +73,7 @@ impl App for New {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_killed_and_upgraded_under_load() {
     match role().unwrap_or_default().lines().collect::<Vec<_>>()[..] {

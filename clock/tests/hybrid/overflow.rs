@@ -24,6 +24,7 @@ fn overflows<L: Resolution>(extra: u64) {
     assert_eq!(clock.statistics().carried, 1);
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p18_a_full_logical_part_carries_in_every_resolution() {
     overflows::<Micros>(5);

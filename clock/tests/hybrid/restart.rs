@@ -275,6 +275,7 @@ fn writes_ahead(set_back: u64, per_ms: u64) -> (u64, u64) {
     (writes, refused)
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p22_a_clock_ahead_of_its_wall_clock_rarely_writes() {
     for set_back in [0, SECOND, 5 * SECOND] {

@@ -51,6 +51,7 @@ fn stamps_follow_causality_despite_drift_steps_restarts_and_crashes() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn without_steps_no_clock_is_further_ahead_than_wall_clocks_differ() {
     let mut most = 0;

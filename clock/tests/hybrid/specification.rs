@@ -182,6 +182,7 @@ fn explore<const BITS: u32>(name: &str) {
     assert_eq!(seen.len(), bounds.states, "{name}: the specification has a different number of states");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_clock_reaches_exactly_the_states_of_the_specification() {
     explore::<3>("hybrid-paper");

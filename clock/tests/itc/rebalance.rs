@@ -18,6 +18,7 @@ fn the_error_after_1023_sessions_names_the_repair() {
     assert!(ItcError::TooDeep.to_string().contains("Stamp::rebalance"));
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_repair_works_repeatedly_while_a_session_is_still_open() {
     let mut gateway = Stamp::seed();

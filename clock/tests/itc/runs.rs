@@ -128,6 +128,7 @@ fn agrees_with_causal_histories<P: Peer>(steps: &[Step]) -> Result<(), TestCaseE
 
 proptest! {
     #![proptest_config(Config::with_cases(48))]
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_agrees_with_causal_histories(steps in runs(2..=64usize, 120)) {
         agrees_with_causal_histories::<Stamp>(&steps)?;
@@ -135,12 +136,14 @@ proptest! {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_few_peers_agree_with_causal_histories(steps in runs(2..=5usize, 80)) {
         agrees_with_causal_histories::<Stamp>(&steps)?;
     }
 
     /// Stamps are not only correct: their trees and their encoding are exactly those of the paper.
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_stamps_and_encodings_equal_the_papers(steps in runs(1..=24usize, 100)) {
         let mut peers = vec![(Stamp::seed(), paper::Stamp::seed())];

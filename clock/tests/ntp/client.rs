@@ -141,6 +141,7 @@ fn between(rng: &mut Rng, low: i64, high: i64) -> i64 {
     low + i64::try_from(rng.below(span)).unwrap()
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p28_the_interval_contains_true_time_although_one_server_lies() {
     let mut stepped = 0;

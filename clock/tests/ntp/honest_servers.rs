@@ -105,6 +105,7 @@ impl Network {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p28_rare_answers_teach_no_wrong_frequency_and_the_interval_holds() {
     let networks = [
@@ -136,6 +137,7 @@ fn clock_p28_rare_answers_teach_no_wrong_frequency_and_the_interval_holds() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p28_the_interval_holds_even_if_the_best_sample_is_hours_old() {
     for (poll_s, servers) in [(1024, 1), (1024, 3), (8192, 3)] {

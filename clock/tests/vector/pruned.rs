@@ -155,11 +155,13 @@ fn forgetful_runs() -> impl Strategy<Value = (Vec<Step>, [bool; 4])> {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn clock_p25_every_claimed_order_is_true_when_processes_join((steps, forgets) in forgetful_runs()) {
         joining(&steps, forgets, false)?;
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p25_every_claimed_order_is_true((steps, forgets) in forgetful_runs()) {
         let clocks = [(); 4].map(|()| PrunedClock::from(VectorClock::new()));

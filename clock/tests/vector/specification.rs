@@ -107,6 +107,7 @@ fn states(cfg: &str) -> usize {
     line.parse().unwrap()
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_vector_reaches_the_states_of_the_specification() {
     assert_eq!(explore(2, 3), states(include_str!("../../spec/vector-two.cfg")));

@@ -21,6 +21,7 @@ const WAIT: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 /// The number of seats tells their databases apart.
 const VENUES: [(&str, u16); 2] = [("opera", 5000), ("circus", 5001)];
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn promises_hold_through_all_faults() {
     let mut test = Test { cluster: Cluster::bootstrap().await, loads: Default::default() };

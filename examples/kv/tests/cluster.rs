@@ -169,6 +169,7 @@ async fn a_node_that_is_asked_to_stop_answers_open_requests_first() {
 }
 
 /// Neither connections that send nothing nor requests that never end may keep others out for long.
+#[synod_slow::slow]
 #[tokio::test]
 async fn slow_clients_do_not_stop_others() {
     let nodes = Nodes::start(1).await;
@@ -188,6 +189,7 @@ async fn slow_clients_do_not_stop_others() {
     assert_eq!(slow[1].read(&mut [0]).await.unwrap(), 0, "the idle connection is closed");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn without_a_quorum_only_stale_reads_work() {
     let mut nodes = Nodes::start(3).await;

@@ -9,6 +9,7 @@ use synod_kv::config::Task;
 use synod_kv::server::run;
 use synod_kv::service::Expect;
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn every_node_can_be_replaced() {
     let mut nodes = Nodes::start(3).await;
@@ -37,6 +38,7 @@ async fn a_leader_can_hand_over_and_leave() {
     nodes.client().put("k", "v", Expect::Anything).await.unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_removed_node_stops_and_cannot_return_by_accident() {
     let mut nodes = Nodes::start(3).await;
@@ -49,6 +51,7 @@ async fn a_removed_node_stops_and_cannot_return_by_accident() {
     assert_eq!(nodes.members().await, [(1, true), (2, true)]);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn all_nodes_can_move_at_once() {
     let mut nodes = Nodes::start(3).await;
@@ -61,6 +64,7 @@ async fn all_nodes_can_move_at_once() {
 }
 
 /// The others still need the writes that a node without its disk has forgotten.
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_wiped_disk_loses_no_acknowledged_write() {
     let mut nodes = Nodes::start(3).await;

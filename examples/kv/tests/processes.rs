@@ -78,17 +78,20 @@ async fn never_reads_old_values(flags: &str) {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_paused_leader_reads_nothing_old() {
     never_reads_old_values("").await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_paused_leader_with_a_lease_reads_nothing_old() {
     never_reads_old_values("--lease-drift-ppm 1000").await;
 }
 
 /// The others still need the write that the node without its disk has forgotten.
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_wiped_disk_loses_no_acknowledged_write() {
     let mut nodes = start("").await;

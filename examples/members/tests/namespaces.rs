@@ -73,11 +73,13 @@ fn f12_both_sides_of_a_partition_trust_their_own_and_find_each_other_again() {
     assert_eq!(wrong, [0, 0], "members declared others on their own side dead\n{}", lab.reports());
 }
 
+#[synod_slow::slow]
 #[test]
 fn f15_a_member_that_hears_nobody_is_excluded_only_once() {
     one_way("a member that hears nobody", |other| (other, 5));
 }
 
+#[synod_slow::slow]
 #[test]
 fn f15_a_member_that_nobody_hears_is_excluded_only_once() {
     one_way("a member that nobody hears", |other| (5, other));

@@ -39,6 +39,7 @@ async fn work(
     (added, taken, waits)
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_job_is_lost_or_done_twice_when_leaders_are_killed() {
     let kills: usize = std::env::var("KILLS").ok().and_then(|kills| kills.parse().ok()).unwrap_or(3);

@@ -3,6 +3,7 @@
 use synod::sim::Simulation;
 use synod_queue::{Command, Queue};
 
+#[synod_slow::slow]
 #[test]
 fn every_job_is_done_once() {
     Simulation::of(Queue::default).run(

@@ -43,6 +43,7 @@ async fn follow(client: Client<Scheduler>, seen: watch::Sender<Vec<Assignment>>)
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_job_is_lost_and_no_stale_dispatcher_assigns_one() {
     let faults: usize = std::env::var("FAULTS").map_or(4, |faults| faults.parse().unwrap());

@@ -261,6 +261,7 @@ fn compare_states(name: &str) {
     assert_eq!(seen.len(), bounds.states, "{name}: the specification has a different number of states");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_generator_reaches_the_states_of_the_specification() {
     for configuration in ["restarts", "two-nodes", "handed-on", "lies", "lies-and-crashes", "end"] {

@@ -75,6 +75,7 @@ fn links_and_folders_are_rejected() {
     assert!(!elsewhere.exists());
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_file_that_is_removed_while_it_is_locked_does_not_count() {
     let folder = tempfile::tempdir().unwrap();

@@ -27,12 +27,14 @@ fn complaint(name: &str, features: &str) -> String {
     said
 }
 
+#[synod_slow::slow]
 #[test]
 fn core_and_alloc_are_enough() {
     assert_eq!(complaint("bare", "'generators'"), "");
     assert_eq!(complaint("bare-serde", "'generators', 'serde'"), "");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_check_notices_the_standard_library() {
     let said = complaint("with-std", "'generators', 'std'");

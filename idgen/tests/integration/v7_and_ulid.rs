@@ -34,6 +34,7 @@ fn unique<Id: Ord + Copy + Send>(make: impl Fn() -> Id + Sync) -> Vec<Id> {
     all
 }
 
+#[synod_slow::slow]
 #[test]
 fn idgen_p14_eight_threads_make_different_v7_uuids_in_order() {
     for method in [V7Method::Counter, V7Method::Precision] {
@@ -45,6 +46,7 @@ fn idgen_p14_eight_threads_make_different_v7_uuids_in_order() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn idgen_p14_eight_threads_make_different_ulids_and_v6_uuids() {
     let ids = UlidGenerator::with(System, Fixed(0), UlidOptions::default());

@@ -8,6 +8,7 @@ use synod_transport::rng::Rng;
 
 use super::world::World;
 
+#[synod_slow::slow]
 #[test]
 fn any_cluster_settles_with_nothing_left_to_improve() {
     for seed in 0..300 {
@@ -37,6 +38,7 @@ fn the_same_input_gives_the_same_steps() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn growing_and_shrinking_take_few_moves() {
     for seed in 0..12 {

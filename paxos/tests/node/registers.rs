@@ -118,6 +118,7 @@ fn a_replacement_copies_many_registers_in_each_round_trip() {
     assert!(has_copied(&cluster, keys));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_replacement_ends_while_keys_are_created_ahead_of_it() {
     let (mut cluster, mut next) = (Cluster::new(20 * MS, GIGABIT, MS), 500);

@@ -186,6 +186,7 @@ fn refuses_everything(mut node: Node, fatal: Fatal) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
+    #[synod_slow::slow]
     #[test]
     fn arbitrary_inputs_never_panic(
             seed: u64, style in prop_oneof![Just(Style::Near), Just(Style::Small), Just(Style::Wild)]
@@ -196,6 +197,7 @@ proptest! {
 }
 
 /// With these inputs, nodes lead, commit entries, and detect every kind of broken invariant.
+#[synod_slow::slow]
 #[test]
 fn arbitrary_inputs_reach_interesting_states() {
     let mut reasons = BTreeSet::new();

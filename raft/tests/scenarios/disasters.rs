@@ -142,6 +142,7 @@ fn try_seeds(scenario: fn(u64) -> Verdict) -> Verdict {
     Ok(())
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_node_is_replaced_under_load() -> Verdict {
     try_seeds(|seed| {
@@ -160,6 +161,7 @@ fn every_node_is_replaced_under_load() -> Verdict {
 
 /// Node 3 lacks what nodes 1 and 2 have acknowledged. Then node 1 loses its disk, and a new node takes part instead. Whoever runs or
 /// fails after that, in whatever order, nothing may be lost.
+#[synod_slow::slow]
 #[test]
 fn a_wiped_disk_loses_nothing() -> Verdict {
     try_seeds(|seed| {
@@ -180,6 +182,7 @@ fn a_wiped_disk_loses_nothing() -> Verdict {
 }
 
 /// One node is left. It has everything that it knew to be committed, and continues alone, far above all earlier indexes.
+#[synod_slow::slow]
 #[test]
 fn a_survivor_continues_after_a_lost_majority() -> Verdict {
     try_seeds(|seed| {

@@ -134,6 +134,7 @@ async fn status_names_a_node_whose_snapshots_fail() {
     shell.fails("snapshot", "node 1: the default group took no snapshot: ").await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn status_names_a_stalled_replica() {
     let mut shell = Shell::new();
@@ -159,6 +160,7 @@ async fn a_transfer_says_that_a_preferred_leader_will_return() {
     assert_eq!(shell.ok("transfer 1").await, "node 1 is the leader\n");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn status_shows_the_members_and_without_a_leader_each_seed() {
     let mut shell = Shell::new();

@@ -63,6 +63,7 @@ async fn a_lease_from_after_the_backup_is_outwaited<A: App + Default>(protocol: 
     assert!((wait..wait + Duration::from_secs(2)).contains(&told.elapsed()), "{:?}", told.elapsed());
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restored_application_grants_no_lock_until_earlier_leases_have_ended() {
     for protocol in PROTOCOLS {
@@ -70,6 +71,7 @@ async fn a_restored_application_grants_no_lock_until_earlier_leases_have_ended()
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restored_lock_service_grants_no_lock_until_earlier_leases_have_ended() {
     for protocol in PROTOCOLS {
@@ -77,6 +79,7 @@ async fn a_restored_lock_service_grants_no_lock_until_earlier_leases_have_ended(
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
     for protocol in PROTOCOLS {
@@ -124,6 +127,7 @@ async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn each_restore_needs_a_decision_of_its_own() {
     for protocol in PROTOCOLS {
@@ -147,6 +151,7 @@ async fn each_restore_needs_a_decision_of_its_own() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_number_is_granted_and_renewed_during_a_suspension() {
     for protocol in PROTOCOLS {

@@ -70,11 +70,13 @@ async fn a_backup_of_raft_under_load_has_every_acknowledged_write() {
     restores_what_was_acknowledged_under_load(Protocol::Raft, Format::Cbor).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_backup_of_paxos_under_load_has_every_acknowledged_write() {
     restores_what_was_acknowledged_under_load(Protocol::Paxos, Format::Cbor).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_backup_of_format_version_2_under_load_has_every_acknowledged_write() {
     restores_what_was_acknowledged_under_load(Protocol::Raft, Format::Postcard).await;
@@ -114,17 +116,20 @@ async fn locks_expire_and_tokens_grow(protocol: Protocol) {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn restored_locks_expire_and_no_token_repeats_with_raft() {
     locks_expire_and_tokens_grow(Protocol::Raft).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn restored_locks_expire_and_no_token_repeats_with_paxos() {
     locks_expire_and_tokens_grow(Protocol::Paxos).await;
 }
 
 /// The old generator has begun after the backup, and keeps making ids below its ceiling although its cluster is gone.
+#[synod_slow::slow]
 #[tokio::test]
 async fn snowflake_ids_begin_above_all_that_the_lost_cluster_has_allowed() {
     let (data, memory) = (tempfile::tempdir().unwrap(), MemoryStorage::default());

@@ -139,6 +139,7 @@ async fn a_database_is_streamed_with_an_exact_total_and_restored() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn backups_are_limited_and_those_of_vanished_clients_are_released() {
     let (data, database) = (tempfile::tempdir().unwrap(), Database::default());

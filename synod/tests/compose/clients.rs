@@ -47,6 +47,7 @@ impl Network for Counting {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn thousands_of_callers_share_one_session_and_one_connection_to_each_node() {
     let cluster = Cluster::start(3, List::default).await.unwrap();
@@ -77,6 +78,7 @@ async fn a_silent_node_does_not_cost_a_client_its_working_connection_to_another(
     assert_eq!(connections.load(Ordering::Relaxed), 2, "one to the seed, and one to the leader");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_cluster_of_format_version_2_serves_concurrent_callers_before_and_after_its_migration() {
     let cluster = simulate_with::<List>(1, |it| it.format = Format::Postcard).await;
@@ -94,6 +96,7 @@ async fn a_cluster_of_format_version_2_serves_concurrent_callers_before_and_afte
     assert_eq!(sessions(node).await, opened);
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_call_holds_up_nobody_and_has_no_effect_after_the_next_one() {
     let cluster = Cluster::start(3, List::default).await.unwrap();
@@ -132,6 +135,7 @@ async fn a_command_that_is_too_long_is_refused_and_disturbs_no_other() {
     assert!(matches!((before.unwrap().0, after.unwrap().0), (1, 2) | (2, 1)));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_long_replies_does_not_break_the_connection() {
     let (cluster, connections) = (Cluster::start(1, Sum::default).await.unwrap(), Arc::default());
@@ -227,6 +231,7 @@ async fn a_query_for_the_leader_follows_the_leadership() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_watch_resumes_on_another_node_without_gaps_or_duplicates() {
     let mut cluster = Cluster::start(3, List::default).await.unwrap();
@@ -248,6 +253,7 @@ async fn a_watch_resumes_on_another_node_without_gaps_or_duplicates() {
     assert_eq!(soon(seen).await.unwrap(), Vec::from_iter(1..=12));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_watch_fails_without_a_quorum_but_survives_an_election() {
     let mut cluster = Cluster::start(3, List::default).await.unwrap();

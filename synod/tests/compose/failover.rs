@@ -22,6 +22,7 @@ async fn outage(cluster: &mut Cluster<List>) -> Duration {
     outage
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_killed_leader_is_replaced_at_once() {
     for protocol in PROTOCOLS {
@@ -36,6 +37,7 @@ async fn a_killed_leader_is_replaced_at_once() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_leader_lease_is_waited_out_but_no_longer() {
     for protocol in PROTOCOLS {
@@ -81,6 +83,7 @@ async fn a_running_voter_is_not_removed_right_after_another_has_crashed() {
 }
 
 /// To the follower, this looks exactly like the leader's death.
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_loses_its_connections_does_not_disturb_a_healthy_leader() {
     for protocol in PROTOCOLS {

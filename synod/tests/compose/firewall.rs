@@ -31,6 +31,7 @@ async fn all_write(clients: &[Client<List>]) {
     timeout(3 * ELECTION_TIMEOUT, calls).await.expect("writes must resume within three election timeouts");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn clients_forwarded_calls_sleeping_groups_watches_and_locks_go_on() {
     for protocol in PROTOCOLS {

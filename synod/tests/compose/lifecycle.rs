@@ -18,6 +18,7 @@ fn in_memory(storage: &MemoryStorage) -> NodeBuilder<List> {
     local::<List>(storage.clone())
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_joiner_that_crashes_at_any_time_finishes_however_it_is_restarted() {
     for (after_ms, restart) in (0..400).step_by(35).zip([Start::Existing, Start::Bootstrap].iter().cycle()) {

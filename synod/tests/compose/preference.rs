@@ -46,6 +46,7 @@ fn term(cluster: &Cluster<List>) -> u64 {
     cluster.node(0).status().term
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn leadership_returns_after_a_transfer_and_ever_later_after_crashes() {
     for protocol in PROTOCOLS {
@@ -70,6 +71,7 @@ async fn leadership_returns_after_a_transfer_and_ever_later_after_crashes() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_learner_a_full_disk_a_lag_and_a_one_way_link_cause_no_election() {
     for protocol in PROTOCOLS {
@@ -98,6 +100,7 @@ async fn a_learner_a_full_disk_a_lag_and_a_one_way_link_cause_no_election() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nodes_that_prefer_each_other_do_not_take_turns() {
     for protocol in PROTOCOLS {
@@ -118,6 +121,7 @@ async fn leaders_after(groups: &Groups, seconds: u64) -> Vec<(u64, usize)> {
     counts.into_iter().collect()
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn groups_are_balanced_within_the_preferred_zone_and_then_sleep() {
     let zones = |start, it: &mut NodeOptions| {
@@ -143,6 +147,7 @@ async fn groups_are_balanced_within_the_preferred_zone_and_then_sleep() {
     assert_eq!(cluster.node(0).status().committed, committed);
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_draining_node_loses_its_preference() {
     let cluster = start(Protocol::Raft, true, |_, it| prefer(it, &[0, 2])).await;

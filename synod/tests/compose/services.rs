@@ -123,6 +123,7 @@ async fn increment(registers: &RegisterClient) -> u64 {
 }
 
 /// The client next to the leader needs no round trip, and never pauses.
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_distant_updater_gets_its_turn() {
     let cluster = Cluster::start(3, List::default).await.unwrap();
@@ -163,6 +164,7 @@ async fn plain_operations_see_the_value_of_an_updated_register() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn leaderless_registers_count_exactly_for_local_and_remote_updaters() {
     let data = tempfile::tempdir().unwrap();

@@ -21,6 +21,7 @@ async fn write(cluster: &Cluster<List>, rounds: u64) {
     futures_util::future::join_all((0..3).map(|_| writer())).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn if_all_disks_are_slow_the_leader_stays_and_writes_go_on() {
     for protocol in PROTOCOLS {
@@ -34,6 +35,7 @@ async fn if_all_disks_are_slow_the_leader_stays_and_writes_go_on() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nodes_with_slow_disks_elect_a_leader() {
     let cases: [&[u32]; 6] = [&[1], &[1, 1, 1], &[1, 1, 1, 1, 1], &[0, 0, 4], &[0, 0, 0, 3, 3], &[2, 2, 2]];
@@ -69,6 +71,7 @@ async fn a_leader_with_the_only_slow_disk_is_replaced() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_leadership_can_be_transferred_between_slow_disks() {
     for protocol in PROTOCOLS {

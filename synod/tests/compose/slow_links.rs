@@ -75,6 +75,7 @@ async fn catches_up(case: Case) {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_of_20_mib_arrives_at_20_mbit() {
     let (payload, bits_per_second) = (20 * MIB, 20 * MBIT);
@@ -82,6 +83,7 @@ async fn a_snapshot_of_20_mib_arrives_at_20_mbit() {
         .await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_log_of_10_mib_arrives_at_8_mbit() {
     let (payload, bits_per_second) = (10 * MIB, 8 * MBIT);
@@ -89,6 +91,7 @@ async fn a_log_of_10_mib_arrives_at_8_mbit() {
         .await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn little_is_sent_twice_on_any_link() {
     for source in [Source::Snapshot, Source::Log, Source::RestoredLog] {
@@ -105,6 +108,7 @@ async fn little_is_sent_twice_on_any_link() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn more_writes_than_the_link_can_carry_cause_no_election() {
     for protocol in PROTOCOLS {

@@ -55,6 +55,7 @@ async fn assert_stalled(node: &Node<synod::Replica<Sum>>, text: &str) {
     assert!(why.contains(text) && why.contains("the disk is on fire"), "{why}");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
     for protocol in PROTOCOLS {
@@ -77,6 +78,7 @@ async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_full_leader_says_so_if_the_nodes_with_room_are_stalled() {
     let cluster = start(3, Protocol::Raft, &[1, 2]).await;
@@ -93,6 +95,7 @@ async fn a_full_leader_says_so_if_the_nodes_with_room_are_stalled() {
     assert_eq!(client.call(&1).await, Ok(14));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
     for protocol in PROTOCOLS {
@@ -137,6 +140,7 @@ async fn a_group_leaves_its_preferred_leader_while_that_is_stalled() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn without_a_healthy_node_clients_learn_the_cause_but_get_no_reply() {
     for nodes in [1, 3] {
@@ -156,6 +160,7 @@ async fn clients(cluster: &Cluster<Sum>) -> [Client<Sum>; 2] {
     [remote.client(), remote.groups().open("a").await.unwrap()]
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_last_replica_that_applies_commands_may_neither_stop_nor_be_drained_for_its_removal() {
     for (group, name) in ["the default group", "the group \"a\""].into_iter().enumerate() {
@@ -185,6 +190,7 @@ async fn the_last_replica_that_applies_commands_is_not_removed() {
     admin.remove(stalled).await.unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_group_that_is_stalled_everywhere_leaves_its_nodes_ready_for_the_others() {
     let cluster = start(3, Protocol::Raft, &[0, 1, 2]).await;

@@ -104,6 +104,7 @@ async fn timers_fire_on_time_without_any_client_unless_they_are_cancelled() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_crash_of_a_leader_does_not_restart_a_timer() {
     for protocol in PROTOCOLS {
@@ -118,6 +119,7 @@ async fn the_crash_of_a_leader_does_not_restart_a_timer() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_timer_fires_once_although_all_nodes_restart_before_and_after() {
     for protocol in PROTOCOLS {
@@ -133,6 +135,7 @@ async fn a_timer_fires_once_although_all_nodes_restart_before_and_after() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_distant_timer_writes_nothing_to_the_log() {
     let (_cluster, clients) = start(Protocol::Raft).await;

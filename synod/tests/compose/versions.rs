@@ -86,6 +86,7 @@ async fn all_refuse(clients: &[Client<New>]) {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_variant_is_refused_until_the_last_member_is_upgraded() {
     let setups = PROTOCOLS.iter().map(|it| (*it, Format::Cbor)).chain([(Protocol::Raft, Format::Postcard)]);
@@ -145,6 +146,7 @@ async fn a_rollback_is_noticed_at_once_and_only_the_members_of_a_group_count() {
     assert_eq!(first.call(&NewCommand::Double).await, Ok(0));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_refused_retry_stays_in_doubt() {
     let mut site = Site::new(Protocol::Raft, Format::Cbor);

@@ -69,6 +69,7 @@ async fn format<A: App>(node: &Node<Replica<A>>) -> Format {
     node.handle().read(Consistency::Stale, Replica::format).await.unwrap()
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn nested_serde_shapes_survive_calls_snapshots_and_restarts() {
     let (data, mut runner, shapes) = (tempfile::tempdir().unwrap(), TestRunner::deterministic(), shape());

@@ -86,6 +86,7 @@ async fn copies_of_running_nodes_are_refused(protocol: Protocol, count: usize) {
     site.restart("0", 0).await.unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_running_node_is_refused_however_often_it_starts() {
     copies_of_running_nodes_are_refused(Protocol::Raft, 3).await;
@@ -93,6 +94,7 @@ async fn a_copy_of_a_running_node_is_refused_however_often_it_starts() {
     copies_of_running_nodes_are_refused(Protocol::Raft, 1).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member_for_a_copy() {
     for protocol in PROTOCOLS {
@@ -118,6 +120,7 @@ async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn one_peer_that_reaches_the_original_is_enough() {
     let (site, nodes) = Site::start(Protocol::Raft, 3).await;
@@ -128,6 +131,7 @@ async fn one_peer_that_reaches_the_original_is_enough() {
     assert_healthy(&nodes).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_copy_waits_out_a_brief_partition_of_the_original() {
     let (site, nodes) = Site::start(Protocol::Raft, 3).await;
@@ -144,6 +148,7 @@ async fn a_copy_waits_out_a_brief_partition_of_the_original() {
     assert_healthy(&nodes).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_has_started_alone_stops_when_it_meets_the_others() {
     let (site, nodes) = Site::start(Protocol::Paxos, 3).await;
@@ -155,6 +160,7 @@ async fn a_copy_that_has_started_alone_stops_when_it_meets_the_others() {
     assert_healthy(&nodes).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_moves_and_its_old_directory_is_refused() {
     for protocol in PROTOCOLS {
@@ -170,6 +176,7 @@ async fn a_node_moves_and_its_old_directory_is_refused() {
 }
 
 /// The old host says nothing, and its connections stay open. If it was only cut off, it finds its place taken.
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_returns_elsewhere_while_its_old_connections_are_half_open() {
     let (site, mut nodes) = Site::start(Protocol::Raft, 3).await;
@@ -184,6 +191,7 @@ async fn a_node_returns_elsewhere_while_its_old_connections_are_half_open() {
 }
 
 /// The backup is from the last run, so its next incarnation is new. No leader remembers what the node had acknowledged.
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_backup_is_refused_after_the_whole_cluster_has_restarted() {
     for protocol in PROTOCOLS {

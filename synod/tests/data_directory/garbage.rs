@@ -69,6 +69,7 @@ async fn check(
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn every_replica_replaces_a_large_snapshot_once_its_state_is_small_and_not_before() {
     let is_new = Arc::new(AtomicBool::new(false));

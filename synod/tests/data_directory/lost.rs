@@ -103,17 +103,20 @@ async fn restore_a_backup(protocol: Protocol, starts: usize, write: Option<u64>)
     assert_eq!(soon(cluster.node(1, "backup").await.unwrap().client().call(&1)).await, Ok(1));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_of_raft_that_has_lost_entries_never_votes_again() {
     restore_a_backup(Protocol::Raft, 1, Some(5)).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_of_multi_paxos_that_has_lost_entries_never_votes_again() {
     restore_a_backup(Protocol::Paxos, 1, Some(5)).await;
 }
 
 /// No heartbeat reveals the loss, but the leader has met a later incarnation and refuses the connection.
+#[synod_slow::slow]
 #[tokio::test]
 async fn neither_does_a_node_whose_backup_is_several_starts_old() {
     restore_a_backup(Protocol::Raft, 2, None).await;

@@ -77,11 +77,13 @@ async fn a_minority_heals(protocol: Protocol) {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_minority_of_raft_heals_from_any_damage() {
     a_minority_heals(Protocol::Raft).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_minority_of_multi_paxos_heals_from_any_damage() {
     a_minority_heals(Protocol::Paxos).await;
@@ -107,6 +109,7 @@ async fn the_only_voter_is_refused_with_the_name_of_the_file() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
     for (protocol, count) in [(Protocol::Raft, 3), (Protocol::Paxos, 3), (Protocol::Raft, 2)] {
@@ -154,6 +157,7 @@ async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
     let mut hosts = Replicas::start(3, Protocol::Raft, short_log).await;
@@ -181,6 +185,7 @@ async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn two_of_five_heal_at_once_even_at_new_addresses() {
     for protocol in PROTOCOLS {
@@ -219,6 +224,7 @@ async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_no
     assert_says(soon(hosts.builder(1).start(Start::Existing)).await.unwrap_err(), "snapshot/snapshot");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn damaged_registers_are_refused_with_the_name_of_the_file() {
     let dir = tempfile::tempdir().unwrap();

@@ -42,6 +42,7 @@ async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions)
     assert_eq!(hosts.nodes[0].identity(), before, "its files are intact again");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_leader_replaces_a_damaged_snapshot_instead_of_sending_it() {
     for protocol in PROTOCOLS {
@@ -49,6 +50,7 @@ async fn a_leader_replaces_a_damaged_snapshot_instead_of_sending_it() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
     for protocol in PROTOCOLS {
@@ -56,6 +58,7 @@ async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_cannot_send_an_uncommitted_entry_makes_way() {
     for protocol in PROTOCOLS {
@@ -123,6 +126,7 @@ async fn the_reserve_is_measured_on_the_real_file_system() {
         .await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn writes_need_a_quorum_with_room_and_everything_else_goes_on() {
     for protocol in PROTOCOLS {

@@ -148,6 +148,7 @@ async fn a_corrupt_database_names_its_directory_and_is_rebuilt_once_that_is_gone
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_repair_sets_the_databases_aside_with_their_logs() {
     for protocol in PROTOCOLS {
@@ -177,6 +178,7 @@ async fn a_repair_sets_the_databases_aside_with_their_logs() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_cluster_is_restored_and_recovered_with_its_databases_inside_or_outside() {
     for (protocol, is_outside) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {

@@ -39,6 +39,7 @@ async fn root(cluster: &Cluster<Ledger>, at: usize) -> PathBuf {
     cluster.node(at).read(Consistency::Stale, |it| it.directory().parent().unwrap().to_owned()).await.unwrap()
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restarted_node_gets_its_databases_back_and_a_wiped_one_does_not() {
     for protocol in PROTOCOLS {
@@ -64,6 +65,7 @@ async fn a_restarted_node_gets_its_databases_back_and_a_wiped_one_does_not() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_database_moves_with_its_replica_and_goes_with_its_group() {
     for protocol in PROTOCOLS {
@@ -84,6 +86,7 @@ async fn a_database_moves_with_its_replica_and_goes_with_its_group() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_repaired_node_rebuilds_the_default_group_and_no_snapshot_carries_an_owner() {
     for protocol in PROTOCOLS {
@@ -106,6 +109,7 @@ async fn a_repaired_node_rebuilds_the_default_group_and_no_snapshot_carries_an_o
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn one_group_is_restored_and_recovered_without_leftovers() {
     for protocol in PROTOCOLS {

@@ -70,6 +70,7 @@ async fn a_database_that_outlives_all_data_directories_keeps_a_list_from_creatin
     ));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_repaired_or_replaced_node_continues_with_the_database_outside_its_data_directory() {
     for protocol in PROTOCOLS {
@@ -96,6 +97,7 @@ async fn a_repaired_or_replaced_node_continues_with_the_database_outside_its_dat
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_of_another_cluster_node_or_group_is_refused() {
     for protocol in PROTOCOLS {
@@ -177,6 +179,7 @@ async fn a_stale_database_catches_up_and_one_of_an_earlier_release_gets_an_owner
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_that_is_ahead_of_its_log_is_good_only_for_a_recovery() {
     for protocol in PROTOCOLS {

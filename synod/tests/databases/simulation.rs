@@ -9,6 +9,7 @@ use synod::sim::Simulation;
 use super::ledger::Probe;
 use crate::compose::timers::{Alarms, Command, Rung};
 
+#[synod_slow::slow]
 #[test]
 fn a_simulated_node_retries_local_errors_and_continues_with_its_own_database() {
     static PROBE: LazyLock<Probe> = LazyLock::new(Probe::default);
@@ -27,6 +28,7 @@ fn a_simulated_node_retries_local_errors_and_continues_with_its_own_database() {
 
 const DELAY: Duration = Duration::from_millis(700);
 
+#[synod_slow::slow]
 #[test]
 fn each_simulated_timer_fires_once_and_never_early() {
     Simulation::of(Alarms::default).seeds(0..10).run(

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::hosts::{Host, PEERS, Starting, assert_waiting, hosts, ip, members, running, voters};
 use super::{Sum, Total, assert_says, builder, soon};
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {
     for (turn, order) in
@@ -36,6 +37,7 @@ async fn every_start_order_gives_one_cluster_but_only_once_all_peers_run() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn each_wiped_node_replaces_its_former_self_even_at_the_old_address_of_another() {
     let mut hosts = hosts(3);
@@ -52,6 +54,7 @@ async fn each_wiped_node_replaces_its_former_self_even_at_the_old_address_of_ano
     assert_eq!(nodes[0].ask(&Total).await, Ok(4));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn wiped_nodes_create_no_second_cluster_while_a_peer_with_data_is_down_or_alone() {
     let mut hosts = hosts(3);
@@ -64,6 +67,7 @@ async fn wiped_nodes_create_no_second_cluster_while_a_peer_with_data_is_down_or_
     assert_waiting(&mut starting).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nodes_with_different_lists_create_nothing() {
     let hosts = hosts(3);
@@ -83,6 +87,7 @@ async fn a_node_that_is_not_in_the_list_joins() {
     assert_eq!(members(&nodes[0]).await, voters(4));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_cluster_regroups_by_its_stored_names_after_all_addresses_have_changed() {
     let (mut hosts, mut nodes) = (hosts(3), Vec::new());
@@ -107,6 +112,7 @@ async fn a_cluster_regroups_by_its_stored_names_after_all_addresses_have_changed
     assert_eq!(members(&nodes[0]).await, voters(3));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_moves_to_an_address_that_is_not_in_the_list() {
     let literal = ["10.0.0.1:7000, 10.0.0.2:7000, 10.0.0.3:7000"];
@@ -132,6 +138,7 @@ async fn a_client_reaches_the_leader_although_its_name_leads_to_a_follower() {
     assert_eq!(Remote::connect_on(hosts[0].network.host(), PEERS).client::<Sum>().call(&1).await, Ok(1));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nodes_that_advertise_the_same_name_dont_remove_each_other() {
     let (hosts, mut nodes) = (hosts(3), Vec::new());
@@ -143,6 +150,7 @@ async fn nodes_that_advertise_the_same_name_dont_remove_each_other() {
     assert_eq!(members(&nodes[0]).await, vec![("db:7000".to_owned(), true); 3]);
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_name_of_several_nodes_creates_no_cluster() {
     let hosts = hosts(2);
@@ -152,6 +160,7 @@ async fn a_name_of_several_nodes_creates_no_cluster() {
     assert_says(soon(starting.remove(0)).await.unwrap().unwrap_err(), "belongs to several nodes");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_wiped_node_does_not_take_the_name_of_a_live_one_from_a_stale_record() {
     let mut hosts = hosts(3);

@@ -28,6 +28,7 @@ async fn grown(
     (hosts, nodes, list)
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_replaced_node_whose_list_names_only_itself_joins_the_cluster_that_has_grown_from_it() {
     for (protocol, has_names) in PROTOCOLS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
@@ -44,6 +45,7 @@ async fn a_replaced_node_whose_list_names_only_itself_joins_the_cluster_that_has
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_replaced_first_node_waits_for_a_survivor_without_a_quorum_also_after_a_restart() {
     for protocol in PROTOCOLS {
@@ -62,6 +64,7 @@ async fn a_replaced_first_node_waits_for_a_survivor_without_a_quorum_also_after_
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_replaced_first_node_stops_and_stays_down_if_it_hears_of_the_cluster_only_after_it_has_created_another()
  {

@@ -20,6 +20,7 @@ async fn start_on_debian(host: &Host) -> Starting {
     starting
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_rebooting_node_stays_a_member_although_all_hosts_resolve_their_own_name_to_loopback() {
     for protocol in PROTOCOLS {
@@ -48,6 +49,7 @@ async fn a_rebooting_node_stays_a_member_although_all_hosts_resolve_their_own_na
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_name_replaces_no_member_that_has_one_and_has_left_it_an_address() {
     for protocol in PROTOCOLS {
@@ -62,6 +64,7 @@ async fn a_node_without_a_name_replaces_no_member_that_has_one_and_has_left_it_a
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_member_that_has_advertised_an_ip_address_is_replaced_there_also_after_the_others_have_restarted() {
     let seeds = ["10.0.0.1:7000"];

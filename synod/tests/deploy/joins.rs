@@ -11,6 +11,7 @@ fn join(host: &Host, votes: bool) -> Starting {
 }
 
 /// The old leader still reaches the new node, which thus sees changes that the next leader undoes.
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_replacement_is_completed_although_the_leader_loses_its_quorum_meanwhile() {
     for (protocol, votes) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {

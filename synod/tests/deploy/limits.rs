@@ -187,6 +187,7 @@ async fn a_client_that_asks_for_more_than_the_limit_of_queued_bytes_is_slowed_do
     );
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_sessions_costs_a_healthy_client_only_its_session() {
     let target = Target::start(|_| ()).await;

@@ -47,6 +47,7 @@ async fn assert_one_cluster(hosts: &mut [Host], starting: Vec<Starting>) {
     assert_formed(&nodes).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn empty_nodes_that_wait_for_a_lost_quorum_join_the_recovered_survivor() {
     for protocol in PROTOCOLS {
@@ -60,6 +61,7 @@ async fn empty_nodes_that_wait_for_a_lost_quorum_join_the_recovered_survivor() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn one_backup_on_all_hosts_gives_one_cluster_whenever_they_start() {
     for (protocol, gap_ms) in PROTOCOLS.into_iter().flat_map(|it| [0, 3, 9, 5000].map(|gap| (it, gap))) {
@@ -73,6 +75,7 @@ async fn one_backup_on_all_hosts_gives_one_cluster_whenever_they_start() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn restored_nodes_wait_while_a_partition_hides_them_from_each_other() {
     for protocol in PROTOCOLS {
@@ -88,6 +91,7 @@ async fn restored_nodes_wait_while_a_partition_hides_them_from_each_other() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn only_one_of_several_recovered_survivors_starts_also_without_a_list() {
     for (protocol, has_list) in PROTOCOLS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
@@ -107,6 +111,7 @@ async fn only_one_of_several_recovered_survivors_starts_also_without_a_list() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restored_node_does_not_start_next_to_the_old_cluster() {
     for protocol in PROTOCOLS {
@@ -134,6 +139,7 @@ async fn a_restored_node_does_not_restart_after_another_one_has_started_meanwhil
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_list_of_only_itself_starts_a_restored_node_whose_peers_are_gone_and_is_needed_once() {
     for protocol in PROTOCOLS {
@@ -177,6 +183,7 @@ async fn one_backup_in_three_directories_gives_one_cluster_on_real_sockets() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restored_copy_that_was_refused_does_not_start_while_the_winner_is_down() {
     for protocol in PROTOCOLS {

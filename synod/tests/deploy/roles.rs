@@ -53,6 +53,7 @@ fn requests() -> Vec<(&'static str, Vec<u8>, Role)> {
     ]
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn each_request_needs_its_role_and_a_refusal_changes_nothing() {
     let pki = Pki::new();

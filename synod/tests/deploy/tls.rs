@@ -171,6 +171,7 @@ async fn a_node_needs_the_certificate_of_a_peer_and_only_required_tls_opens_othe
     assert_eq!(remote(TlsMode::Require).await.unwrap().call(&1).await, Ok(1));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_plaintext_cluster_moves_to_tls_node_by_node() {
     let (pki, network) = (Pki::new(), synod::testing::MemoryNetwork::new());
@@ -216,6 +217,7 @@ async fn registers_without_a_leader_have_tls_and_roles_too() {
     second.stop().await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn groups_use_the_certificates_the_host_names_and_the_roles() {
     let (pki, peers) = (Pki::new(), free_addresses::<3>());

@@ -14,6 +14,7 @@ fn answer(status: u16, body: &str) -> (u16, String) {
     (status, format!("{body}\n"))
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn readiness_needs_a_quorum_and_liveness_does_not() {
     let mut cluster = Cluster::start(3, Sum::default).await.unwrap();
@@ -78,6 +79,7 @@ async fn a_router_does_not_keep_its_node_running() {
     assert_eq!(get(&router, "/livez").await, answer(503, "the node has stopped"));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_page_of_a_follower_shows_members_and_locks_with_and_without_a_quorum() {
     let mut cluster = Cluster::start(3, Sum::default).await.unwrap();
@@ -100,6 +102,7 @@ async fn the_page_of_a_follower_shows_members_and_locks_with_and_without_a_quoru
     assert!(page.contains("&#60;script&#62;alert(1)") && !page.contains("<script"), "{page}");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_probe_waits_for_repairs_and_the_page_names_the_groups_at_risk() {
     let build = |storage| synod::Node::builder(storage, Sum::default()).group_kind("sum", Sum::default);

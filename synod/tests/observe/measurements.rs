@@ -33,6 +33,7 @@ impl Scraper {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn gauges_follow_the_leadership() {
     for protocol in PROTOCOLS {
@@ -64,6 +65,7 @@ async fn gauges_follow_the_leadership() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_peer_lags_until_it_is_removed_and_a_stopped_node_has_no_values() {
     let (mut cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());

@@ -91,6 +91,7 @@ async fn a_configured_node_answers_from_the_beginning_of_its_start_until_it_stop
     assert!(TcpStream::connect(http).await.is_err());
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn silent_connections_do_not_crowd_out_probes_and_are_closed() {
     let (_node, address) = start(MemoryStorage::new()).await;

@@ -129,11 +129,13 @@ fn run_all<L: ReplicatedLog<Static>>() {
     println!("{seen:?}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn raft_stays_safe_falls_silent_and_recovers() {
     run_all::<Raft>();
 }
 
+#[synod_slow::slow]
 #[test]
 fn paxos_stays_safe_falls_silent_and_recovers() {
     run_all::<MultiPaxos>();

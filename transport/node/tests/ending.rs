@@ -280,6 +280,7 @@ async fn schedule(acts: Vec<Act>, end: End) -> (usize, usize, usize) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
+    #[synod_slow::slow]
     #[test]
     fn all_callers_get_correct_answers_before_the_node_has_ended(
         acts in prop::collection::vec(act(), 0..60),

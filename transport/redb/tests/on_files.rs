@@ -31,6 +31,7 @@ fn cell(number: u32, len: usize) -> Cell {
 }
 
 /// 32 MiB of cells go through a cache and a window of 1 MiB each.
+#[synod_slow::slow]
 #[test]
 fn a_store_holds_more_cells_than_its_cache() {
     const BATCHES: u32 = 64;
@@ -111,6 +112,7 @@ fn foreign_files_and_links_stay() {
 
 /// A child has copies of all file descriptors until it executes its program.
 #[cfg(unix)]
+#[synod_slow::slow]
 #[test]
 fn child_processes_do_not_keep_a_file_locked() {
     let folder = tempfile::tempdir().unwrap();
@@ -124,6 +126,7 @@ fn child_processes_do_not_keep_a_file_locked() {
     });
 }
 
+#[synod_slow::slow]
 #[test]
 fn removing_many_entries_does_not_blow_up_the_file() {
     const COUNT: u64 = 5000;
@@ -203,6 +206,7 @@ impl log_store::Harness for OnDisk {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_store_passes_both_conformance_suites() {
     let make = || OnDisk(tempfile::tempdir().unwrap(), 0);

@@ -290,6 +290,7 @@ mod tests {
         feed.poll_after(after, &mut 0, &mut Context::from_waker(Waker::noop()))
     }
 
+    #[synod_slow::slow]
     #[test]
     fn the_latest_events_are_read_back_while_the_buffer_and_its_offsets_wrap_around() {
         let (feed, mut kept, mut missing) = (Feed::default(), VecDeque::new(), 0);

@@ -369,6 +369,7 @@ mod tests {
             }
         }
 
+        #[synod_slow::slow]
         #[test]
         fn a_database_that_stores_the_changes_restores_all_slots(
             requests in proptest::collection::vec((0u64..6, 0u16..5, 0u64..4, proptest::bool::ANY), 0..60)

@@ -363,6 +363,7 @@ pub(crate) fn a_command_whose_condition_is_false_has_no_effect_and_can_be_propos
     assert_eq!(outcomes, [(true, 0), (false, 5), (false, 5)]);
 }
 
+#[synod_slow::slow]
 #[test]
 pub(crate) fn a_reader_sees_each_change_once_and_learns_if_it_is_too_late() {
     let mut replica = Replica::new(Sum(0)).expect("a replica");

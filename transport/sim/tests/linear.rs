@@ -163,6 +163,7 @@ fn a_counterexample_lists_its_operations() {
     assert!(text.contains("  [2 .. 3] client 1: put k = \"b\" -> done"), "{text}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_hundred_thousand_operations_on_three_hundred_keys_are_checked() {
     let mut history =
@@ -179,6 +180,7 @@ fn many_unanswered_writes_on_one_key_are_accepted() {
     accepted(&simulated(2, &Shape { unknown_ppm: 50_000, ..Shape::default() }));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_violation_among_many_unanswered_writes_is_found() {
     // First every write has its own value, then there are only four values. About 40 writes have no answer.
@@ -251,6 +253,7 @@ proptest! {
         }
     }
 
+    #[synod_slow::slow]
     #[test]
     fn histories_of_a_correct_store_are_accepted(seed in any::<u64>(), values in proptest::option::of(1u64..4)) {
         let shape =

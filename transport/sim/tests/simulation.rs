@@ -141,6 +141,7 @@ fn a_disk_that_confirms_too_early_is_found_by_its_receipts() {
     assert_eq!(found.keys().copied().collect::<Vec<_>>(), ["no-promise-before-sync"], "{found:?}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_disk_that_confirms_too_early_is_found_by_lost_entries() {
     let options = Options { driver_fault: Some(DriverFault::LyingDisks), ..short(3) };
@@ -189,6 +190,7 @@ fn traced(seed: u64, options: &Options) -> (Outcome, Vec<u8>) {
     (outcome, out.take())
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_same_seed_gives_the_same_run_and_the_same_trace() {
     for seed in 0..10 {

@@ -227,6 +227,7 @@ fn simulate(seed: u64, hasty: bool) -> Outcome {
     run_seed(seed, &options, Box::new(start), &mut invariants::all())
 }
 
+#[synod_slow::slow]
 #[test]
 fn nodes_continue_from_their_own_snapshots_and_from_received_ones() {
     let (mut taken, mut received) = (0, 0);

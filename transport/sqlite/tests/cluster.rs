@@ -62,6 +62,7 @@ async fn replicas_are_equal_after_a_crash_and_a_lost_disk() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn each_group_has_its_own_database_and_keeps_it_across_restarts() {
     let mut cluster = start().await;
@@ -103,6 +104,7 @@ async fn until(holds: impl AsyncFnMut() -> bool) {
     Wait::within(PATIENCE).every(Duration::from_millis(2)).until_async(holds).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_again() {
     let hosts = hosts();
@@ -137,6 +139,7 @@ async fn a_node_that_cannot_restore_a_snapshot_keeps_storing_the_log_and_tries_a
     assert_eq!(rows(&reader, "SELECT count(*) FROM t").unwrap(), "2");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_that_is_rolled_back_after_a_migration_is_never_ready() {
     for group in [None, Some("other")] {

@@ -50,12 +50,14 @@ fn sockets_pass_the_conformance_suite_on_one_thread() {
     assert_conforms(1, &|ids, runtime| connect(ids, runtime, |_| ()));
 }
 
+#[synod_slow::slow]
 #[test]
 fn sockets_pass_the_conformance_suite_on_two_threads() {
     assert_conforms(2, &|ids, runtime| connect(ids, runtime, |_| ()));
 }
 
 #[cfg(feature = "tls")]
+#[synod_slow::slow]
 #[test]
 fn tls_passes_the_conformance_suite() {
     let secret = tempfile::NamedTempFile::new().unwrap();

@@ -57,6 +57,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(7);
 
+    #[synod_slow::slow]
     #[test]
     fn no_changed_packet_is_accepted() {
         let keys = Keys::new([7; 32]).unwrap();

@@ -42,6 +42,7 @@ fn sockets_pass_the_conformance_suite_on_one_thread() {
     assert_conforms(1, &|ids, runtime| connect(ids, runtime, None));
 }
 
+#[synod_slow::slow]
 #[test]
 fn sockets_pass_the_conformance_suite_on_two_threads() {
     let keys = Keys::new("a key for this test").unwrap();

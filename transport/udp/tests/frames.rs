@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 /// Stands for a node whose id is still unknown.
 const SEED: NodeId = NodeId::new(u64::MAX);
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn small_frames_use_udp_and_large_ones_tcp() {
     let (mut a, mut b) = pair(options(A), options(B)).await;

@@ -134,6 +134,7 @@ fn our_own_unfinished_files_are_removed() {
 
 /// A child has copies of all file descriptors until it executes its program.
 #[cfg(unix)]
+#[synod_slow::slow]
 #[test]
 fn child_processes_do_not_keep_a_directory_locked() {
     let dir = tempfile::tempdir().unwrap();

@@ -42,6 +42,7 @@ const CASES: [(&str, u16, u16, u16); 23] = [
     ("If-None-Match: V", 400, 400, 400),
 ];
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn every_method_evaluates_every_form_of_condition() {
     let nodes = Nodes::start(1).await;

@@ -60,6 +60,7 @@ async fn foreign_web_pages_are_refused_and_change_nothing() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn idle_connections_make_room_for_working_clients() {
     let nodes = Nodes::start(1).await;
@@ -113,12 +114,14 @@ async fn watchers_are_dropped(after_request: &str, vanish: fn(TcpStream) -> Opti
     assert!(live.read(&mut [0; 64]).await.unwrap() > 0, "a quiet watcher stays");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_watcher_that_closes_with_unread_input_is_dropped() {
     watchers_are_dropped("\r\n", |_| None).await;
 }
 
 #[cfg(target_os = "linux")]
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_watcher_whose_host_is_gone_is_dropped() {
     watchers_are_dropped("", |stream| {

@@ -22,6 +22,7 @@ fn start(site: &mut Site, settings: &str, level: &str) -> (u16, u16, Process) {
     (port, http, site.nodes.take(0).unwrap())
 }
 
+#[synod_slow::slow]
 #[test]
 fn sighup_reloads_the_credentials_and_says_whether_they_were_taken() {
     let mut site = Site::new();
@@ -47,6 +48,7 @@ fn sighup_reloads_the_credentials_and_says_whether_they_were_taken() {
     node.terminate().unwrap();
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_log_that_nobody_reads_stops_neither_writes_nor_the_end_of_the_process() {
     let site = Site::new();
@@ -119,6 +121,7 @@ fn a_port_that_is_taken_is_reported_once() {
 }
 
 /// The tests of `synodctl` run the page's other commands.
+#[synod_slow::slow]
 #[test]
 fn the_commands_in_the_page_on_backups_recover_a_stopped_node() {
     let mut site = Site::new();

@@ -132,6 +132,7 @@ fn three_nodes_with_one_file_become_one_cluster() {
     assert_eq!(site.client(&format!("{reader} get k")).stdout, b"v\n");
 }
 
+#[synod_slow::slow]
 #[test]
 fn each_role_may_send_only_its_requests() {
     let mut site = Site::new();
@@ -177,6 +178,7 @@ fn each_role_may_send_only_its_requests() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn openssl_and_curl_verify_the_names_of_a_node() {
     let mut site = Site::new();
@@ -204,6 +206,7 @@ fn the_largest_value_and_a_watch_pass_through_tls() {
     assert!(site.curl(&format!("--cert read-only.pem --max-time 3 {url}/watch?after=0")).1.contains(&value));
 }
 
+#[synod_slow::slow]
 #[test]
 fn during_a_migration_the_port_takes_both_plaintext_and_tls() {
     let mut site = Site::new();

@@ -55,6 +55,7 @@ impl<L: Layout> OfAny for NodeId<L> {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn block_ids_have_consecutive_positions(node: u64, from: u64, count in 1u32..10_000, used in 0usize..10_000) {
         check::<Twitter>(node, from, count, used);

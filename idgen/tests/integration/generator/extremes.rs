@@ -195,6 +195,7 @@ fn check<L: Layout>(scenario: &Scenario) -> u32 {
     given.1
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_generator_handles_all_extremes() {
     let config = Config { cases: 2_000, failure_persistence: None, ..Config::default() };

@@ -330,6 +330,7 @@ fn runner() -> TestRunner {
     TestRunner::new(Config { cases: 4_000, failure_persistence: None, ..Config::default() })
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_generator_agrees_with_the_reference() {
     runner().run(&scenarios(), |scenario| compare(scenario, Flaw::None)).unwrap();

@@ -99,6 +99,7 @@ fn simulate(seed: u64, order: Order, runs: u64) -> (bool, u64, u64) {
     (all.windows(2).all(|pair| pair[0] < pair[1]), all.len() as u64, all.last().copied().unwrap_or(0))
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_hundred_thousand_restarts_of_a_sequence_repeat_no_number() {
     let mut sum = 0;
@@ -234,6 +235,7 @@ fn network(seed: u64, steps: u64, takes: Takes) -> (bool, u64) {
     (given.len() as u64 == gives, gives)
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_network_that_loses_repeats_and_delays_messages_repeats_no_number() {
     let mut sum = 0;
@@ -408,6 +410,7 @@ fn very_long_blocks_do_not_overflow() {
     assert_eq!((sequence.request(), sequence.try_next()), (None, Ok(0)));
 }
 
+#[synod_slow::slow]
 #[test]
 fn threads_that_share_a_sequence_get_all_numbers_once() {
     struct Counting(Cell<u64>);

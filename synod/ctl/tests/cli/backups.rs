@@ -74,6 +74,7 @@ async fn a_backup_goes_through_pipes() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_piped_backup_that_fails_or_is_cut_off_says_so() {
     let (shell, node) = shell_and_node(Protocol::Raft).await;

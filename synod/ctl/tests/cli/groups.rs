@@ -148,6 +148,7 @@ async fn groups_are_created_shown_drained_and_deleted() {
     assert_eq!(shell.json("group list").await, json!([]));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_that_a_group_needs_is_removed_only_by_force_and_a_backup_brings_the_group_back() {
     let mut shell = Shell::new();
@@ -181,6 +182,7 @@ async fn a_node_that_a_group_needs_is_removed_only_by_force_and_a_backup_brings_
     assert_eq!(lengths(&survivor.groups()).await, named([("alone", LARGE)]));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn all_groups_are_restored_and_spread_to_new_nodes() {
     let mut shell = Shell::new();
@@ -225,6 +227,7 @@ async fn all_groups_are_restored_and_spread_to_new_nodes() {
     assert_eq!(lengths(&groups).await, named([("large", LARGE), ("paxos", 2), ("unused", 0)]));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn groups_that_come_or_go_during_a_backup_are_not_restored() {
     let mut shell = Shell::new();
@@ -252,6 +255,7 @@ async fn groups_that_come_or_go_during_a_backup_are_not_restored() {
     assert_eq!((&found[..2], found[2].1, found.len()), (&*named([("early", 5), ("kept", 1)]), LARGE, 3));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_backup_follows_a_group_to_its_next_leader_or_names_it() {
     let mut shell = Shell::new();
@@ -290,6 +294,7 @@ async fn a_backup_follows_a_group_to_its_next_leader_or_names_it() {
     assert_eq!(grow(&node.groups(), "new", 0).await.0, 1);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn damage_is_found_and_an_interrupted_restore_is_replaced() {
     let mut shell = Shell::new();

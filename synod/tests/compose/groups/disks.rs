@@ -84,6 +84,7 @@ async fn a_node_on_its_own_refuses_to_start_without_its_groups() {
     node.stop().await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
     let data = tempfile::tempdir().unwrap();
@@ -118,6 +119,7 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
     all_grow_to(&clients, 5).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_survivor_recovers_the_groups_that_it_has() {
     let data = tempfile::tempdir().unwrap();
@@ -215,11 +217,13 @@ async fn a_new_node_gets_intact_snapshots(harm: fn(&Path)) {
     all_grow_to(&clients, 26).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_leader_replaces_its_damaged_snapshot_for_a_new_node() {
     a_new_node_gets_intact_snapshots(|path| flip(path, 50)).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_leader_replaces_its_missing_snapshot_for_a_new_node() {
     a_new_node_gets_intact_snapshots(|path| fs::remove_file(path).unwrap()).await;
@@ -244,6 +248,7 @@ async fn a_regular_snapshot_that_meets_a_damaged_header_does_not_end_the_store()
     node.stop().await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn an_old_copy_of_the_shared_log_never_votes() {
     let data = tempfile::tempdir().unwrap();
@@ -279,6 +284,7 @@ async fn an_old_copy_of_the_shared_log_never_votes() {
     all_grow_to(&clients, length + 1).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_group_is_not_recovered_from_a_replica_with_hidden_damage() {
     let data = tempfile::tempdir().unwrap();

@@ -12,6 +12,7 @@ use super::{builder, create, eventually};
 use crate::compose::{List, PROTOCOLS, quick};
 use crate::support::{Fragile, POISON, poisoned_entry, simulate};
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_group_skips_the_command_on_which_it_panics() {
     for protocol in PROTOCOLS {
@@ -50,6 +51,7 @@ async fn a_group_skips_the_command_on_which_it_panics() {
 }
 
 /// Checksums are computed on threads, so time isn't paused.
+#[synod_slow::slow]
 #[tokio::test]
 async fn the_replicas_of_a_group_compare_their_states() {
     let recorder = PrometheusBuilder::new().build_recorder();

@@ -10,6 +10,7 @@ use super::{all_grow_to, builder, cluster, create, name};
 use crate::compose::{List, PROTOCOLS};
 use crate::support::{pass, simulate};
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn only_the_current_holder_writes_whichever_node_leads() {
     for protocol in PROTOCOLS {

@@ -19,6 +19,7 @@ async fn all_grow_at_once(clients: &[Client<List>], length: usize) {
     assert_eq!(timeout(NO_ELECTION, calls).await.unwrap(), vec![Ok(length); clients.len()]);
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_hands_over_its_groups_whether_they_sleep_or_not() {
     for (at, is_idle) in [(0, true), (1, true), (2, false)] {
@@ -52,6 +53,7 @@ async fn a_node_without_a_successor_stops_at_once() {
     timeout(Duration::from_millis(100), cluster.node(leader).stop()).await.unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn no_write_fails_for_a_full_disk_until_no_replica_has_room() {
     let cluster = cluster(3).await;

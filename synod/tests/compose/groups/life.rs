@@ -15,6 +15,7 @@ use crate::compose::{Length, List, Slow, Which, quick, soon};
 use crate::log::Log;
 use crate::support::{assert_says, pass, simulate};
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn each_group_has_its_own_state_and_any_node_reaches_it() {
     let cluster = cluster(5).await;
@@ -92,6 +93,7 @@ async fn a_deleted_group_stays_away_and_its_name_begins_afresh() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn idle_groups_send_nothing_and_serve_soon_after_a_node_fails() {
     let mut cluster = cluster(3).await;
@@ -144,6 +146,7 @@ async fn a_watch_follows_its_group_to_another_node() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_group_delays_no_other_and_gets_only_its_share() {
     let small = |it: &mut synod::NodeOptions| it.groups.max_bytes_in_flight = 1 << 20;
@@ -165,6 +168,7 @@ async fn a_slow_group_delays_no_other_and_gets_only_its_share() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_new_kind_waits_until_all_nodes_have_it() {
     static STARTS: AtomicUsize = AtomicUsize::new(0);

@@ -23,6 +23,7 @@ async fn evenly_led(groups: &Groups, count: usize, nodes: &[u64]) {
     .await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_new_node_is_filled_and_an_old_one_is_drained_under_load() {
     let cluster = cluster(3).await;
@@ -56,6 +57,7 @@ async fn a_new_node_is_filled_and_an_old_one_is_drained_under_load() {
     all_grow_to(&clients, length + 1).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_drain_that_has_no_target_says_so_and_loses_nothing() {
     let cluster = cluster(3).await;
@@ -72,6 +74,7 @@ async fn a_drain_that_has_no_target_says_so_and_loses_nothing() {
     all_grow_to(&clients, 2).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_removal_that_times_out_says_that_its_node_stays_draining() {
     let cluster = cluster(3).await;
@@ -84,6 +87,7 @@ async fn a_removal_that_times_out_says_that_its_node_stays_draining() {
     assert!(!groups.nodes().await.unwrap()[2].is_draining);
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_replicas_of_a_dead_node_are_replaced_from_snapshots() {
     let mut cluster =
@@ -99,6 +103,7 @@ async fn the_replicas_of_a_dead_node_are_replaced_from_snapshots() {
     all_grow_to(&clients, 3).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn each_node_in_turn_can_lose_its_disk() {
     let mut cluster = cluster(3).await;
@@ -113,6 +118,7 @@ async fn each_node_in_turn_can_lose_its_disk() {
     eventually(async || groups.nodes().await.unwrap().len() == 3).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
     static STARTS: AtomicUsize = AtomicUsize::new(0);
@@ -146,6 +152,7 @@ async fn groups_grow_with_the_cluster_and_survive_the_loss_of_a_zone() {
     all_grow_to(&clients, 2).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn moves_to_a_node_that_dies_are_undone() {
     let cluster = cluster_with(3, |it| it.replace_after = Duration::from_secs(10)).await;
@@ -161,6 +168,7 @@ async fn moves_to_a_node_that_dies_are_undone() {
     all_grow_to(&clients, 2).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_full_disk_gives_up_its_leaderships() {
     let cluster = cluster(3).await;

@@ -43,6 +43,7 @@ async fn length(groups: &Groups, name: &str) -> Result<usize, CallError> {
     groups.open::<List>(name).await.unwrap().ask(&Length).await
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_group_without_a_copy_is_restored_and_no_other_is_touched() {
     for protocol in PROTOCOLS {
@@ -74,6 +75,7 @@ async fn a_group_without_a_copy_is_restored_and_no_other_is_touched() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_restore_serves_nothing_and_can_be_repeated() {
     for protocol in PROTOCOLS {
@@ -166,6 +168,7 @@ async fn an_application_that_panics_on_the_backup_stops_no_node() {
     assert_eq!(target.remote().client::<List>().call(&1).await, Ok(1));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restore_keeps_the_replica_that_a_recovery_has_given_up() {
     let mut cluster = cluster(7).await;

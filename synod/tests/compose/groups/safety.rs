@@ -57,6 +57,7 @@ fn refusal<T: std::fmt::Debug>(result: Result<T, AdminError>) -> String {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn an_operator_who_waits_for_readiness_can_replace_every_node() {
     for (&protocol, nodes) in PROTOCOLS.iter().zip([3, 5]) {
@@ -74,6 +75,7 @@ async fn an_operator_who_waits_for_readiness_can_replace_every_node() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_may_stop_only_while_all_groups_can_do_without_it() {
     for protocol in PROTOCOLS {
@@ -107,6 +109,7 @@ async fn a_node_may_stop_only_while_all_groups_can_do_without_it() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_second_of_two_stopped_nodes_is_neither_replaced_nor_removed() {
     for protocol in PROTOCOLS {
@@ -145,6 +148,7 @@ async fn a_needed_node_is_removed_only_by_force() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_autopilot_keeps_dead_spares_that_groups_need() {
     for protocol in PROTOCOLS {
@@ -177,6 +181,7 @@ async fn the_autopilot_keeps_dead_spares_that_groups_need() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_that_starts_without_its_volume_serves_and_keeps_its_former_self() {
     for protocol in PROTOCOLS {
@@ -199,6 +204,7 @@ async fn a_node_that_starts_without_its_volume_serves_and_keeps_its_former_self(
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_former_self_is_removed_once_no_group_needs_it() {
     let mut cluster = cluster_with(3, Protocol::Raft, |_| ()).await;
@@ -212,6 +218,7 @@ async fn a_former_self_is_removed_once_no_group_needs_it() {
     soon(cluster.node(at).wait_for_members(|it| it.ids().len() == 3)).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn no_group_depends_on_nodes_without_a_vote() {
     for (&protocol, voters) in PROTOCOLS.iter().zip([1, 3]) {
@@ -236,6 +243,7 @@ async fn no_group_depends_on_nodes_without_a_vote() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn the_groups_of_a_repaired_node_without_a_vote_serve_again() {
     for protocol in PROTOCOLS {
@@ -257,6 +265,7 @@ async fn the_groups_of_a_repaired_node_without_a_vote_serve_again() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn groups_that_have_panicked_delay_no_repair_and_no_readiness() {
     for protocol in PROTOCOLS {
@@ -283,6 +292,7 @@ async fn groups_that_have_panicked_delay_no_repair_and_no_readiness() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_delays_no_repair() {
     for protocol in PROTOCOLS {
@@ -297,6 +307,7 @@ async fn a_full_disk_delays_no_repair() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_move_that_makes_no_progress_gives_up_its_place() {
     let mut cluster = cluster_with(4, Protocol::Raft, |it| it.groups.max_moves = 1).await;
@@ -317,6 +328,7 @@ async fn a_move_that_makes_no_progress_gives_up_its_place() {
     eventually(async || admin.redundancy().await.unwrap().at_risk.is_empty()).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_without_kinds_refuses_to_start_in_a_cluster_with_groups() {
     for protocol in PROTOCOLS {
@@ -351,6 +363,7 @@ async fn a_node_without_kinds_refuses_to_start_in_a_cluster_with_groups() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_group_that_has_lost_its_quorum_is_recovered_from_its_best_replica() {
     for protocol in PROTOCOLS {
@@ -387,6 +400,7 @@ async fn a_group_that_has_lost_its_quorum_is_recovered_from_its_best_replica() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn an_image_from_before_writes_that_the_default_group_has_not_seen_is_refused() {
     for protocol in PROTOCOLS {
@@ -409,6 +423,7 @@ async fn an_image_from_before_writes_that_the_default_group_has_not_seen_is_refu
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_removal_does_not_count_on_a_node_that_was_replaced() {
     let mut cluster = cluster_with(5, Protocol::Raft, |_| ()).await;
@@ -423,6 +438,7 @@ async fn a_removal_does_not_count_on_a_node_that_was_replaced() {
     all_grow_to(&clients, 2).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_successor_without_a_vote_gets_ready_although_a_group_needs_its_former_self() {
     let mut cluster = cluster_with(3, Protocol::Raft, |_| ()).await;

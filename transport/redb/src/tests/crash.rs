@@ -37,6 +37,7 @@ impl Harness for PowerCuts {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_store_passes_both_conformance_suites_with_power_cuts() {
     let mut seeds = 0..;
@@ -48,6 +49,7 @@ fn the_store_passes_both_conformance_suites_with_power_cuts() {
 }
 
 /// Shows that the test above can fail.
+#[synod_slow::slow]
 #[test]
 fn a_disk_that_ignores_syncs_loses_data() {
     let mut rng = Rng::new(1);
@@ -62,6 +64,7 @@ fn a_disk_that_ignores_syncs_loses_data() {
 }
 
 /// Each operation fails in turn, while the store is created, written and closed.
+#[synod_slow::slow]
 #[test]
 fn a_disk_that_dies_at_any_operation_loses_nothing_acknowledged() {
     let mut rng = Rng::new(2);

@@ -21,6 +21,7 @@ fn contents(store: &RedbStore) -> Result<Contents, StoreError> {
     Ok((summary, entries, cells))
 }
 
+#[synod_slow::slow]
 #[test]
 fn flipped_bits_are_harmless_or_reported() {
     let disk = Disk::default();

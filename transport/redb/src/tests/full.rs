@@ -29,6 +29,7 @@ fn stalled(writes: u64) -> (Disk, RedbStore) {
     (disk, store)
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_store_can_be_read_while_its_disk_is_full_and_continues_by_itself() {
     for writes in 0..5 {

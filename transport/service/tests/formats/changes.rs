@@ -53,6 +53,7 @@ fn a_field_with_a_default_can_be_added_and_one_with_an_alias_renamed() {
     assert_eq!(read(&[json!({"id": 1, "tries": 5})]), Ok(vec![Job { id: 1, attempts: 5 }]));
 }
 
+#[synod_slow::slow]
 #[test]
 pub(crate) fn a_renamed_or_moved_field_is_not_defaulted() {
     assert_says(read::<Job>(&[json!({"id": 1, "retries": 5})]), "#[serde(alias = \"retries\")]");
@@ -88,6 +89,7 @@ struct Flat {
 }
 
 /// Serde reads these from a buffer, where no deserializer sees what it ignores.
+#[synod_slow::slow]
 #[test]
 pub(crate) fn nor_is_one_in_a_tagged_enum_or_a_flattened_struct() {
     let mut commands = vec![json!({"do": "Remove", "note": "a"}); 40];
@@ -97,6 +99,7 @@ pub(crate) fn nor_is_one_in_a_tagged_enum_or_a_flattened_struct() {
     assert_says(read::<Flat>(&[json!({"id": 1, "retries": 5})]), "the field `retries`");
 }
 
+#[synod_slow::slow]
 #[test]
 fn aliases_and_defaults_work_there_too() {
     let jobs: Vec<_> = (0..1000).map(|id| json!({"id": id, "tries": id % 2})).collect();
@@ -123,6 +126,7 @@ enum Status {
     Unknown,
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_renamed_variant_is_not_taken_for_another() {
     assert_eq!(read(&[json!("Finished"), json!("Unknown")]), Ok(vec![Status::Done, Status::Unknown]));
@@ -132,6 +136,7 @@ fn a_renamed_variant_is_not_taken_for_another() {
     assert_says(read::<Result<u8, u8>>(&[json!({"Error": 1})]), "unknown variant `Error`");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_narrower_type_is_an_error() {
     assert_says(read::<u8>(&[json!(256)]), "256");
@@ -139,6 +144,7 @@ fn a_narrower_type_is_an_error() {
     assert_eq!(read::<Option<u64>>(&[json!(1)]), Ok(vec![Some(1)]));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_rollback_works_if_the_old_program_reads_everything() {
     assert_eq!(restore::<Job, 1>(&stored::<2>(Format::Cbor, JOBS.to_vec())), Ok(JOBS.to_vec()));
@@ -183,6 +189,7 @@ struct Retired {
     counts: std::collections::BTreeMap<String, u64>,
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_large_map_can_be_dropped_on_purpose() {
     let counts = Value::from_iter((0..600).map(|key| (key.to_string(), json!(key))));
@@ -197,6 +204,7 @@ struct Assigned {
     job: Job,
 }
 
+#[synod_slow::slow]
 #[test]
 fn an_upgrade_drops_nothing_that_serde_buffers() {
     fn upgrade<T: serde::de::DeserializeOwned>(state: Value) -> Option<Vec<T>> {

@@ -32,6 +32,7 @@ fn alarm(leader: impl Data, follower: impl Data) -> bool {
     alarm_between(Format::Cbor, Keep::<_>(vec![leader]), Keep::<_>(vec![follower]))
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_order_of_maps_and_sets_is_no_difference() {
     let state = || {
@@ -43,6 +44,7 @@ fn the_order_of_maps_and_sets_is_no_difference() {
     assert!(!alarm_between(Format::Postcard, state(), state()));
 }
 
+#[synod_slow::slow]
 #[test]
 fn nor_is_the_type_of_a_map() {
     assert!(!alarm(BTreeMap::from([(1, 2), (3, 4)]), CowMap::from_iter([(1, 2), (3, 4)])));
@@ -113,6 +115,7 @@ enum Status {
     Done,
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_rolling_upgrade_is_no_difference() {
     let (old, new) = (old::Job { id: 1 }, Job { id: 1, tries: 3 });
@@ -152,6 +155,7 @@ enum Adjacent {
     Busy(u8),
 }
 
+#[synod_slow::slow]
 #[test]
 fn buffered_sets_and_adjacent_tags_are_compared_too() {
     let batch = |end| Buffered { kind: Kind::Batch { ids: (0..end).collect() } };
@@ -159,6 +163,7 @@ fn buffered_sets_and_adjacent_tags_are_compared_too() {
     assert!(alarm(Adjacent::Idle, Adjacent::Busy(1)));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_value_that_a_restart_normalises_is_no_difference() {
     let decimal = |text: &str| Decimal(text.to_owned());
@@ -166,6 +171,7 @@ fn a_value_that_a_restart_normalises_is_no_difference() {
     assert!(alarm(decimal("-0.00"), decimal("0.01")));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_state_that_does_not_read_back_is_compared_as_it_is() {
     let wide = |value: u128| super::support::Buffered::In { value };

@@ -44,6 +44,7 @@ fn increment(counter: &mut u64) -> u64 {
     std::mem::replace(counter, *counter + 1)
 }
 
+#[synod_slow::slow]
 #[test]
 fn locks_and_atomics_are_frozen() {
     #[derive(Default, Serialize, Deserialize)]
@@ -76,6 +77,7 @@ impl<'de> Deserialize<'de> for Hidden {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_hidden_lock_next_to_a_large_cow_map_fails_one_snapshot() {
     let count = |state: &(CowMap<u32, ()>, Hidden)| increment(&mut state.1.0.lock().unwrap());
@@ -87,6 +89,7 @@ fn a_hidden_lock_next_to_a_large_cow_map_fails_one_snapshot() {
     assert_eq!(count(&snapshot_during(&large, |it| _ = count(it)).unwrap()), 1);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_hidden_lock_is_frozen_anywhere_in_ordinary_collections() {
     let state = Vec::from_iter((0..LARGE).map(|_| Hidden::default()));
@@ -94,6 +97,7 @@ fn a_hidden_lock_is_frozen_anywhere_in_ordinary_collections() {
     assert_eq!(*restored[5000].0.lock().unwrap(), 0);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_lock_in_a_rare_variant_of_a_large_cow_map_fails_one_snapshot() {
     #[derive(Clone, Serialize, Deserialize)]
@@ -110,6 +114,7 @@ fn a_lock_in_a_rare_variant_of_a_large_cow_map_fails_one_snapshot() {
     assert!(matches!(restored.get(&LARGE), Some(Slot::Counter(it)) if *it.lock().unwrap() == 1));
 }
 
+#[synod_slow::slow]
 #[test]
 fn an_atomic_that_a_clone_copies_fails_no_snapshot() {
     #[derive(Serialize, Deserialize)]
@@ -125,6 +130,7 @@ fn an_atomic_that_a_clone_copies_fails_no_snapshot() {
     assert_eq!(count(&snapshot_during(&state, |state| _ = count(state)).unwrap()), 1);
 }
 
+#[synod_slow::slow]
 #[test]
 fn nor_does_a_type_that_is_written_differently_each_time() {
     #[derive(Clone, Deserialize)]

@@ -10,6 +10,7 @@ use synod_service::{Format, from_snapshot};
 use super::normalising::Lowercase;
 use super::support::{Data, Keep, Single, assert_says, convert, convert_anywhere, restore};
 
+#[synod_slow::slow]
 #[test]
 fn a_number_is_read_exactly_or_not_at_all() {
     for inexact in [1e300, 0.1, 1e-300, -16_777_217.0] {
@@ -50,6 +51,7 @@ impl std::hash::Hash for ById {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn items_that_a_set_or_a_map_would_merge_are_an_error() {
     assert_says(convert_anywhere::<BTreeSet<u32>>(vec![5, 5]), "duplicate");
@@ -71,6 +73,7 @@ fn items_that_a_set_or_a_map_would_merge_are_an_error() {
     assert_says(restore::<BTreeMap<Lowercase, u8>, 0>(&postcard), "duplicate");
 }
 
+#[synod_slow::slow]
 #[test]
 fn keys_that_change_do_not_confuse_their_values() {
     let sets = || (0..40u32).map(|key| (format!("Key {key}"), BTreeSet::from_iter(0..key)));
@@ -78,6 +81,7 @@ fn keys_that_change_do_not_confuse_their_values() {
     assert_eq!(convert_anywhere(BTreeMap::from_iter(sets())), Ok(expected));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_value_that_only_a_fallback_accepts_is_an_error() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -93,6 +97,7 @@ fn a_value_that_only_a_fallback_accepts_is_an_error() {
     assert_eq!(convert(json!([{"id": 1}, null])), Ok(vec![Lenient::Known { id: 1 }, Lenient::Other(())]));
 }
 
+#[synod_slow::slow]
 #[test]
 fn postcard_takes_no_variant_for_another() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -105,6 +110,7 @@ fn postcard_takes_no_variant_for_another() {
     assert_says(restore::<Status, 0>(&snapshot), "another value");
 }
 
+#[synod_slow::slow]
 #[test]
 fn an_upgrade_loses_neither() {
     fn upgrade<T: Data>(state: impl Data) -> Option<Vec<T>> {
@@ -119,6 +125,7 @@ fn an_upgrade_loses_neither() {
     assert_eq!(heap.into_sorted_vec(), [3, 5, 5]);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_unit_variant_can_get_optional_fields_but_a_unit_struct_or_a_newtype_cannot() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -139,6 +146,7 @@ fn a_unit_variant_can_get_optional_fields_but_a_unit_struct_or_a_newtype_cannot(
     assert_says(convert_anywhere::<Id>(7), "expected tuple struct Id");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_order_of_a_hash_map_has_no_part_in_a_verdict() {
     for _ in 0..20 {
@@ -150,17 +158,20 @@ fn the_order_of_a_hash_map_has_no_part_in_a_verdict() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_duplicate_is_found_although_every_entry_changes() {
     assert_says(convert::<BTreeSet<Lowercase>>(json!(["Ab", "aB", "Zed"])), "duplicate");
 }
 
+#[synod_slow::slow]
 #[test]
 fn and_although_the_entry_without_a_counterpart_is_the_one_that_was_kept() {
     let stored = json!({"A": "A", "B": "B", "C": "C", "D": "D", "Xa": "E", "xA": "F"});
     assert_says(convert::<BTreeMap<Lowercase, Lowercase>>(stored), "duplicate");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_field_that_vanishes_next_to_a_flattened_map_is_no_duplicate() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -180,6 +191,7 @@ fn a_field_that_vanishes_next_to_a_flattened_map_is_no_duplicate() {
     assert_says(convert::<Open>(json!({"id": 1, "note": null, "K": "v", "k": "w"})), "duplicate");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_number_does_not_read_back_as_another_untagged_variant() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

@@ -48,11 +48,13 @@ fn reads_as<T: Data + PartialEq + Debug>(written: T, read: T) {
     reads_in(Format::Cbor, &Buffered::In { value: written }, &Buffered::In { value: read });
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_negative_zero_works() {
     reads_as(Decimal("-0.00".to_owned()), Decimal("0.00".to_owned()));
 }
 
+#[synod_slow::slow]
 #[test]
 fn so_do_many_different_strings_and_keys() {
     let names =
@@ -94,6 +96,7 @@ impl From<Raw> for Tidy {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn and_numbers_options_and_collections() {
     let stock = BTreeMap::from([("a".to_owned(), 0), ("b".to_owned(), 1)]);

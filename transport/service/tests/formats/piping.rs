@@ -45,6 +45,7 @@ fn it_is_written_in_chunks() {
     assert!((60 << 10..=64 << 10).contains(&writer.0), "{}", writer.0);
 }
 
+#[synod_slow::slow]
 #[test]
 fn encoding_and_decoding_may_share_a_lock() {
     static INTERNER: Mutex<()> = Mutex::new(());
@@ -69,6 +70,7 @@ fn encoding_and_decoding_may_share_a_lock() {
     assert!(snapshot(&large(|_| Interned)).unwrap().len() > 600 * KEYS as usize);
 }
 
+#[synod_slow::slow]
 #[test]
 fn its_bytes_and_its_fingerprint_are_those_of_a_state_that_is_encoded_at_once() {
     let entries = || (0..KEYS).map(|at| (at.to_string(), "x".repeat(if at == 5000 { 200_000 } else { 50 })));
@@ -77,6 +79,7 @@ fn its_bytes_and_its_fingerprint_are_those_of_a_state_that_is_encoded_at_once() 
     assert_eq!(piped.freeze_fingerprint().unwrap()(), whole.freeze_fingerprint().unwrap()());
 }
 
+#[synod_slow::slow]
 #[test]
 fn one_entry_that_does_not_read_back_fails_the_snapshot() {
     #[derive(Clone, Serialize)]
@@ -97,6 +100,7 @@ fn one_entry_that_does_not_read_back_fails_the_snapshot() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_state_that_normalises_a_value_is_judged_as_a_whole_and_written_once() {
     #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -114,6 +118,7 @@ fn a_state_that_normalises_a_value_is_judged_as_a_whole_and_written_once() {
     assert!(state == large(|_| Lower("a".to_owned())));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_rare_value_that_is_written_differently_each_time_fails_one_snapshot() {
     #[derive(Clone, Deserialize)]
@@ -135,12 +140,14 @@ fn a_rare_value_that_is_written_differently_each_time_fails_one_snapshot() {
     assert_says(other_type.freeze_fingerprint().unwrap()(), "written differently each time");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_error_of_a_full_writer_is_that_of_the_snapshot() {
     let frozen = large(|at| at).freeze_as(Format::Cbor).unwrap();
     assert_eq!(frozen(&mut vec![0; 100_000].as_mut_slice()).unwrap_err().kind(), io::ErrorKind::WriteZero);
 }
 
+#[synod_slow::slow]
 #[test]
 #[should_panic = "a fault of the application"]
 fn a_panic_of_the_encoder_reaches_the_caller() {

@@ -36,6 +36,7 @@ enum Status {
     },
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_number_of_passes_does_not_grow_with_the_number_of_renamed_values() {
     fn passes<T: Data + PartialEq>(stored: impl Data, expected: &T) -> usize {
@@ -85,6 +86,7 @@ enum Event {
     Nested(Box<Event>),
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_one_way_rename_works() {
     let booking = |note| Booking { first_seat: 1, id: 2, last_seat: 3, note };
@@ -100,6 +102,7 @@ struct Optional {
     name: Option<Lowercase>,
 }
 
+#[synod_slow::slow]
 #[test]
 fn and_an_optional_field_keeps_its_value() {
     let ann = Optional { name: Some("ann".to_owned().into()) };
@@ -107,6 +110,7 @@ fn and_an_optional_field_keeps_its_value() {
     assert_eq!(convert(json!({"Name": "Ann"})), Ok(ann));
 }
 
+#[synod_slow::slow]
 #[test]
 fn but_no_other_name_is_guessed() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -124,6 +128,7 @@ fn but_no_other_name_is_guessed() {
     assert_says(convert::<Event>(json!({"Held": 1})), "unknown variant `Held`");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_renamed_field_is_not_taken_for_a_new_enum() {
     #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
@@ -143,6 +148,7 @@ fn a_renamed_field_is_not_taken_for_a_new_enum() {
     assert_eq!(tickets[1099], Ticket { phase: Phase::Open, title: "ann 1099".to_owned().into() });
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_long_linked_list_can_get_an_alias() {
     #[derive(Clone, Serialize, Deserialize)]
@@ -164,6 +170,7 @@ fn a_long_linked_list_can_get_an_alias() {
     assert_eq!(thread.unwrap().join().unwrap(), 8000);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_change_of_case_is_found_among_more_variants_than_there_are_passes() {
     macro_rules! codes {

@@ -41,6 +41,7 @@ fn needs_cbor<T: Data + PartialEq + Debug>(values: &[T]) {
     assert_says(node.snapshot(), "Admin::migrate");
 }
 
+#[synod_slow::slow]
 #[test]
 fn what_postcard_carries_works_in_both_formats() {
     works(&[None, Some(None), Some(Some(None)), Some(Some(Some(())))]);
@@ -52,6 +53,7 @@ fn what_postcard_carries_works_in_both_formats() {
     works(&[("[::1]:80".parse::<SocketAddr>().unwrap(), Duration::MAX, 1..5)]);
 }
 
+#[synod_slow::slow]
 #[test]
 fn json_values_work() {
     needs_cbor(&[None, Some(Value::Null), Some(json!({"a": [1, -2, 0.5, null, u64::MAX], "": {}}))]);
@@ -80,6 +82,7 @@ enum Untagged {
     Same(u64),
 }
 
+#[synod_slow::slow]
 #[test]
 fn all_representations_of_enums_work() {
     let (host, by_id) = ("127.0.0.1".parse().unwrap(), BTreeMap::from([(1, Skipping::Get(7))]));
@@ -89,6 +92,7 @@ fn all_representations_of_enums_work() {
     needs_cbor(&[Untagged::Number(1), Untagged::Text("1".to_owned())]);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_command_that_would_run_as_another_variant_is_refused() {
     let node = Single::new(Format::Cbor, Keep::<Untagged>(Vec::new()));
@@ -122,6 +126,7 @@ struct Labelled {
     derived: u8,
 }
 
+#[synod_slow::slow]
 #[test]
 fn skipped_and_flattened_fields_work() {
     needs_cbor(&[Sparse { note: Some("a".to_owned()), cache: 0 }, Sparse::default()]);
@@ -141,6 +146,7 @@ enum Skipping {
     Delete(u64),
 }
 
+#[synod_slow::slow]
 #[test]
 pub(crate) fn a_variant_after_a_skipped_one_runs_as_sent_or_not_at_all() {
     needs_cbor(&[Skipping::Delete(7), Skipping::Get(7)]);
@@ -168,6 +174,7 @@ fn a_client_follows_a_migration_and_old_clients_keep_working() {
     assert_eq!(ask(postcard_call(session, &[0])), OldReply::Done(vec![0]));
 }
 
+#[synod_slow::slow]
 #[test]
 fn bytes_take_no_more_room_than_they_have() {
     let snapshot = Single::new(Format::Cbor, Keep::<_>(vec![vec![200u8; 10_000]])).snapshot().unwrap();
@@ -207,6 +214,7 @@ enum Buffered {
     Derived(Derived),
 }
 
+#[synod_slow::slow]
 #[test]
 fn what_a_type_writes_but_never_reads_is_no_loss() {
     let labels = |id| (0..5).map(|key| (format!("key {id}/{key}"), format!("label {id}"))).collect();
@@ -227,6 +235,7 @@ enum Number {
     Integer(i64),
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_value_that_would_change_is_refused() {
     let rounded = BTreeMap::from([("value".to_owned(), Number::Integer((1 << 53) + 1))]);
@@ -257,6 +266,7 @@ fn as_bytes<S: serde::Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
     serializer.serialize_bytes(bytes)
 }
 
+#[synod_slow::slow]
 #[test]
 fn types_that_write_one_thing_and_ask_for_another_work() {
     works(&[Blob(vec![1, 200])]);

@@ -63,6 +63,7 @@ fn the_stream_is_never_far_ahead_of_the_decoder() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_kind_of_item_streams_across_the_ends_of_chunks() {
     #[derive(Clone, PartialEq, Serialize, Deserialize)]

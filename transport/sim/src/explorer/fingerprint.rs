@@ -209,6 +209,7 @@ mod tests {
     use super::*;
     use std::collections::HashSet;
 
+    #[synod_slow::slow]
     #[test]
     fn similar_values_have_different_fingerprints() {
         let mut seen = HashSet::new();
@@ -237,6 +238,7 @@ mod tests {
         assert_eq!(Fingerprinter::of(&(1u8, "two", vec![3u64])), 8_802_089_109_067_979_389);
     }
 
+    #[synod_slow::slow]
     #[test]
     fn states_keep_their_numbers_when_the_table_grows() {
         let mut visited = Visited::new();

@@ -34,6 +34,7 @@ pub(crate) fn assert_invalid(result: Result<impl Debug, TlsError>, file: &str, w
     );
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn pem_files_work_in_any_encoding_and_order() {
     let (pki, other) = (Pki::new(), Authority::generate().unwrap());
@@ -228,6 +229,7 @@ fn debug_shows_no_secret() {
     assert!(shown.len() < 1000 && secrets.into_iter().all(|secret| !shown.contains(secret)), "{shown}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn no_file_makes_a_parser_panic() {
     // Ed25519 signatures are deterministic, so the first sample is the same in every run.

@@ -78,6 +78,7 @@ pub(super) async fn serve(pki: &Pki, tls: &Tls, line: &str) -> (io::Result<Crede
     (served, String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn all_kinds_of_keys_work_for_nodes_and_cas() {
     for (generate, label) in [

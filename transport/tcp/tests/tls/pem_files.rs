@@ -62,6 +62,7 @@ fn expire(pki: &Pki, [name, issuer]: [&str; 2]) {
     pki.write(&format!("{name}.key"), issued.key_pem());
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn only_a_certificate_without_a_role_gets_the_default() {
     let pki = pki();
@@ -75,6 +76,7 @@ async fn only_a_certificate_without_a_role_gets_the_default() {
     assert_invalid(Tls::from_files(mutual(&pki, "node")), "node.pem", "no role");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_dialled_node_needs_the_ca_server_auth_and_no_lesser_role() {
     let pki = pki();
@@ -88,6 +90,7 @@ async fn a_dialled_node_needs_the_ca_server_auth_and_no_lesser_role() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_renewal_without_a_role_is_checked_like_any_other() {
     let pki = pki();
@@ -106,6 +109,7 @@ fn a_renewal_without_a_role_is_checked_like_any_other() {
     assert!(node.expires_at().is_some() && node.ca_expires_at().is_some());
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_server_verifies_clients_against_another_ca_than_its_own() {
     let pki = pki();
@@ -118,6 +122,7 @@ async fn a_server_verifies_clients_against_another_ca_than_its_own() {
     refused(&client(Some("client")), &server, ["has expired"; 2]).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_server_without_a_ca_admits_everybody_only_with_a_default_role() {
     let pki = pki();
@@ -134,6 +139,7 @@ async fn a_server_without_a_ca_admits_everybody_only_with_a_default_role() {
     assert!(error.to_string().contains("can't be peer"));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_server_takes_renewals_from_any_issuer_if_they_can_work() {
     for client_ca in [None, Some("other.pem")] {
@@ -149,6 +155,7 @@ fn a_server_takes_renewals_from_any_issuer_if_they_can_work() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_client_verifies_the_host_even_with_a_default_role() {
     let pki = pki();
@@ -165,6 +172,7 @@ async fn a_client_verifies_the_host_even_with_a_default_role() {
 
 const S_CLIENT: &str = "openssl s_client -connect 127.0.0.1:PORT -ign_eof -cert client.pem -key client.key";
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn both_sides_negotiate_the_application_protocol() {
     let pki = pki();
@@ -179,6 +187,7 @@ async fn both_sides_negotiate_the_application_protocol() {
     assert!(Tls::from_files(server(&pki, None).alpn(&[""])).unwrap_err().to_string().contains("1 to 255"));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_certificate_of_version_1_is_refused_as_such() {
     let pki = pki();
@@ -199,6 +208,7 @@ async fn a_certificate_of_version_1_is_refused_as_such() {
     assert_denied(served, "X.509 version 1");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_client_without_a_certificate_takes_bad_certificate_for_a_demand() {
     const BAD_CERTIFICATE: [u8; 7] = [21, 3, 3, 0, 2, 2, 42];
@@ -211,6 +221,7 @@ async fn a_client_without_a_certificate_takes_bad_certificate_for_a_demand() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn tls_12_is_spoken_only_on_request() {
     let pki = pki();

@@ -32,6 +32,7 @@ fn join(pki: &Pki, name: &str, parts: &[&str]) {
     pki.write(name, parts.iter().map(|part| pki.read(&format!("{part}.pem"))).collect::<String>());
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_renewal_that_could_not_work_never_replaces_working_credentials() {
     let (log, pki) = (Log::start(), foreign());
@@ -173,6 +174,7 @@ async fn an_expired_ca_is_named_and_does_not_spoil_its_bundle() {
     assert_eq!(node.reload_failure(), Some("ca_expired"));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn an_unsupported_algorithm_is_named_on_both_sides() {
     let pki = foreign();

@@ -7,6 +7,7 @@ use super::disk::{Disk, Failure};
 use super::support::{append, entry, open, put};
 use crate::{Wal, WalError};
 
+#[synod_slow::slow]
 #[test]
 fn a_disk_that_dies_at_any_operation_loses_nothing_acknowledged() {
     let cases = fail_every_operation(Failure::From).unwrap();
@@ -14,6 +15,7 @@ fn a_disk_that_dies_at_any_operation_loses_nothing_acknowledged() {
     assert!(cases > 2000, "{cases}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_single_failed_operation_loses_nothing_acknowledged() {
     let cases = fail_every_operation(Failure::Once).unwrap();

@@ -33,6 +33,7 @@ fn records(disk: &Disk) -> Vec<RecordSpan> {
     found
 }
 
+#[synod_slow::slow]
 #[test]
 fn transport_9_every_flipped_bit_is_harmless_or_reported() {
     let (reported, harmless) = flip_every_bit_after(&changes()[..7]).unwrap();
@@ -40,6 +41,7 @@ fn transport_9_every_flipped_bit_is_harmless_or_reported() {
     assert!(reported > 50_000 && harmless > 1000, "{reported} {harmless}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_flipped_bit_in_a_log_that_was_emptied_is_harmless_or_reported() {
     let changes = [
@@ -87,6 +89,7 @@ fn whatever_a_log_accepts_at_its_largest_index_can_be_opened_again() {
     assert_eq!(contents(&open(&disk.copy()).unwrap().0).unwrap(), before);
 }
 
+#[synod_slow::slow]
 #[test]
 fn transport_9_every_flipped_bit_is_reported_even_when_the_last_mark_is_lost() {
     let changes = &changes()[..5];
@@ -99,6 +102,7 @@ fn transport_9_every_flipped_bit_is_reported_even_when_the_last_mark_is_lost() {
     assert!(reported > 50_000 && harmless > 1000, "{reported} {harmless}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn transport_9_every_cut_of_the_last_group() {
     let changes = &changes()[..7];

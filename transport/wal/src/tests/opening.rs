@@ -85,6 +85,7 @@ fn real_files_never_hide_data_behind_the_reported_end() {
 }
 
 #[cfg(unix)]
+#[synod_slow::slow]
 #[test]
 fn a_bad_sector_is_damage_in_every_kind_of_store() {
     use synod_transport::ids::Position;

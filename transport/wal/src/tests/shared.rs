@@ -88,6 +88,7 @@ fn churn(manual: &Manual, busy: &mut Writer, rounds: usize) {
     manual.settle();
 }
 
+#[synod_slow::slow]
 #[test]
 fn crashes_lose_nothing_and_revive_nothing() {
     let tally = crash_many_groups(40).unwrap();

@@ -7,6 +7,7 @@ use synod::LockError;
 use super::page::Page;
 use super::site::{Site, is_healthy, row, rows, until};
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_procedures_work_as_written() {
     let page = Page::read("backups.md");

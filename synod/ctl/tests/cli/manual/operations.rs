@@ -5,6 +5,7 @@ use std::fs;
 use super::page::Page;
 use super::site::{Site, is_healthy, row};
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_procedures_work_as_written() {
     let page = Page::read("operations.md");

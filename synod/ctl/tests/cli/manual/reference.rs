@@ -34,6 +34,7 @@ async fn the_readme_lists_exactly_the_commands_with_their_arguments_and_options(
     assert_eq!(global, entries(&shell.ok("-h").await, "Connection:").collect());
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn every_command_line_in_the_manual_parses() {
     let (shell, mut pages) =

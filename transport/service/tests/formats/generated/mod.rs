@@ -47,6 +47,7 @@ impl<'de, const NEW: usize> Deserialize<'de> for Program<NEW> {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_change_is_read_without_loss_or_refused() {
     let mut outcomes = BTreeMap::<_, BTreeSet<_>>::new();
