@@ -49,6 +49,7 @@ fn clock_condition(steps: &[Step], listens: bool) -> Result<(), TestCaseError> {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn clock_lamport_agrees_with_happened_before(steps in steps(4)) {
         clock_condition(&steps, true)?;

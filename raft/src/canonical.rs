@@ -232,6 +232,7 @@ mod tests {
     }
 
     proptest! {
+        #[synod_slow::slow]
         #[test]
         fn a_renamed_node_behaves_like_the_original(
             choices in proptest::collection::vec((0u8..14, 0usize..3, 0usize..100), 1..120), which in 0usize..6

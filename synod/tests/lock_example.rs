@@ -106,6 +106,7 @@ async fn background_processes_and_daemons_end_with_the_command() {
     assert!(run.succeeds().await);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_lost_lock_ends_all_processes() {
     let mut run = Run::start("sleep 60 & echo $$ $!; wait").await;
@@ -130,6 +131,7 @@ async fn a_signal_is_forwarded_and_the_command_cleans_up_under_the_lock() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn all_processes_end_if_the_wrapper_is_killed_or_stopped() {
     let check = |signal| async move {

@@ -318,6 +318,7 @@ async fn a_released_lock_is_not_held_in_one_process() {
     assert!(held.check(Duration::ZERO).is_err());
 }
 
+#[synod_slow::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_lock_is_not_held_in_a_cluster() {
     let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());

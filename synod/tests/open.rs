@@ -31,6 +31,7 @@ async fn voters(node: &SumNode, expected: &[u64]) {
     assert!(wait.is_ok(), "{:?} vote instead of {expected:?}", votes(&node.members()));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn nodes_join_vote_and_are_replaced_while_clients_go_on() {
     join_vote_and_replace(Protocol::Raft).await;

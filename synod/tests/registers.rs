@@ -129,6 +129,7 @@ async fn a_new_node_refuses_a_wiped_one_that_it_has_never_met() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_wiped_node_cannot_form_a_majority_with_one_that_has_never_met_it() {
     let (data, nodes) = (tempfile::tempdir().unwrap(), private_addresses::<3>());

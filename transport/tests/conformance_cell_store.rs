@@ -293,6 +293,7 @@ fn disks(fault: Fault) -> impl FnMut() -> Disk {
     move || Disk { fault, rng: Rng::new(seeds.next().unwrap()) }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_correct_simulated_disk_passes() {
     log_store::conformance(disks(Fault::None));

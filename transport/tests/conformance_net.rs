@@ -301,6 +301,7 @@ fn run(fault: Fault) -> Result<Tally, Violation> {
     check(|ids| Memory::new(ids, fault))
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_broken_transport_is_rejected() {
     let mut accepted = Vec::new();

@@ -224,6 +224,7 @@ fn replies_do_not_pile_up_while_the_disk_is_stalled() {
     assert_eq!(host.sealed_count(), 0);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_machine_that_answers_itself_without_end_is_stopped() {
     let mut host = Host::new(Sender::default(), MemLogStore::new(), LogIndex::ZERO);

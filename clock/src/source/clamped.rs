@@ -71,6 +71,7 @@ mod tests {
         ((error, back), (bare_error, bare_back))
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p27_the_error_is_bounded_although_cores_disagree_and_drift() {
         for seed in 0..20 {

@@ -129,6 +129,7 @@ fn every_crash() -> Vec<Plan> {
 
 const SETS: [i64; 5] = [0, 3, -3, 3600, -3600];
 
+#[synod_slow::slow]
 #[test]
 fn clock_p22_stamps_rise_over_restarts_wherever_the_process_crashed() {
     let mut tried = 0;
@@ -240,6 +241,7 @@ fn crash_loop(restarts: u64, apart: u64) -> Result<Duration, KeeperError<HybridE
     Ok(most)
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p22_frequent_restarts_do_not_increase_the_lead() {
     for (restarts, apart) in [(100, WINDOW / 8 + 1), (2_000, 50 * MILLI), (20_000, 2 * MILLI)] {

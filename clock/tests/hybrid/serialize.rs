@@ -37,6 +37,7 @@ impl Resolution for Crystal {
     const TICKS_PER_SECOND: u64 = 32_768;
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_tick_of_a_second_survives_json() {
     for tick in 0..32_768 {

@@ -37,6 +37,7 @@ fn run(seed: u64, calm: bool, mistake: Option<Mistake>) -> (Vec<Event>, Seen) {
     (cluster.events, cluster.seen)
 }
 
+#[synod_slow::slow]
 #[test]
 fn stamps_follow_causality_despite_drift_steps_restarts_and_crashes() {
     let mut seen = Seen::default();

@@ -105,6 +105,7 @@ fn clock_p28_the_interval_contains_true_time_around_a_leap_second() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p28_a_client_may_start_just_before_a_leap_second_or_poll_at_any_rate() {
     for (seed, leap) in both_signs() {
@@ -114,6 +115,7 @@ fn clock_p28_a_client_may_start_just_before_a_leap_second_or_poll_at_any_rate() 
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p28_a_leap_second_is_covered_although_one_server_is_wrong_about_it() {
     for (seed, leap) in both_signs() {

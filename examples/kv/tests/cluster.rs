@@ -30,6 +30,7 @@ async fn value(client: &Client, key: &str) -> Option<Bytes> {
     client.get(key).await.unwrap().map(|found| found.value)
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn values_are_stored_compared_and_deleted() {
     let nodes = Nodes::start(3).await;
@@ -47,6 +48,7 @@ async fn values_are_stored_compared_and_deleted() {
     assert_eq!(client.delete("k", Expect::Anything).await, Ok(None));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn every_node_answers_over_http_and_says_what_went_wrong() {
     let nodes = Nodes::start(3).await;
@@ -96,6 +98,7 @@ async fn a_put_has_the_same_outcome_whether_or_not_its_key_is_escaped() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn changes_can_be_watched_from_any_node_and_any_version() {
     let nodes = Nodes::start(3).await;
@@ -123,6 +126,7 @@ async fn first_line(changes: Response<Body>) -> String {
     String::from_utf8(first.unwrap().unwrap().to_vec()).unwrap()
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_watch_begins_now_or_at_a_read_and_a_compacted_index_gets_a_status() {
     let nodes = Nodes::start(1).await;

@@ -88,6 +88,7 @@ async fn a_wiped_disk_loses_no_acknowledged_write() {
     assert_eq!(nodes.members().await, [(2, true), (3, true), (4, true)]);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn one_node_can_continue_after_all_others_are_lost() {
     let mut nodes = Nodes::start(3).await;

@@ -51,6 +51,7 @@ impl Worst {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn f12_both_sides_of_a_partition_trust_their_own_and_find_each_other_again() {
     let Some(mut lab) = start() else { return };
@@ -103,6 +104,7 @@ fn one_way(what: &str, link: impl Fn(u64) -> (u64, u64)) {
     lab.wait("reunion after that", Worst::Reunion.time(), |lab| lab.all_trust(&[1, 2, 3, 5]));
 }
 
+#[synod_slow::slow]
 #[test]
 fn f17_a_paused_member_blames_nobody_and_is_back_soon() {
     let Some(mut lab) = start() else { return };

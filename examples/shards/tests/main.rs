@@ -7,6 +7,7 @@ use synod_kit::{Cluster, output};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_synod-shards");
 
+#[synod_slow::slow]
 #[test]
 fn keys_survive_the_loss_of_one_node_and_a_restart_of_all() {
     let mut nodes = Cluster::new(3).unwrap();

@@ -162,6 +162,7 @@ fn any_member() -> impl Strategy<Value = Member> {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn an_encoded_configuration_is_decoded_to_the_same(
         members in proptest::collection::btree_map(1u64..1000, any_member(), 1..=64)

@@ -66,6 +66,7 @@ fn a_refused_group_takes_no_room() {
     assert_eq!(placement.place(1), Err(PlacementError::Full { wanted: 1, available: 0 }));
 }
 
+#[synod_slow::slow]
 #[test]
 fn sixty_four_groups_on_five_nodes_have_twelve_or_thirteen_leaders_each() {
     for (first, later) in [("aaaaa", ""), ("aaa", "aa"), ("abc", "ab"), ("abc", "de")] {

@@ -19,6 +19,7 @@ proptest! {
     }
 
     /// Rules that differ only in a number are checked by their form.
+    #[synod_slow::slow]
     #[test]
     fn any_rule_works_with_another_number(rule in expression(), other in 0..9u64) {
         let mut changed = rule.clone();

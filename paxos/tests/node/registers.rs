@@ -107,6 +107,7 @@ fn a_slow_link_carries_each_value_once() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_replacement_copies_many_registers_in_each_round_trip() {
     let (mut cluster, keys) = (Cluster::new(200 * MS, GIGABIT, MS), 0..3000);

@@ -196,6 +196,7 @@ async fn status_shows_the_members_and_without_a_leader_each_seed() {
     shell.fails("locks --timeout 1s", "no leader").await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn members_are_promoted_replaced_and_removed() {
     let mut shell = Shell::new();
@@ -232,6 +233,7 @@ async fn members_are_promoted_replaced_and_removed() {
     shell.run("members remove 1 --timeout 1s", 1).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn locks_are_listed_after_a_migration_and_their_text_stays_text() {
     let mut shell = Shell::new();
@@ -264,6 +266,7 @@ async fn locks_are_listed_after_a_migration_and_their_text_stays_text() {
     assert_eq!((output.status.code(), output.stderr), (Some(141), Vec::new()));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_backup_is_verified_restored_and_joined() {
     let mut shell = Shell::new();
@@ -324,6 +327,7 @@ async fn a_failed_recovery_says_why_and_leaves_the_directory_fit_for_a_restore()
     shell.ok("restore monday volume").await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn certificates_from_a_secret_carry_their_roles() {
     let mut shell = Shell::new();

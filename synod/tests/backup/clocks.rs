@@ -45,6 +45,7 @@ async fn run(storage: &MemoryStorage, protocol: Protocol, backup: Option<&Path>)
     index
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_backup_from_the_future_is_restored_with_the_option_that_its_error_names() {
     for protocol in [Protocol::Raft, Protocol::Paxos] {

@@ -159,6 +159,7 @@ async fn snowflake_ids_begin_above_all_that_the_lost_cluster_has_allowed() {
     );
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_builder_restores_into_replaced_stores_but_not_into_used_ones() {
     let data = tempfile::tempdir().unwrap();
@@ -181,6 +182,7 @@ async fn a_builder_restores_into_replaced_stores_but_not_into_used_ones() {
     assert_eq!(texts(&node).await, ["kept"]);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn an_interrupted_restore_starts_no_node_and_can_be_repeated() {
     let data = tempfile::tempdir().unwrap();

@@ -51,6 +51,7 @@ async fn a_leader_lease_is_waited_out_but_no_longer() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_killed_follower_disturbs_nobody() {
     for protocol in PROTOCOLS {

@@ -61,6 +61,7 @@ async fn clients_forwarded_calls_sleeping_groups_watches_and_locks_go_on() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn an_election_finds_the_idle_connections_between_followers_working() {
     for protocol in PROTOCOLS {
@@ -85,6 +86,7 @@ async fn a_client_does_not_wait_for_each_of_its_dead_connections_in_turn() {
     assert!(begun.elapsed() < 2 * ELECTION_TIMEOUT, "{:?}", begun.elapsed());
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_follower_gives_up_an_idle_connection_before_a_call_needs_it() {
     let cluster = cluster(Protocol::Raft, ELECTION_TIMEOUT).await;

@@ -79,6 +79,7 @@ async fn a_holder_that_is_cut_off_is_fenced_and_watchers_see_its_successor() {
     assert_eq!(node.call_fenced(&new, &3).await, Ok(2));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_cluster_that_uses_no_lock_writes_nothing_about_them() {
     let cluster = Cluster::start(3, List::default).await.unwrap();

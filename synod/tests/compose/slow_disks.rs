@@ -57,6 +57,7 @@ async fn nodes_with_slow_disks_elect_a_leader() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_the_only_slow_disk_is_replaced() {
     for protocol in PROTOCOLS {

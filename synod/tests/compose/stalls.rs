@@ -202,6 +202,7 @@ async fn a_group_that_is_stalled_everywhere_leaves_its_nodes_ready_for_the_other
     assert_eq!(default.call(&1).await, Ok(1));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_stalled_node_is_not_preferred() {
     let started = AtomicU64::new(0);

@@ -260,6 +260,7 @@ async fn a_corrected_program_gets_past_a_panic() {
     assert_eq!(node.client().call(&100).await, Ok(150 + POISON));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn so_does_skipping_the_entry_on_all_members() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

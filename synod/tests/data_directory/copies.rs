@@ -213,6 +213,7 @@ async fn a_backup_is_refused_after_the_whole_cluster_has_restarted() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn registers_refuse_copies_and_backups_but_can_move() {
     let (data, [list @ .., spare]) = (tempfile::tempdir().unwrap(), private_addresses::<4>());

@@ -122,6 +122,7 @@ async fn neither_does_a_node_whose_backup_is_several_starts_old() {
     restore_a_backup(Protocol::Raft, 2, None).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_wiped_node_of_registers_stays_out_when_its_witness_is_gone() {
     let cluster = Cluster::new(Protocol::Raft);
@@ -139,6 +140,7 @@ async fn a_wiped_node_of_registers_stays_out_when_its_witness_is_gone() {
     assert_eq!((one.is_ok(), two.unwrap().get("key").await), (true, Ok(Some("value".into()))));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_wiped_node_of_registers_stops_for_good_when_its_witness_returns() {
     let cluster = Cluster::new(Protocol::Raft);
@@ -160,6 +162,7 @@ async fn a_wiped_node_of_registers_stops_for_good_when_its_witness_returns() {
     assert!(matches!(cluster.registers(2, "wiped").await, Err(RegistersError::Lost)));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn intact_registers_survive_a_start_on_empty_directories() {
     let cluster = Cluster::new(Protocol::Raft);

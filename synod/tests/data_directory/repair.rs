@@ -203,6 +203,7 @@ async fn two_of_five_heal_at_once_even_at_new_addresses() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_node() {
     let mut hosts = Replicas::start(3, Protocol::Raft, short_log).await;

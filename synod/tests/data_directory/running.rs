@@ -81,6 +81,7 @@ async fn a_leader_that_cannot_send_an_uncommitted_entry_makes_way() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
     for protocol in PROTOCOLS {

@@ -30,6 +30,7 @@ fn run_earlier_release(site: &Site) {
     fs::write(record, before).unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstrap_or_join() {
     for protocol in PROTOCOLS {
@@ -147,6 +148,7 @@ async fn a_database_of_another_cluster_node_or_group_is_refused() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_stale_database_catches_up_and_one_of_an_earlier_release_gets_an_owner() {
     for protocol in PROTOCOLS {
@@ -226,6 +228,7 @@ async fn a_database_from_an_interrupted_recovery_is_served_only_after_the_next_o
     node.stop().await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_from_before_a_recovery_is_rebuilt() {
     for protocol in PROTOCOLS {

@@ -79,6 +79,7 @@ async fn nodes_with_different_lists_create_nothing() {
     assert_waiting(&mut starting).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_not_in_the_list_joins() {
     let hosts = hosts(4);
@@ -129,6 +130,7 @@ async fn a_node_moves_to_an_address_that_is_not_in_the_list() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_client_reaches_the_leader_although_its_name_leads_to_a_follower() {
     let hosts = hosts(3);
@@ -241,6 +243,7 @@ impl synod::Network for Everywhere {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_wrong_list_is_an_error_at_once() {
     let host = hosts(1).remove(0);

@@ -82,6 +82,7 @@ async fn a_replaced_first_node_stops_and_stays_down_if_it_hears_of_the_cluster_o
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_stale_record_draws_no_unrelated_node_into_a_cluster() {
     for protocol in PROTOCOLS {
@@ -96,6 +97,7 @@ async fn a_stale_record_draws_no_unrelated_node_into_a_cluster() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_first_node_that_has_heard_of_no_cluster_joins_a_recovered_survivor() {
     for protocol in PROTOCOLS {

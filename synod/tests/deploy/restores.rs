@@ -128,6 +128,7 @@ async fn a_restored_node_does_not_start_next_to_the_old_cluster() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restored_node_does_not_restart_after_another_one_has_started_meanwhile() {
     for protocol in PROTOCOLS {

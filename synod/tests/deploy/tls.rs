@@ -199,6 +199,7 @@ async fn a_plaintext_cluster_moves_to_tls_node_by_node() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn registers_without_a_leader_have_tls_and_roles_too() {
     let (pki, nodes) = (Pki::new(), free_addresses::<2>());

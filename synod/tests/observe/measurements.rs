@@ -86,6 +86,7 @@ async fn a_peer_lags_until_it_is_removed_and_a_stopped_node_has_no_values() {
     assert!(scraper.lag(0, 1).is_nan() && scraper.of(0, "synod_commit_index").is_nan());
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nobody_has_a_leader_without_a_quorum() {
     for survivor in [0, 1] {
@@ -97,6 +98,7 @@ async fn nobody_has_a_leader_without_a_quorum() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_commit_takes_a_round_trip_and_is_timed_once_per_batch() {
     let (cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
@@ -112,6 +114,7 @@ async fn a_commit_takes_a_round_trip_and_is_timed_once_per_batch() {
     assert!((1.0..10.0).contains(&scraper.of(1, "synod_fsync_duration_seconds_count")));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn snapshots_are_counted_and_all_metrics_are_described() {
     let (cluster, scraper) = (Cluster::start(3, Sum::default).await.unwrap(), Scraper::new());
@@ -147,6 +150,7 @@ impl App for Brittle {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn failing_snapshots_of_any_group_are_reported_until_one_succeeds() {
     let build = |storage| {
@@ -174,6 +178,7 @@ async fn failing_snapshots_of_any_group_are_reported_until_one_succeeds() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn failed_snapshots_are_repeated_once_a_full_disk_has_room_again() {
     let build = |storage| Node::builder(storage, Brittle(false)).group_kind("brittle", Brittle::default);

@@ -65,6 +65,7 @@ fn a_store_holds_more_cells_than_its_cache() {
     assert_eq!(store.cell(&cell(4711, 0).key), Ok((cell(4711, 4096), WriteId::ZERO)));
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_file_can_only_be_opened_once_at_a_time() {
     let folder = tempfile::tempdir().unwrap();
@@ -76,6 +77,7 @@ fn a_file_can_only_be_opened_once_at_a_time() {
     open(&file, &Options::default()).close().unwrap();
 }
 
+#[synod_slow::slow]
 #[test]
 fn an_interrupted_creation_is_repeated_but_a_damaged_store_is_not_replaced() {
     let folder = tempfile::tempdir().unwrap();
@@ -92,6 +94,7 @@ fn an_interrupted_creation_is_repeated_but_a_damaged_store_is_not_replaced() {
 }
 
 #[cfg(unix)]
+#[synod_slow::slow]
 #[test]
 fn foreign_files_and_links_stay() {
     let folder = tempfile::tempdir().unwrap();
@@ -181,6 +184,7 @@ fn a_full_window_rejects_batches_until_the_sync_thread_has_written() {
     store.close().unwrap();
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_store_without_a_sync_thread_fails() {
     let folder = tempfile::tempdir().unwrap();
@@ -217,6 +221,7 @@ fn the_store_passes_both_conformance_suites() {
 }
 
 #[cfg(unix)]
+#[synod_slow::slow]
 #[test]
 fn a_new_database_is_private_to_its_owner_and_an_existing_one_keeps_its_permissions() {
     use std::os::unix::fs::PermissionsExt as _;

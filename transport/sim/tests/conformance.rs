@@ -57,6 +57,7 @@ impl log_store::Harness for Broken {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_simulated_disk_passes() {
     for suite in [log_store::conformance, cell_store::conformance] {
@@ -159,6 +160,7 @@ impl net::Harness for Nets {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_simulated_network_passes() {
     for seed in 0..5 {

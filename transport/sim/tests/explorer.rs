@@ -54,6 +54,7 @@ fn symmetric_states_are_counted_once() {
     assert_eq!((report.states, report.depth, report.terminal), (220, 27, 1));
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_counterexample_is_shortest_with_any_number_of_threads() {
     let grid = Grid { counters: 4, top: 20 };
@@ -307,6 +308,7 @@ impl Model for Fan {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn large_levels_give_the_same_result_with_any_number_of_threads() {
     let fan = Fan(30_000);
@@ -497,6 +499,7 @@ fn strongly_fair_sets_are_considered_together() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
 
+    #[synod_slow::slow]
     #[test]
     fn counts_and_path_lengths_match_the_reference_implementation(graph in graph::graph()) {
         let distances = graph.distances();
@@ -514,6 +517,7 @@ proptest! {
         }
     }
 
+    #[synod_slow::slow]
     #[test]
     fn liveness_results_match_the_reference_implementation(graph in graph::graph()) {
         let report = graph.explorer().run().unwrap();

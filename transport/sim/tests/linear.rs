@@ -241,6 +241,7 @@ fn tiny() -> impl Strategy<Value = Vec<Operation>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
+    #[synod_slow::slow]
     #[test]
     fn the_result_matches_the_reference_implementation(history in tiny()) {
         let verdict = check(&history);

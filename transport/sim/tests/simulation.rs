@@ -53,6 +53,7 @@ fn delayed_links_deliver_at_the_end_of_their_delay_or_of_the_faults() {
     assert_eq!([Duration::ZERO, 2 * second, Duration::MAX].map(second_of_first_commit), [0, 2, 3]);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_correct_protocol_passes_and_every_fault_occurs() {
     let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
@@ -104,6 +105,7 @@ fn there_are_no_faults_if_all_rates_are_zero() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn each_fault_can_be_enabled_alone() {
     for fault in Fault::ALL {
@@ -122,6 +124,7 @@ fn each_fault_can_be_enabled_alone() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_leader_that_decides_alone_loses_acknowledged_commands() {
     let found = violations(60, &short(3), Wrong::DecidesAlone);
@@ -160,6 +163,7 @@ fn a_disk_that_confirms_too_early_is_found_by_lost_entries() {
     assert!(found > 0);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_silent_leader_violates_liveness() {
     let options = short(3).with(Fault::Crash, Rate::Fixed(40_000));
@@ -204,6 +208,7 @@ fn the_same_seed_gives_the_same_run_and_the_same_trace() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_trace_is_sorted_by_time_and_contains_every_kind_of_event() {
     let options = all_faults();
@@ -260,6 +265,7 @@ fn operations(lines: &[Line]) -> Vec<(u64, u64, Request, u64, Option<u64>, Statu
     found
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_trace_contains_the_same_operations_as_the_history() {
     let noted =
@@ -295,6 +301,7 @@ fn a_trace_contains_the_same_operations_as_the_history() {
     assert!(statuses[1..].iter().all(|count| *count > 10) && pointed > 0, "{statuses:?}, {pointed}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn nodes_take_complete_steps_between_start_and_crash_and_open_seals_in_order() {
     let (mut starts, mut opened, mut lost) = (0, 0, 0);

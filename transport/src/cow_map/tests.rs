@@ -28,6 +28,7 @@ fn assert_same(map: &CowMap<u64, u64>, model: &BTreeMap<u64, u64>, rng: &mut Rng
     assert_eq!(map.range(end..start).count(), 0);
 }
 
+#[synod_slow::slow]
 #[test]
 fn it_behaves_like_a_btree_map_and_clones_never_change() {
     let patterns: [fn(u64, &mut Rng) -> u64; 3] =

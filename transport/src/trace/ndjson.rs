@@ -163,6 +163,7 @@ mod tests {
     }
 
     proptest! {
+        #[synod_slow::slow]
         #[test]
         fn written_events_are_read_back(lines in proptest::collection::vec(any_line(), 0..5)) {
             let bytes = written(&lines);
@@ -171,6 +172,7 @@ mod tests {
             prop_assert_eq!(back.expect("what was written"), lines);
         }
 
+        #[synod_slow::slow]
         #[test]
         fn a_cut_trace_returns_its_complete_lines_and_an_error(lines in proptest::collection::vec(any_line(), 1..4), at in 0.0..1.0) {
             let bytes = written(&lines);

@@ -155,6 +155,7 @@ fn a_wrong_address_is_quoted_with_its_cause() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn no_text_makes_a_parser_panic_and_canonical_forms_are_stable() {
     let pieces =

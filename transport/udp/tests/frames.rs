@@ -119,6 +119,7 @@ async fn an_unreachable_peer_does_not_disturb_the_others() {
     until(&mut a, "the loss", |stats| stats.large_lost == 1).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn frames_behind_a_lost_one_do_not_wait_for_a_peer_that_hangs() {
     let mut hasty = options(A);

@@ -83,6 +83,7 @@ fn the_client_says_which_kind_of_address_it_expects() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn inspect_changes_nothing() {
     let mut site = Site::new();

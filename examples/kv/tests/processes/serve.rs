@@ -195,6 +195,7 @@ fn openssl_and_curl_verify_the_names_of_a_node() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_largest_value_and_a_watch_pass_through_tls() {
     let mut site = Site::new();
@@ -221,6 +222,7 @@ fn during_a_migration_the_port_takes_both_plaintext_and_tls() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_environment_alone_configures_a_node_on_ipv6() {
     let (mut site, [port, http]) = (Site::new(), free_ports());

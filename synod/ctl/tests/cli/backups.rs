@@ -54,6 +54,7 @@ fn assert_no_file_is_left(shell: &Shell) {
     assert_eq!(shell.path("tmp").read_dir().unwrap().count(), 0);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_backup_goes_through_pipes() {
     for protocol in [Protocol::Raft, Protocol::Paxos] {

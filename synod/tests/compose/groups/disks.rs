@@ -164,6 +164,7 @@ async fn the_scrub_gets_rid_of_a_damaged_segment_while_the_node_runs() {
     node.stop().await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn the_scrub_replaces_the_damaged_snapshots_of_idle_groups() {
     let data = tempfile::tempdir().unwrap();

@@ -44,6 +44,7 @@ async fn only_the_current_holder_writes_whichever_node_leads() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn concurrent_holders_of_different_locks_all_write_once() {
     let cluster = cluster(3).await;

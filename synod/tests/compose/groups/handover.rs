@@ -43,6 +43,7 @@ async fn a_node_that_stops_hands_over_its_groups_whether_they_sleep_or_not() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_successor_stops_at_once() {
     let mut cluster = cluster(3).await;

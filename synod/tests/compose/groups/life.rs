@@ -72,6 +72,7 @@ async fn a_node_without_kinds_says_so() {
     assert!(matches!(&refused, GroupError::Refused(why) if why.contains("group_kind")), "{refused}");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_deleted_group_stays_away_and_its_name_begins_afresh() {
     let mut cluster = cluster(3).await;
@@ -120,6 +121,7 @@ async fn idle_groups_send_nothing_and_serve_soon_after_a_node_fails() {
     timeout(Duration::from_secs(5), all(3)).await.unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn groups_run_on_without_a_majority_of_the_default_group() {
     let mut cluster = cluster(3).await;
@@ -133,6 +135,7 @@ async fn groups_run_on_without_a_majority_of_the_default_group() {
     assert_eq!(client.call(&0).await, Ok(2));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_watch_follows_its_group_to_another_node() {
     let mut cluster = cluster(3).await;

@@ -46,6 +46,7 @@ fn a_store_can_be_read_while_its_disk_is_full_and_continues_by_itself() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn closing_does_not_wait_for_space() {
     let (disk, store) = stalled(1);

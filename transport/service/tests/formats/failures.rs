@@ -60,6 +60,7 @@ fn a_deep_command_that_is_already_in_the_log_is_applied() {
     assert_eq!(node.replica().app().0, [nest(300)]);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_state_may_be_much_deeper() {
     // Cloning and dropping recurse too.

@@ -119,6 +119,7 @@ async fn intermediates_are_sent_and_count_for_the_expiry() {
     assert!(DAY < left && left <= 2 * DAY, "{left:?}");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_leaf_in_the_ca_file_is_not_trusted_to_issue() {
     let pki = foreign();
@@ -131,6 +132,7 @@ async fn a_leaf_in_the_ca_file_is_not_trusted_to_issue() {
     super::fixtures::refused(&child, &node, ["same CA"; 2]).await;
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_certificate_without_a_common_name_gets_a_stable_name() {
     let pki = foreign();
@@ -148,6 +150,7 @@ fn a_certificate_without_a_common_name_gets_a_stable_name() {
     assert!(first.len() == 32 && first == name("a.test") && first != name("b.test"), "{first}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn unusable_files_from_openssl_are_explained() {
     let pki = foreign();
@@ -212,6 +215,7 @@ fn the_ca_of_a_secret_is_plain_hkdf() {
     );
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn s_client_connects_or_is_told_why_not() {
     let pki = foreign();
@@ -237,6 +241,7 @@ async fn s_client_connects_or_is_told_why_not() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn curl_verifies_the_hosts_of_a_secret() {
     let pki = Pki::new();

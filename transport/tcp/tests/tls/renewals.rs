@@ -101,6 +101,7 @@ async fn a_refused_renewal_does_not_keep_a_removed_ca_trusted() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_certificate_only_for_servers_is_not_replaced_by_one_that_cannot_serve() {
     let pki = foreign();
@@ -205,6 +206,7 @@ async fn an_unsupported_algorithm_is_named_on_both_sides() {
     assert_invalid(Authority::from_pem_files(pki.path("ca.pem"), pki.path("ca.key")), "ca.key", "P-521");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_missing_intermediate_is_named() {
     let (log, pki) = (Log::start(), foreign());

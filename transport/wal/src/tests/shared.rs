@@ -142,6 +142,7 @@ impl Harness for Crowded {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_group_passes_the_conformance_suite_with_power_cuts_while_others_write() {
     let tally = conformance(|| Crowded { disk: Disk::new(Failure::None), running: None, rng: Rng::new(5) });
