@@ -5,7 +5,7 @@
 //! loss. Most checks must reject a naive version, and each fault that `../check` plants in the NTP client must break its
 //! rule in `ntp/rules`.
 //!
-//! Known bugs have an id, which is in the names of their tests (`cargo test -p synod-clock p24`):
+//! Known bugs have an id, which is in the names of their tests (`cargo xtask test -p synod-clock p24`):
 //!
 //! - P16: a hybrid clock accepts a stamp from the year 2096
 //! - P17: stamps wrap around

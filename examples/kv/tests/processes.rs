@@ -1,7 +1,7 @@
 //! Three real processes, which are paused, killed, and lose their disks.
 //!
 //! A leader that was paused for longer than an election takes still believes that it leads. It must not answer a read with what it knew
-//! before. `ATTEMPTS=100 cargo test -p synod-kv paused` tries that more often.
+//! before. `ATTEMPTS=100 cargo xtask test -p synod-kv paused` tries that more often.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests may panic")]
 

@@ -1,4 +1,4 @@
-//! Five processes on five virtual computers, with real network faults. `cargo test -p synod-members -- --nocapture` shows how long
+//! Five processes on five virtual computers, with real network faults. `cargo xtask test -p synod-members -- --nocapture` shows how long
 //! everything takes.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Real processes, whose leader is killed again and again. `KILLS=40 cargo test -p synod-queue kills -- --nocapture` does it more
+//! Real processes, whose leader is killed again and again. `KILLS=40 cargo xtask test -p synod-queue kills -- --nocapture` does it more
 //! often, and prints how long the clients had to wait.
 
 mod tutorial;

@@ -1,4 +1,4 @@
-//! Long tests: `cargo test -p synod-idgen --test campaigns`.
+//! Long tests: `cargo xtask test -p synod-idgen --test campaigns`.
 //!
 //! Each kind of generator goes through 100 000 simulated restarts, with a store that can fail or crash at every operation, and
 //! threads make millions of ids. Naive versions with a known flaw must fail these checks.

@@ -3,7 +3,7 @@
 //! Generators, layouts and codecs are compared with slow reference implementations, and RFC 9562 is tested section by
 //! section. The long simulations are in `../campaigns`. CI doesn't test 32 bits; add `--target i686-unknown-linux-gnu` for that.
 //!
-//! Known bugs have an id, which is in the names of their tests (`cargo test -p synod-idgen --lib --test '*' p05`):
+//! Known bugs have an id, which is in the names of their tests (`cargo xtask test -p synod-idgen --lib --test '*' p05`):
 //!
 //! - P1: ids repeat after the timestamp overflows
 //! - P2: a signed id is negative

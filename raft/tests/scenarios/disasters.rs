@@ -1,6 +1,6 @@
 //! Operators replace nodes, disks get lost, and majorities disappear. Meanwhile, clients write, links fail and nodes crash at random.
 //!
-//! Each test tries some seeds. `SEEDS=5000 cargo test --release -p synod-raft disasters` tries more.
+//! Each test tries some seeds. `SEEDS=5000 cargo test --release -p synod-raft --features synod-slow/run disasters` tries more.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -157,7 +157,7 @@ fn logs_are_consistent_with_churn() {
     assert!(seen.values().all(|count| *count > 0), "{seen:?}");
 }
 
-/// So CI doesn't depend on a lucky seed.
+/// So the second tier doesn't depend on a lucky seed.
 #[test]
 fn each_quarter_of_the_seeds_of_ci_finds_the_faults_that_need_churn() {
     let script =

@@ -1,7 +1,7 @@
 //! The scripts in `raft/tests/scripts` still produce their recorded output.
 //!
 //! Each command in a script is followed by `----` and its output, so that people can review what happens.
-//! `UPDATE_EXPECT=1 cargo test -p synod-verify scripts` records the output again: read the difference before you
+//! `UPDATE_EXPECT=1 cargo xtask test -p synod-verify scripts` records the output again: read the difference before you
 //! commit it. `synod_verify::raft::script` documents the commands.
 
 use std::path::PathBuf;

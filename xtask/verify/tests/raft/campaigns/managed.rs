@@ -30,7 +30,7 @@ fn voters_change_all_the_time_while_links_are_delayed() {
     assert!(unseen.is_empty(), "{unseen:?}");
 }
 
-/// So CI doesn't depend on a lucky seed.
+/// So the second tier doesn't depend on a lucky seed.
 #[test]
 fn each_quarter_of_the_seeds_of_ci_finds_a_learner_that_keeps_leading() {
     let script =
