@@ -2,7 +2,7 @@
 //!
 //! Clocks are compared with random causal histories, the equations of the interval tree clock paper, the TLA+
 //! specifications and published examples. Hybrid clocks also run in simulated clusters with drift, crashes and message
-//! loss. Most checks must reject a naive version, and each fault that `../check` plants in the NTP client must break its
+//! loss. Most checks must reject a naive version, and each fault that `xtask/planted` plants in the NTP client must break its
 //! rule in `ntp/rules`.
 //!
 //! Known bugs have an id, which is in the names of their tests (`cargo xtask test -p synod-clock p24`):

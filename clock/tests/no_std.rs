@@ -33,7 +33,6 @@ fn compile_error(name: &str, features: &str) -> Option<String> {
     (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-#[synod_slow::slow]
 #[test]
 fn the_crate_compiles_without_the_standard_library() {
     assert_eq!(compile_error("synod-clock-no-std", ""), None);

@@ -27,7 +27,6 @@ fn complaint(name: &str, features: &str) -> String {
     said
 }
 
-#[synod_slow::slow]
 #[test]
 fn core_and_alloc_are_enough() {
     assert_eq!(complaint("bare", "'generators'"), "");

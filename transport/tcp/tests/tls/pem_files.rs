@@ -172,7 +172,6 @@ async fn a_client_verifies_the_host_even_with_a_default_role() {
 
 const S_CLIENT: &str = "openssl s_client -connect 127.0.0.1:PORT -ign_eof -cert client.pem -key client.key";
 
-#[synod_slow::slow]
 #[tokio::test]
 async fn both_sides_negotiate_the_application_protocol() {
     let pki = pki();
