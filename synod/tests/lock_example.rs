@@ -19,9 +19,21 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// `cargo test` builds examples, except if it's given a single target.
 static EXAMPLE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let path = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples/lock");
+    let folder = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
+    let path = folder.join("examples/lock");
     if !path.exists() {
-        let build = ["build", "--package", "synod", "--features", "lease", "--example", "lock"];
+        let profile = folder.file_name().unwrap().to_str().unwrap().replace("debug", "dev");
+        let build = [
+            "build",
+            "--package",
+            "synod",
+            "--features",
+            "lease",
+            "--example",
+            "lock",
+            "--profile",
+            &profile,
+        ];
         assert!(std::process::Command::new(env!("CARGO")).args(build).status().unwrap().success());
     }
     path
