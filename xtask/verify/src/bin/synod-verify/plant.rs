@@ -128,7 +128,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     ensure!(rows > 0, "this kind of checker cannot find this fault");
     println!("{} of {rows} found as expected", rows - bad);
     println!("effort: number of seeds, or of states in an exploration");
-    println!("Faults of stores, networks and clocks are tested by: cargo xtask check storage transport clock");
+    println!(
+        "Faults of stores, networks and clocks are tested by: cargo xtask check storage transport clock"
+    );
     Ok(if bad == 0 { Verdict::Holds } else { Verdict::Broken })
 }
 
