@@ -118,7 +118,8 @@ async fn suite(parts: Parts) {
 }
 
 macro_rules! suites {
-    ($($name:ident: $protocol:ident, $store:ident, $network:expr;)*) => {$(
+    ($($(#[$tier:meta])? $name:ident: $protocol:ident, $store:ident, $network:expr;)*) => {$(
+        $(#[$tier])?
         #[tokio::test]
         async fn $name() {
             let (data, memories) = (tempfile::tempdir().unwrap(), Default::default());
@@ -129,15 +130,23 @@ macro_rules! suites {
 
 suites! {
     raft_wal_tcp: Raft, Wal, None;
+    #[synod_slow::slow]
     raft_wal_in_memory: Raft, Wal, Some(MemoryNetwork::new());
     raft_redb_tcp: Raft, Redb, None;
+    #[synod_slow::slow]
     raft_redb_in_memory: Raft, Redb, Some(MemoryNetwork::new());
+    #[synod_slow::slow]
     raft_memory_tcp: Raft, Memory, None;
+    #[synod_slow::slow]
     raft_memory_in_memory: Raft, Memory, Some(MemoryNetwork::new());
     paxos_wal_tcp: Paxos, Wal, None;
+    #[synod_slow::slow]
     paxos_wal_in_memory: Paxos, Wal, Some(MemoryNetwork::new());
+    #[synod_slow::slow]
     paxos_redb_tcp: Paxos, Redb, None;
+    #[synod_slow::slow]
     paxos_redb_in_memory: Paxos, Redb, Some(MemoryNetwork::new());
+    #[synod_slow::slow]
     paxos_memory_tcp: Paxos, Memory, None;
     paxos_memory_in_memory: Paxos, Memory, Some(MemoryNetwork::new());
 }
