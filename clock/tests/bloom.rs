@@ -1,47 +1,33 @@
 //! The Bloom clock, compared with causal histories, and the probability that it states, compared with how often it
 //! errs.
 
-use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
+use crate::histories::{Step, assert_some_case_breaks, for_all_pairs, run, steps};
 use proptest::prelude::*;
-use synod_clock::Causality::{After, Before, Concurrent, Equal};
+use synod_clock::Causality::{Before, Concurrent};
 use synod_clock::bloom::BloomClock;
 use synod_clock::vector::Dot;
 
 /// So few cells that errors are common.
 type Small = BloomClock<16, 2>;
 
-struct Processes {
-    clocks: [Small; 4],
-    counters: [u64; 4],
-    merges: bool,
-}
-
-impl Clocks for Processes {
-    type Stamp = Small;
-    fn event(&mut self, process: usize) -> Small {
-        self.counters[process] += 1;
-        let event = Dot { id: u64::try_from(process).unwrap(), counter: self.counters[process] };
-        self.clocks[process].tick(&event).unwrap();
-        self.clocks[process].clone()
-    }
-    fn receive(&mut self, process: usize, sent: &Small) -> Small {
-        if self.merges {
-            self.clocks[process].merge(sent);
-        }
-        self.event(process)
-    }
-}
-
 /// Ordered events are never reported as concurrent or in reverse order. Only concurrent events may be reported wrongly.
 fn no_order_is_denied(steps: &[Step], merges: bool) -> Result<(), TestCaseError> {
-    let clocks = [(); 4].map(|()| Small::new());
-    for_all_pairs(&run(steps, Processes { clocks, counters: [0; 4], merges }), |truth, left, right| {
+    let events = run(
+        steps,
+        || (Small::new(), 0),
+        |(clock, counter), process, sent| {
+            if let Some(sent) = sent.filter(|_| merges) {
+                clock.merge(sent);
+            }
+            *counter += 1;
+            clock.tick(&Dot { id: process as u64, counter: *counter }).unwrap();
+            clock.clone()
+        },
+    );
+    for_all_pairs(&events, |truth, left, right| {
         let verdict = left.compare(right);
-        match truth {
-            Concurrent => {}
-            Equal => prop_assert_eq!(verdict.causality, Equal),
-            Before => prop_assert_eq!(verdict.causality, Before),
-            After => prop_assert_eq!(verdict.causality, After),
+        if truth != Concurrent {
+            prop_assert_eq!(verdict.causality, truth);
         }
         prop_assert!((0.0..=1.0).contains(&verdict.false_positive));
         if verdict.causality == Concurrent {
@@ -57,14 +43,15 @@ fn no_order_is_denied(steps: &[Step], merges: bool) -> Result<(), TestCaseError>
 proptest! {
     #[synod_slow::slow]
     #[test]
-    fn clock_bloom_ordered_events_are_always_reported_as_ordered(steps in steps(4)) {
+    fn clock_bloom_ordered_events_are_always_reported_as_ordered(steps in steps()) {
         no_order_is_denied(&steps, true)?;
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_bloom_the_check_finds_a_clock_that_ignores_messages() {
-    assert_some_case_breaks(steps(4), |steps| no_order_is_denied(&steps, false));
+    assert_some_case_breaks(steps(), |steps| no_order_is_denied(&steps, false));
 }
 
 /// A clock that knows these events, each from a different process.
@@ -76,12 +63,10 @@ fn of<const CELLS: usize, const HASHES: usize>(
     clock
 }
 
+type Large = BloomClock<64, 3>;
+
 /// Merges `clocks` clocks that know `events` events each, none of them shared.
-fn merged<const CELLS: usize, const HASHES: usize>(
-    first: u64,
-    events: u64,
-    clocks: u64,
-) -> BloomClock<CELLS, HASHES> {
+fn merged(first: u64, events: u64, clocks: u64) -> Large {
     let parts = (0..clocks).map(|clock| first + clock * events);
     parts.fold(BloomClock::new(), |mut merged, part| {
         merged.merge(&of(part..part + events));
@@ -90,13 +75,7 @@ fn merged<const CELLS: usize, const HASHES: usize>(
 }
 
 /// Returns the stated probability that the left clock looks earlier by chance.
-type Stated<const CELLS: usize, const HASHES: usize> =
-    fn(&BloomClock<CELLS, HASHES>, &BloomClock<CELLS, HASHES>) -> f64;
-
-fn stated<const CELLS: usize, const HASHES: usize>(
-    small: &BloomClock<CELLS, HASHES>,
-    large: &BloomClock<CELLS, HASHES>,
-) -> f64 {
+fn stated(small: &Large, large: &Large) -> f64 {
     small.compare(large).false_positive
 }
 
@@ -105,15 +84,15 @@ const DRAWS: u32 = 2000;
 /// Compares many small clocks with a large one that does not know their events. Returns how much more often a small
 /// clock looks earlier than the stated probability allows, with a margin of three standard deviations, and the ratio of
 /// the two. An excess above zero means that the statement is wrong. Each value is the largest for several large clocks.
-fn excess<const CELLS: usize, const HASHES: usize>(
+fn excess(
     [small_events, small_clocks, shared]: [u64; 3],
     [large_events, large_clocks]: [u64; 2],
-    stated: Stated<CELLS, HASHES>,
+    stated: fn(&Large, &Large) -> f64,
 ) -> (f64, f64) {
     let (mut most, mut ratio) = (f64::MIN, 0.0f64);
     for round in 0..4_u64 {
         let first = round << 40;
-        let large = merged::<CELLS, HASHES>(first, large_events, large_clocks);
+        let large = merged(first, large_events, large_clocks);
         let (mut mistaken, mut bound) = (0_u32, 0.0f64);
         for draw in 1..=u64::from(DRAWS) {
             let mut small = merged(first + (draw << 20), small_events, small_clocks);
@@ -149,13 +128,13 @@ fn clock_bloom_errors_are_no_more_frequent_than_stated() {
         ([1, 1, 10], [20, 1]),
         ([1, 1, 10], [20, 6]),
     ] {
-        let (excess, _) = excess::<64, 3>(small, large, stated);
+        let (excess, _) = excess(small, large, stated);
         assert!(excess <= 0.0, "{small:?} in {large:?}: {excess} more than stated");
     }
     // The stated probability is not needlessly high: with a single unknown event, errors are about as frequent as
     // stated.
     for large in [[20, 1], [20, 6], [1, 101]] {
-        let (_, ratio) = excess::<64, 3>([1, 1, 0], large, stated);
+        let (_, ratio) = excess([1, 1, 0], large, stated);
         assert!(ratio > 0.8, "in {large:?}, {ratio} of what is stated");
     }
 }
@@ -168,7 +147,7 @@ fn cells<const CELLS: usize, const HASHES: usize>(clock: &BloomClock<CELLS, HASH
 
 /// The naive probability `(1 - (1 - 1/m)^large)^small`, computed from the sums of all cells. It is wrong after a merge,
 /// which keeps only the higher of two cells.
-fn by_sums(small: &BloomClock<64, 3>, large: &BloomClock<64, 3>) -> f64 {
+fn by_sums(small: &Large, large: &Large) -> f64 {
     let sum = |clock| i32::try_from(cells(clock).iter().sum::<u64>()).unwrap();
     let missed_once: f64 = 1.0 - 1.0 / 64.0;
     (1.0 - missed_once.powi(sum(large))).powi(sum(small))

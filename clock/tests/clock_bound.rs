@@ -208,6 +208,7 @@ fn the_last_page_is_used_while_the_next_one_is_being_written() {
 }
 
 proptest! {
+    #[synod_slow::slow]
     #[test]
     fn any_bytes_and_any_times_give_a_result(
         tail in proptest::collection::vec(any::<u8>(), 0..80), real in any::<i64>(), mono in any::<i64>(),

@@ -14,17 +14,12 @@ pub(crate) enum Step {
     Message { from: usize, to: usize },
 }
 
-pub(crate) fn steps(processes: usize) -> impl Strategy<Value = Vec<Step>> {
-    let event = (0..processes).prop_map(Step::Event);
-    let message = (0..processes, 0..processes).prop_map(|(from, to)| Step::Message { from, to });
-    prop::collection::vec(prop_oneof![event, message], 1..60)
-}
+const PROCESSES: usize = 4;
 
-/// The clocks of several processes, under test.
-pub(crate) trait Clocks {
-    type Stamp: Clone;
-    fn event(&mut self, process: usize) -> Self::Stamp;
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp;
+pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let event = (0..PROCESSES).prop_map(Step::Event);
+    let message = (0..PROCESSES, 0..PROCESSES).prop_map(|(from, to)| Step::Message { from, to });
+    prop::collection::vec(prop_oneof![event, message], 1..60)
 }
 
 /// An event with its stamp and the numbers of all events in its past, itself included.
@@ -35,22 +30,29 @@ pub(crate) struct Event<S> {
 }
 
 /// Runs the steps and returns all events. An event's number is its position.
-pub(crate) fn run<C: Clocks>(steps: &[Step], mut clocks: C) -> Vec<Event<C::Stamp>> {
-    let mut pasts = vec![BTreeSet::new(); 64];
-    let mut events: Vec<Event<C::Stamp>> = Vec::new();
+///
+/// `stamp(clock, process, message)` records an event in the clock of a process. The event may be the receipt of a message.
+pub(crate) fn run<C, S: Clone>(
+    steps: &[Step],
+    new: fn() -> C,
+    mut stamp: impl FnMut(&mut C, usize, Option<&S>) -> S,
+) -> Vec<Event<S>> {
+    let mut clocks = [(); PROCESSES].map(|()| new());
+    let mut pasts = vec![BTreeSet::new(); PROCESSES];
+    let mut events: Vec<Event<S>> = Vec::new();
     let mut add = |pasts: &mut Vec<BTreeSet<usize>>, process: usize, stamp| {
         pasts[process].insert(events.len());
         events.push(Event { stamp, past: pasts[process].clone() });
     };
     for step in steps {
         match *step {
-            Step::Event(process) => add(&mut pasts, process, clocks.event(process)),
+            Step::Event(process) => add(&mut pasts, process, stamp(&mut clocks[process], process, None)),
             Step::Message { from, to } => {
-                let sent = clocks.event(from);
+                let sent = stamp(&mut clocks[from], from, None);
                 add(&mut pasts, from, sent.clone());
                 let carried = pasts[from].clone();
                 pasts[to].extend(carried);
-                add(&mut pasts, to, clocks.receive(to, &sent));
+                add(&mut pasts, to, stamp(&mut clocks[to], to, Some(&sent)));
             }
         }
     }
@@ -72,6 +74,17 @@ pub(crate) fn for_all_pairs<S>(
         }
     }
     Ok(())
+}
+
+/// Checks that `compare` gives the true relation of every pair of events.
+pub(crate) fn is_exact<S>(
+    events: &[Event<S>],
+    compare: fn(&S, &S) -> Causality,
+) -> Result<(), TestCaseError> {
+    for_all_pairs(events, |truth, left, right| {
+        prop_assert_eq!(compare(left, right), truth);
+        Ok(())
+    })
 }
 
 /// Demands that the check fails for a naive version. A check that accepts everything proves nothing.

@@ -4,6 +4,7 @@ mod paper;
 mod rebalance;
 mod runs;
 
+use paper::bytes_of;
 use proptest::prelude::*;
 use synod_clock::Causality::{Before, Concurrent, Equal};
 use synod_clock::itc::{DecodeError, History, ItcError, Stamp};
@@ -116,15 +117,6 @@ fn clock_p26_heights_over_64_bits_are_rejected() {
     assert_eq!(Stamp::decode(&sum.encode()), Err(DecodeError::CounterOverflow));
 }
 
-fn bytes_of(bits: &str) -> Vec<u8> {
-    let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | u8::from(*bit == b'1'));
-    format!("{bits:0<width$}", width = bits.len().next_multiple_of(8))
-        .as_bytes()
-        .chunks(8)
-        .map(byte)
-        .collect()
-}
-
 #[test]
 fn clock_p26_only_the_shortest_encoding_is_accepted() {
     for (bits, why) in [
@@ -210,6 +202,7 @@ proptest! {
         }
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_fork_is_disjoint_and_join_undoes_it(mut peers in peers()) {
         for stamp in &mut peers {
@@ -234,6 +227,7 @@ proptest! {
         prop_assert!(all.to_string().starts_with("(1, "), "{}", all);
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_merge_is_the_least_upper_bound(mut peers in peers()) {
         let histories: Vec<History> = peers.drain(..).map(|peer| peer.peek().clone()).collect();
@@ -251,6 +245,7 @@ proptest! {
         }
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..24)) {
         if let Ok(stamp) = Stamp::decode(&bytes) {
@@ -261,6 +256,7 @@ proptest! {
         }
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p26_truncated_or_changed_bytes_are_rejected_or_another_stamp(peers in peers(), at in any::<usize>()) {
         for stamp in peers {

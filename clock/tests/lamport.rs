@@ -1,6 +1,6 @@
 //! Lamport's clock, compared with causal histories.
 
-use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
+use crate::histories::{Step, assert_some_case_breaks, for_all_pairs, run, steps};
 use proptest::prelude::*;
 use synod_clock::Causality;
 use synod_clock::lamport::{Exhausted, LamportClock, LamportStamp};
@@ -17,26 +17,16 @@ fn clock_lamport_overflow_is_an_error_and_changes_nothing() {
     assert_eq!(clock.latest(), u64::MAX);
 }
 
-/// The clocks of four processes. The naive version ignores the numbers in messages.
-struct Numbers {
-    clocks: [LamportClock; 4],
-    listens: bool,
-}
-
-impl Clocks for Numbers {
-    type Stamp = LamportStamp<usize>;
-    fn event(&mut self, process: usize) -> Self::Stamp {
-        LamportStamp { time: self.clocks[process].tick().unwrap(), node: process }
-    }
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp {
-        let sent = if self.listens { sent.time } else { 0 };
-        LamportStamp { time: self.clocks[process].receive(sent).unwrap(), node: process }
-    }
-}
-
 /// An event that happened before another has a smaller number, and different events have different stamps.
+/// The naive version ignores the numbers in messages.
 fn clock_condition(steps: &[Step], listens: bool) -> Result<(), TestCaseError> {
-    let events = run(steps, Numbers { clocks: [(); 4].map(|()| LamportClock::new()), listens });
+    let events = run(steps, LamportClock::new, |clock, node, sent: Option<&LamportStamp<usize>>| {
+        let time = match sent {
+            Some(sent) => clock.receive(if listens { sent.time } else { 0 }),
+            None => clock.tick(),
+        };
+        LamportStamp { time: time.unwrap(), node }
+    });
     for_all_pairs(&events, |truth, left, right| {
         match truth {
             Causality::Equal => prop_assert_eq!(left, right),
@@ -51,12 +41,13 @@ fn clock_condition(steps: &[Step], listens: bool) -> Result<(), TestCaseError> {
 proptest! {
     #[synod_slow::slow]
     #[test]
-    fn clock_lamport_agrees_with_happened_before(steps in steps(4)) {
+    fn clock_lamport_agrees_with_happened_before(steps in steps()) {
         clock_condition(&steps, true)?;
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_lamport_the_check_finds_a_clock_that_ignores_messages() {
-    assert_some_case_breaks(steps(4), |steps| clock_condition(&steps, false));
+    assert_some_case_breaks(steps(), |steps| clock_condition(&steps, false));
 }

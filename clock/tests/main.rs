@@ -40,6 +40,8 @@ mod bloom;
 mod clock_bound;
 mod compat;
 mod compat_api;
+#[path = "../../xtask/kit/nodes/failing_store.rs"]
+mod disk;
 mod drift;
 mod examples;
 mod histories;
@@ -49,5 +51,6 @@ mod lamport;
 mod no_std;
 mod ntp;
 mod serialize;
+mod shared;
 mod text_formats;
 mod vector;

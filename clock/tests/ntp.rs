@@ -9,7 +9,7 @@ mod leap;
 mod rules;
 
 use synod_clock::UnixTime;
-use synod_clock::ntp::{Leap, Mode, NtpShort, NtpTimestamp, Packet, ReferenceId};
+use synod_clock::ntp::{NtpShort, NtpTimestamp, Packet};
 
 #[test]
 fn clock_p29_every_rule_holds() {
@@ -22,18 +22,11 @@ fn clock_p29_every_rule_holds() {
 fn answer(question: &[u8], now: UnixTime) -> Packet {
     let now = NtpTimestamp::from_unix(now);
     Packet {
-        leap: Leap::None,
-        version: 4,
-        mode: Mode::Server,
-        stratum: 2,
-        poll: 6,
-        precision: -20,
         root_delay: NtpShort::from_bits(66),
-        root_dispersion: NtpShort::from_bits(66),
-        reference_id: ReferenceId([192, 0, 2, 1]),
         reference: now,
         origin: Packet::parse(question).unwrap().transmit,
         receive: now,
         transmit: now,
+        ..rules::answers::reply(0, 0)
     }
 }

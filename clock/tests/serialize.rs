@@ -14,6 +14,7 @@ use synod_clock::smear::{LeapTable, Smeared, TaiTime};
 use synod_clock::vector::{DenseClock, Dot, Epoch, PrunedClock, Siblings, VectorClock};
 
 use crate::text_formats::{check_key, check_row, from_csv, to_csv};
+use crate::vector::clock;
 
 /// The value is written as this text, and the text is read back as this value.
 fn check<T: serde::Serialize + DeserializeOwned + std::fmt::Debug>(value: &T, text: &str) {
@@ -29,8 +30,9 @@ fn rejected<T: DeserializeOwned + std::fmt::Debug>(texts: &[&str]) {
     }
 }
 
-fn clock(entries: &[(u8, u64)]) -> VectorClock<u8> {
-    VectorClock::try_from(entries.to_vec()).unwrap()
+/// How binary formats get a number.
+fn wrapped(number: Token) -> [Token; 3] {
+    [Token::Tuple { len: 1 }, number, Token::TupleEnd]
 }
 
 #[test]
@@ -115,20 +117,14 @@ fn clock_numbers_from_older_versions_are_still_read() {
 
 #[test]
 fn clock_numbers_are_numbers_in_binary_formats() {
-    assert_tokens(&Epoch(7).compact(), &[Token::Tuple { len: 1 }, Token::U64(7), Token::TupleEnd]);
+    assert_tokens(&Epoch(7).compact(), &wrapped(Token::U64(7)));
     assert_tokens(&Epoch(7).readable(), &[Token::Str("7")]);
-    assert_tokens(
-        &TaiTime::from_nanos(-7).compact(),
-        &[Token::Tuple { len: 1 }, Token::I64(-7), Token::TupleEnd],
-    );
+    assert_tokens(&TaiTime::from_nanos(-7).compact(), &wrapped(Token::I64(-7)));
     let counted = |counter: &[Token]| {
         let (seq, pair) = (Token::Seq { len: Some(1) }, Token::Tuple { len: 2 });
         [&[seq, pair, Token::U8(1)], counter, &[Token::TupleEnd, Token::SeqEnd]].concat()
     };
-    assert_tokens(
-        &clock(&[(1, 4)]).compact(),
-        &counted(&[Token::Tuple { len: 1 }, Token::U64(4), Token::TupleEnd]),
-    );
+    assert_tokens(&clock(&[(1, 4)]).compact(), &counted(&wrapped(Token::U64(4))));
     assert_tokens(&clock(&[(1, 4)]).readable(), &counted(&[Token::Str("4")]));
 }
 
@@ -210,20 +206,18 @@ fn numbers_that_javascript_may_have_rounded_are_rejected() {
     assert_eq!(nanos("9007199254740991"), (1 << 53) - 1);
     assert_eq!(nanos("-9007199254740991"), 1 - (1 << 53));
     assert_eq!(nanos("\"9007199254740993\""), (1 << 53) + 1);
-    assert_tokens(
-        &<Timestamp>::MAX.compact(),
-        &[Token::Tuple { len: 1 }, Token::U64(u64::MAX), Token::TupleEnd],
-    );
+    assert_tokens(&<Timestamp>::MAX.compact(), &wrapped(Token::U64(u64::MAX)));
 }
 
 /// serde treats flattened fields and tagged enums as readable, even if they were written in a binary format.
 #[test]
 fn what_a_binary_format_wrote_is_not_taken_for_a_rounded_number() {
-    let written = [Token::Tuple { len: 1 }, Token::U64(u64::MAX), Token::TupleEnd];
+    let written = wrapped(Token::U64(u64::MAX));
     serde_test::assert_de_tokens(&<Timestamp>::MAX.readable(), &written);
     serde_test::assert_de_tokens(&Epoch(u64::MAX).readable(), &written);
 }
 
+#[synod_slow::slow]
 #[test]
 fn times_are_read_back_from_csv_toml_and_query_strings() {
     #[derive(serde::Serialize, serde::Deserialize, PartialEq, Debug)]
@@ -248,6 +242,7 @@ fn times_are_read_back_from_csv_toml_and_query_strings() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clocks_are_read_back_from_csv_without_headers() {
     // The text of this history is `0640`, which csv would take for the number 640.
@@ -258,6 +253,7 @@ fn clocks_are_read_back_from_csv_without_headers() {
 }
 
 /// TOML has no null, so it leaves the drift out.
+#[synod_slow::slow]
 #[test]
 fn a_report_without_a_drift_is_read_back_from_toml() {
     let mut monitor = DriftMonitor::new(DriftOptions::default());
@@ -266,6 +262,7 @@ fn a_report_without_a_drift_is_read_back_from_toml() {
     assert_eq!(toml::from_str(&toml::to_string(&report).unwrap()), Ok(report));
 }
 
+#[synod_slow::slow]
 #[test]
 fn toml_may_contain_large_numbers() {
     let number = || toml::Value::Integer(i64::MAX);

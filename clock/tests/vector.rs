@@ -4,14 +4,14 @@ mod dotted;
 mod pruned;
 mod specification;
 
-use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
+use crate::histories::{Step, assert_some_case_breaks, is_exact, run, steps};
 use proptest::prelude::*;
 use synod_clock::Causality::{self, After, Before, Concurrent, Equal};
 use synod_clock::vector::{DenseClock, Epoch, VectorClock, VectorError};
 
 type Clock = VectorClock<u8>;
 
-fn clock(entries: &[(u8, u64)]) -> Clock {
+pub(crate) fn clock(entries: &[(u8, u64)]) -> Clock {
     VectorClock::try_from(entries.to_vec()).unwrap()
 }
 
@@ -86,6 +86,7 @@ proptest! {
     }
 
     /// Counters are compared in blocks. There are several blocks here, and the difference can be anywhere.
+    #[synod_slow::slow]
     #[test]
     fn clock_p24_clocks_of_many_processes_are_compared_completely(
         width in 1..140usize,
@@ -166,6 +167,7 @@ fn is_a_join(
     Ok(())
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p24_the_checks_find_naive_orders_and_merges() {
     // Looks only at the processes of one side, so both clocks can be greater than each other.
@@ -210,19 +212,10 @@ enum Mistake {
     TicksWithoutMerge,
 }
 
-struct Sparse {
-    clocks: [VectorClock<usize>; 4],
-    mistake: Mistake,
-}
-
-impl Clocks for Sparse {
-    type Stamp = VectorClock<usize>;
-    fn event(&mut self, process: usize) -> Self::Stamp {
-        self.clocks[process].send(&process).unwrap()
-    }
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp {
-        let clock = &mut self.clocks[process];
-        match self.mistake {
+fn order_is_happened_before(steps: &[Step], mistake: Mistake) -> Result<(), TestCaseError> {
+    let events = run(steps, VectorClock::new, |clock, process, sent| {
+        let Some(sent) = sent else { return clock.send(&process).unwrap() };
+        match mistake {
             Mistake::None => drop(clock.receive(&process, sent).unwrap()),
             Mistake::MergesWithoutTick => clock.merge(sent),
             Mistake::OverwritesInsteadOfMerging => {
@@ -235,49 +228,30 @@ impl Clocks for Sparse {
             Mistake::TicksWithoutMerge => drop(clock.tick(&process).unwrap()),
         }
         clock.clone()
-    }
-}
-
-fn order_is_happened_before(steps: &[Step], mistake: Mistake) -> Result<(), TestCaseError> {
-    let events = run(steps, Sparse { clocks: [(); 4].map(|()| VectorClock::new()), mistake });
-    for_all_pairs(&events, |truth, left, right| {
-        prop_assert_eq!(left.compare(right), truth);
-        Ok(())
-    })
-}
-
-#[derive(Clone)]
-struct Dense([DenseClock; 4]);
-
-impl Clocks for Dense {
-    type Stamp = DenseClock;
-    fn event(&mut self, process: usize) -> Self::Stamp {
-        self.0[process].send(process).unwrap()
-    }
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp {
-        self.0[process].receive(process, sent).unwrap();
-        self.0[process].clone()
-    }
+    });
+    is_exact(&events, VectorClock::compare)
 }
 
 proptest! {
     #[synod_slow::slow]
     #[test]
-    fn clock_vector_order_is_happened_before(steps in steps(4)) {
+    fn clock_vector_order_is_happened_before(steps in steps()) {
         order_is_happened_before(&steps, Mistake::None)?;
-        let events = run(&steps, Dense([(); 4].map(|()| DenseClock::new(Epoch(7), 4))));
-        for_all_pairs(&events, |truth, left, right| {
-            prop_assert_eq!(left.compare(right).unwrap(), truth);
-            Ok(())
-        })?;
+        let events = run(&steps, || DenseClock::new(Epoch(7), 4), |clock, process, sent| {
+            let Some(sent) = sent else { return clock.send(process).unwrap() };
+            clock.receive(process, sent).unwrap();
+            clock.clone()
+        });
+        is_exact(&events, |left, right| left.compare(right).unwrap())?;
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_vector_the_check_finds_naive_processes() {
     use Mistake::{MergesWithoutTick, OverwritesInsteadOfMerging, TicksWithoutMerge};
     for mistake in [MergesWithoutTick, OverwritesInsteadOfMerging, TicksWithoutMerge] {
-        assert_some_case_breaks(steps(4), |steps| order_is_happened_before(&steps, mistake));
+        assert_some_case_breaks(steps(), |steps| order_is_happened_before(&steps, mistake));
     }
 }
 

@@ -7,21 +7,15 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use synod_clock::UnixTime;
 use synod_clock::hybrid::{
-    HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperOptions, Micros, Millis48, Ntp64, Options,
-    Resolution, Timestamp, from_fn,
+    HybridClock, HybridError, Micros, Millis48, Ntp64, Options, Resolution, Timestamp, from_fn,
 };
-use synod_transport::store::MemStateStore;
 
-use crate::hybrid::source::{MILLI, SECOND, TestSource, clock};
+use crate::disk::Disk;
+use crate::hybrid::restart::start;
+use crate::hybrid::source::{MILLI, SECOND, TestSource, boundless, clock};
 
 fn nanos(stamp: Timestamp<impl Resolution>) -> i64 {
     stamp.wall().as_nanos().try_into().unwrap()
-}
-
-/// The limits that all nodes share.
-fn shared(max_offset: Duration, max_lead: Duration) -> Options {
-    let jumps = Jumps { policy: JumpPolicy::Ignore, ..Jumps::default() };
-    Options { max_offset, max_lead, jumps, ..Options::default() }
 }
 
 /// One node writes, then another reads.
@@ -59,7 +53,7 @@ impl Case {
     /// Returns the stamps of the write and the read, and the end of the read's interval. `None` if the writer is too
     /// far ahead to write.
     fn run<L: Resolution>(&self) -> Option<(i64, i64, i64)> {
-        let options = shared(self.max_offset, self.max_lead);
+        let options = Options { max_offset: self.max_offset, max_lead: self.max_lead, ..boundless() };
         let last = Timestamp::<L>::from_wall(self.wall + self.ahead).unwrap();
         let writer = HybridClock::resume(from_fn(|| self.wall), options, last, Timestamp::MAX);
         let write = writer.now().ok()?;
@@ -96,6 +90,7 @@ fn is_refuted(rule: impl Fn(&Case, i64, i64) -> i64) -> bool {
     held.is_err()
 }
 
+#[synod_slow::slow]
 #[test]
 fn an_interval_that_ends_too_early_is_found() {
     let nanos = |span: Duration| span.as_nanos() as i64;
@@ -108,15 +103,8 @@ fn an_interval_that_ends_too_early_is_found() {
 #[test]
 fn a_write_after_a_restart_is_within_the_interval_of_the_next_read() {
     let (source, wall) = (TestSource::at(1_000 * SECOND), 1_000 * SECOND + MILLI);
-    let start = |store| {
-        Keeper::start(
-            HybridClock::<_, Micros>::with_options(source.clone(), Options::default()),
-            store,
-            KeeperOptions::default(),
-        )
-        .unwrap()
-    };
-    let keeper = start(MemStateStore::new());
+    let start = |disk| start(&source, &disk, Options::default()).unwrap();
+    let keeper = start(Disk::default());
     keeper.shared().now().unwrap();
     source.advance(MILLI);
     let write = start(keeper.into_store()).shared().now().unwrap();

@@ -4,18 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_clock::hybrid::{
-    Direction, HybridClock, HybridError, JumpPolicy, Jumps, Millis48, Options, TimeSource, Timestamp, from_fn,
+    Direction, HybridClock, HybridError, JumpPolicy, Millis48, Options, Timestamp, from_fn,
 };
 use synod_transport::rng::Rng;
-use synod_transport::time::Instant;
 
-use crate::hybrid::source::{HOUR, MILLI, NOW, SECOND, TestSource, boundless, clock, stamp};
+use crate::hybrid::source::{HOUR, MILLI, NOW, SECOND, TestSource, boundless, clock, on_jump, setup, stamp};
 
 const STEP: u64 = 250 * MILLI;
-
-fn on_jump(policy: JumpPolicy) -> Options {
-    Options { jumps: Jumps { policy, ..Jumps::default() }, ..Options::default() }
-}
 
 fn jumped(by: u64, direction: Direction) -> Result<Timestamp, HybridError> {
     Err(HybridError::Jumped { by: Duration::from_micros(by), direction })
@@ -49,8 +44,7 @@ fn cases() -> Vec<Case> {
 #[test]
 fn clock_p21_a_jump_is_reported_before_any_stamp_uses_the_new_time() {
     for Case { what, passes, set_by, jumps } in cases() {
-        let source = TestSource::at(NOW);
-        let clock = clock(&source, on_jump(JumpPolicy::Report));
+        let (source, clock) = setup(on_jump(JumpPolicy::Report));
         let before = clock.now().unwrap();
         source.advance(passes);
         source.set(source.wall_us().checked_add_signed(set_by).unwrap());
@@ -70,8 +64,7 @@ fn clock_p21_a_jump_is_reported_before_any_stamp_uses_the_new_time() {
 
 #[test]
 fn clock_p21_a_jump_can_be_refused_until_it_is_accepted() {
-    let source = TestSource::at(NOW);
-    let clock = clock(&source, on_jump(JumpPolicy::Refuse));
+    let (source, clock) = setup(on_jump(JumpPolicy::Refuse));
     let before = clock.now().unwrap();
     source.set(NOW + HOUR);
     for _ in 0..3 {
@@ -95,8 +88,7 @@ fn clock_p21_a_jump_can_be_refused_until_it_is_accepted() {
 #[test]
 fn clock_p21_a_jump_can_be_counted_or_ignored() {
     for (policy, counted) in [(JumpPolicy::Count, 1), (JumpPolicy::Ignore, 0)] {
-        let source = TestSource::at(NOW);
-        let clock = clock(&source, on_jump(policy));
+        let (source, clock) = setup(on_jump(policy));
         clock.now().unwrap();
         source.set(NOW + HOUR);
         assert_eq!(clock.now(), Ok(stamp(NOW + HOUR, 0)));
@@ -128,8 +120,7 @@ fn clock_p21_without_a_monotonic_clock_a_long_pause_is_a_jump() {
 
 #[test]
 fn clock_p21_being_ahead_because_of_remote_stamps_is_no_jump() {
-    let source = TestSource::at(NOW);
-    let clock = clock(&source, on_jump(JumpPolicy::Report));
+    let (source, clock) = setup(on_jump(JumpPolicy::Report));
     for round in 1..100 {
         source.advance(MILLI);
         let remote = stamp(NOW + round * MILLI + 400 * MILLI, 0);
@@ -141,8 +132,7 @@ fn clock_p21_being_ahead_because_of_remote_stamps_is_no_jump() {
 #[test]
 fn clock_p21_the_limit_for_steps_back_is_exact() {
     for (by, expected) in [(STEP, None), (STEP + 1, Some(jumped(STEP + 1, Direction::Backward)))] {
-        let source = TestSource::at(NOW);
-        let clock = clock(&source, on_jump(JumpPolicy::Report));
+        let (source, clock) = setup(on_jump(JumpPolicy::Report));
         // The clock is ahead of its wall clock already, so both steps cause a check.
         let ahead = clock.recv(stamp(NOW + MILLI, 0)).unwrap();
         source.set(NOW - by);
@@ -187,78 +177,40 @@ fn clock_p21_the_direction_of_very_long_jumps_is_correct() {
     }
 }
 
-/// A source whose thread is suspended for an hour right after it has read the wall clock.
-struct Paused {
-    source: TestSource,
-    pauses: AtomicU64,
-}
-
-impl TimeSource for Paused {
-    fn wall(&self) -> Duration {
-        Duration::from_nanos(self.wall_ns())
-    }
-    fn wall_ns(&self) -> u64 {
-        let reading = self.source.wall_ns();
-        if self.pauses.swap(0, Ordering::Relaxed) > 0 {
-            self.source.advance(HOUR);
-        }
-        reading
-    }
-    fn monotonic(&self) -> Instant {
-        self.source.monotonic()
-    }
-}
-
 #[test]
 fn clock_p21_a_thread_suspended_between_two_readings_sees_no_jump() {
-    let source = Paused { source: TestSource::at(NOW), pauses: AtomicU64::new(0) };
-    let clock = HybridClock::<_>::with_options(source, on_jump(JumpPolicy::Report));
+    let (source, clock) = setup(on_jump(JumpPolicy::Report));
     for round in 1..5 {
-        clock.source().source.advance(STEP);
+        source.advance(STEP);
         let stamp = clock.now().unwrap();
         // The thread is suspended during the next check.
-        clock.source().source.advance(STEP);
-        clock.source().pauses.store(1, Ordering::Relaxed);
+        source.advance(STEP);
+        source.pause.store(HOUR, Ordering::Relaxed);
         clock.accept_jump();
         assert!(clock.now().unwrap() > stamp, "round {round}");
-        assert_eq!(clock.source().pauses.load(Ordering::Relaxed), 0);
+        assert_eq!(source.pause.load(Ordering::Relaxed), 0);
     }
     let counted = clock.statistics();
     assert_eq!((counted.jumps_forward, counted.jumps_backward), (0, 0));
 }
 
-/// A raw processor counter that differs between two cores.
-struct TwoCores {
-    truth_us: AtomicU64,
-    readings: AtomicU64,
-}
-
 const SKEW: u64 = 1_600 * MILLI;
 
-impl TimeSource for TwoCores {
-    fn wall(&self) -> Duration {
-        Duration::from_nanos(self.wall_ns())
-    }
-    fn wall_ns(&self) -> u64 {
-        let truth = self.truth_us.load(Ordering::Relaxed);
-        // The counter runs 85 ppm fast, and about half of the readings come from the core that is behind.
-        let reading = truth + (truth - NOW) * 85 / SECOND;
-        let other = Rng::new(self.readings.fetch_add(1, Ordering::Relaxed)).below(2);
-        (reading - other * SKEW) * 1000
-    }
-    fn monotonic(&self) -> Instant {
-        Instant::ZERO
-    }
-}
-
+#[synod_slow::slow]
 #[test]
 fn clock_p27_stamps_rise_although_two_cores_disagree() {
-    let source = TwoCores { truth_us: AtomicU64::new(NOW), readings: AtomicU64::new(0) };
+    let (truth_us, readings) = (AtomicU64::new(NOW), AtomicU64::new(0));
+    // A raw processor counter. It runs 85 ppm fast, and about half of the readings come from a core that is behind.
+    let source = from_fn(|| {
+        let truth = truth_us.load(Ordering::Relaxed);
+        let other = Rng::new(readings.fetch_add(1, Ordering::Relaxed)).below(2);
+        Duration::from_micros(truth + (truth - NOW) * 85 / SECOND - other * SKEW)
+    });
     let clock = HybridClock::<_>::with_options(source, Options::default());
     let (mut rng, mut last, mut truth) = (Rng::new(27), Timestamp::ZERO, NOW);
     for _ in 0..100_000 {
         truth += rng.below(2 * MILLI);
-        clock.source().truth_us.store(truth, Ordering::Relaxed);
+        truth_us.store(truth, Ordering::Relaxed);
         let stamp = clock.now().unwrap();
         assert!(stamp > last);
         last = stamp;
@@ -290,8 +242,7 @@ fn wait(clock: &HybridClock<TestSource>, stamp: Timestamp, set_at: &[(u64, i64)]
 
 #[test]
 fn clock_p23_waiting_for_the_wall_clock_is_no_busy_loop_and_survives_steps() {
-    let source = TestSource::at(NOW);
-    let clock = clock(&source, boundless());
+    let (_, clock) = setup(boundless());
     let past = clock.now().unwrap();
     assert_eq!(wait(&clock, past, &[]), (1, 1), "waits until the tick has passed");
     assert_eq!(clock.remaining(past), None);
@@ -311,8 +262,7 @@ fn only_steps_longer_than_the_limit_are_jumps() {
     for (wall, expected) in
         [(NOW + STEP, (0, 0)), (NOW + STEP + 1, (1, 0)), (NOW - STEP, (0, 0)), (NOW - STEP - 1, (0, 1))]
     {
-        let source = TestSource::at(NOW);
-        let clock = clock(&source, Options::default());
+        let (source, clock) = setup(Options::default());
         clock.now().unwrap();
         source.set(wall);
         clock.now().unwrap();

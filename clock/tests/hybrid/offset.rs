@@ -10,7 +10,7 @@ use synod_transport::ceiling::Limited as _;
 use synod_transport::store::MemStateStore;
 use synod_transport::time::ManualTime;
 
-use crate::hybrid::source::{MILLI, NOW, SECOND, TestSource, boundless, clock, stamp};
+use crate::hybrid::source::{MILLI, NOW, SECOND, TestSource, boundless, clock, setup, stamp};
 
 const MAX: u64 = 500 * MILLI;
 
@@ -49,8 +49,7 @@ fn five_minutes() -> Options {
 #[test]
 fn an_offset_above_the_default_lead_raises_the_lead() {
     for offset_policy in [OffsetPolicy::Reject, OffsetPolicy::AcceptAndCount, OffsetPolicy::Restamp] {
-        let source = TestSource::at(NOW);
-        let clock = clock(&source, Options { offset_policy, ..five_minutes() });
+        let (source, clock) = setup(Options { offset_policy, ..five_minutes() });
         assert_eq!(clock.recv(stamp(NOW + 120 * SECOND, 0)), Ok(stamp(NOW + 120 * SECOND, 1)));
         assert_eq!(clock.observe(stamp(NOW + 200 * SECOND, 0)), Ok(Observed::Raised));
         assert_eq!(clock.recv(stamp(NOW + 300 * SECOND, 4095)), Ok(stamp(NOW + 300 * SECOND + 1, 0)));
@@ -161,8 +160,7 @@ fn clock_p16_such_stamps_can_be_replaced() {
 
 #[test]
 fn clock_p17_stamps_do_not_wrap_at_the_end_of_the_range() {
-    let source = TestSource::at(NOW);
-    let clock = clock(&source, Options { offset_policy: OffsetPolicy::AcceptAndCount, ..boundless() });
+    let (source, clock) = setup(Options { offset_policy: OffsetPolicy::AcceptAndCount, ..boundless() });
     let before = clock.now().unwrap();
     assert_eq!(clock.recv(Timestamp::MAX), Err(HybridError::Exhausted));
     assert_eq!(clock.observe(Timestamp::MAX), Err(HybridError::Exhausted));
@@ -219,8 +217,7 @@ fn clock_p19_offsets_do_not_add_up_along_a_chain() {
 
 #[test]
 fn clock_p20_stamps_from_the_past_are_always_accepted() {
-    let source = TestSource::at(NOW);
-    let clock = clock(&source, Options::default());
+    let (source, clock) = setup(Options::default());
     let last = clock.now().unwrap();
     let readings = source.readings();
     for old in ["1970-01-01T00:00:00Z", "1970-01-01T00:00:01Z", "2001-01-01T00:00:00Z"] {
@@ -233,8 +230,7 @@ fn clock_p20_stamps_from_the_past_are_always_accepted() {
 
 #[test]
 fn clock_p20_a_stamp_the_clock_has_passed_is_accepted_even_if_the_wall_clock_is_behind() {
-    let source = TestSource::at(NOW);
-    let clock = clock(&source, Options::default());
+    let (source, clock) = setup(Options::default());
     let sent = clock.now().unwrap();
     source.set(NOW - 2 * SECOND);
     assert_eq!(clock.recv(sent), Ok(stamp(NOW, 1)));

@@ -6,6 +6,7 @@ use synod_clock::hybrid::{HybridClock, NodeTimestamp, Observed, Options, Timesta
 use synod_transport::time::SystemTime;
 
 use crate::hybrid::source::{TestSource, boundless, clock, stamp};
+use crate::shared::in_threads;
 
 /// Runs the operations of a test vector and returns the last stamp.
 fn play(case: &Value) -> Timestamp {
@@ -134,10 +135,7 @@ fn equal_stamps_of_two_nodes_are_ordered_by_node() {
 fn four_threads_never_get_the_same_stamp() {
     let clock = HybridClock::<_>::new(SystemTime::new());
     let ask = || (0..20_000).map(|_| clock.now().unwrap()).collect::<Vec<_>>();
-    let stamps = std::thread::scope(|scope| {
-        let threads = [(); 4].map(|()| scope.spawn(ask));
-        threads.map(|thread| thread.join().unwrap())
-    });
+    let stamps = in_threads(4, ask);
     assert!(stamps.iter().all(|of_thread| of_thread.is_sorted()));
     let mut all = stamps.concat();
     all.sort_unstable();

@@ -1,74 +1,35 @@
 //! The persisted upper bound: crashes during every operation of the store, wall clocks that go back, slow disks, and
 //! bounds far in the future.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use synod_clock::hybrid::{
-    Durable, HybridClock, HybridError, JumpPolicy, Jumps, Keeper, KeeperError, KeeperOptions, Micros,
-    Millis48, Options, Timestamp,
+    Durable, HybridClock, HybridError, JumpPolicy, Keeper, KeeperError, KeeperOptions, Millis48, Options,
+    Timestamp,
 };
-use synod_transport::store::{MemStateStore, StateStore, StoreError};
+use synod_transport::store::{StateStore, StoreError};
 
-use crate::hybrid::source::{HOUR, MILLI, NOW, SECOND, TestSource, boundless, stamp};
+use crate::disk::{Disk, Failure, Plan, every_plan};
+use crate::hybrid::source::{HOUR, MILLI, NOW, SECOND, TestSource, boundless, clock, on_jump, stamp};
 
-/// Whether the process crashes before or after an operation of the store takes effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Crash {
-    Before,
-    After,
-}
-
-/// The operation during which the process crashes, counted from zero.
-type Plan = Option<(u64, Crash)>;
-
-/// A store that survives crashes. Clones share the same disk.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Disk(Arc<Mutex<(MemStateStore, Plan)>>);
-
-impl Disk {
-    /// Plans the crash of the next process.
-    pub(crate) fn crash_at(&self, plan: Plan) {
-        self.0.lock().unwrap().1 = plan;
-    }
-
-    fn run<T>(&self, act: impl FnOnce(&mut MemStateStore) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let (values, plan) = &mut *self.0.lock().unwrap();
-        let dead = || Err(StoreError::Fatal("the process has crashed".into()));
-        match plan {
-            Some((0, Crash::Before)) => return dead(),
-            Some((0, Crash::After)) => {
-                *plan = Some((0, Crash::Before));
-                act(values)?;
-                return dead();
-            }
-            Some((left, _)) => *left -= 1,
-            None => {}
-        }
-        act(values)
-    }
-}
-
-impl StateStore for Disk {
-    fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
-        self.run(|values| values.get(name))
-    }
-    fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError> {
-        self.run(|values| values.set(name, value))
-    }
-}
-
+const CRASHES: [Failure; 2] = [Failure::CrashBefore, Failure::CrashAfter];
 const WINDOW: u64 = 2 * SECOND;
 
 type Kept = Keeper<HybridClock<TestSource>, Disk>;
 
-fn start(source: &TestSource, disk: &Disk, options: Options) -> Result<Kept, KeeperError<HybridError>> {
-    Keeper::start(
-        HybridClock::<_, Micros>::with_options(source.clone(), options),
-        disk.clone(),
-        KeeperOptions::default(),
-    )
+pub(crate) fn start(
+    source: &TestSource,
+    disk: &Disk,
+    options: Options,
+) -> Result<Kept, KeeperError<HybridError>> {
+    Keeper::start(clock(source, options), disk.clone(), KeeperOptions::default())
+}
+
+fn first_start(options: Options) -> (TestSource, Disk, Kept) {
+    let (source, disk) = (TestSource::at(NOW), Disk::default());
+    let keeper = start(&source, &disk, options).unwrap();
+    (source, disk, keeper)
 }
 
 /// When a process stores its bound. Only `StoreFirst` is correct.
@@ -81,28 +42,16 @@ enum Order {
 
 /// Runs a process until it crashes or has given 40 stamps, 100 ms apart.
 fn run_process(source: &TestSource, disk: &Disk, order: Order, stamps: &mut Vec<Timestamp>) -> Option<()> {
-    if order == Order::Never {
-        let clock = HybridClock::<_>::with_options(source.clone(), boundless());
-        for _ in 0..40 {
-            stamps.push(clock.now().unwrap());
-            source.advance(100 * MILLI);
-        }
-        return None;
-    }
+    let disk = if order == Order::Never { &Disk::default() } else { disk };
     let mut keeper = start(source, disk, boundless()).ok()?;
-    if order == Order::UseFirst {
+    if order != Order::StoreFirst {
+        // The clock uses a bound that is not on the disk.
         keeper.shared().raise_bound(Timestamp::MAX);
-        // The clock uses the new bound while the disk is still writing it.
-        for _ in 0..40 {
-            stamps.push(keeper.shared().now().unwrap());
-            source.advance(100 * MILLI);
-        }
-        return None;
     }
     for _ in 0..40 {
         stamps.push(keeper.shared().now().unwrap());
         source.advance(100 * MILLI);
-        if keeper.due_in().is_zero() {
+        if order == Order::StoreFirst && keeper.due_in().is_zero() {
             keeper.extend().ok()?;
         }
     }
@@ -114,17 +63,12 @@ fn run_process(source: &TestSource, disk: &Disk, order: Order, stamps: &mut Vec<
 fn stamps_rise_over_restarts(crashes: [Plan; 2], set_by: i64, order: Order) -> bool {
     let (source, disk, mut stamps) = (TestSource::at(NOW), Disk::default(), Vec::new());
     for crash in crashes.into_iter().chain([None]) {
-        disk.crash_at(crash);
+        disk.failures.plan(crash);
         run_process(&source, &disk, order, &mut stamps);
         source.set(source.wall_us().checked_add_signed(set_by).unwrap());
     }
     assert!(stamps.len() >= 40, "the last process must give all of its stamps");
     stamps.windows(2).all(|pair| pair[0] < pair[1])
-}
-
-fn every_crash() -> Vec<Plan> {
-    let at = |operation| [Some((operation, Crash::Before)), Some((operation, Crash::After))];
-    (0..11).flat_map(at).chain([None]).collect()
 }
 
 const SETS: [i64; 5] = [0, 3, -3, 3600, -3600];
@@ -133,8 +77,8 @@ const SETS: [i64; 5] = [0, 3, -3, 3600, -3600];
 #[test]
 fn clock_p22_stamps_rise_over_restarts_wherever_the_process_crashed() {
     let mut tried = 0;
-    for first in every_crash() {
-        for second in every_crash() {
+    for first in every_plan(11, &CRASHES) {
+        for second in every_plan(11, &CRASHES) {
             for set_by in SETS.map(|seconds| seconds * SECOND as i64) {
                 assert!(
                     stamps_rise_over_restarts([first, second], set_by, Order::StoreFirst),
@@ -157,8 +101,7 @@ fn clock_p22_stamps_repeat_if_the_bound_is_missing_or_stored_late() {
 
 #[test]
 fn clock_p22_a_slow_disk_causes_an_error_and_no_panic() {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let mut keeper = start(&source, &disk, Options::default()).unwrap();
+    let (source, _, mut keeper) = first_start(Options::default());
     let clock = Arc::clone(keeper.shared());
     assert_eq!(keeper.started_at(), Timestamp::ZERO);
     assert_eq!(clock.bound(), stamp(NOW + WINDOW, 0));
@@ -177,12 +120,11 @@ fn clock_p22_a_slow_disk_causes_an_error_and_no_panic() {
 
 #[test]
 fn clock_p22_a_failed_write_leaves_the_old_bound() {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let mut keeper = start(&source, &disk, Options::default()).unwrap();
+    let (source, disk, mut keeper) = first_start(Options::default());
     let bound = keeper.shared().bound();
     source.advance(WINDOW / 2);
-    for crash in [Crash::Before, Crash::After] {
-        disk.crash_at(Some((1, crash))); // the keeper reads once before it writes
+    for crash in CRASHES {
+        disk.failures.plan(Some((1, crash))); // the keeper reads once before it writes
         assert!(matches!(keeper.extend(), Err(KeeperError::Store(_))));
         assert_eq!(keeper.shared().bound(), bound);
     }
@@ -193,8 +135,7 @@ fn clock_p22_a_failed_write_leaves_the_old_bound() {
 
 #[test]
 fn clock_p22_the_bound_is_written_once_per_half_window() {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let mut keeper = start(&source, &disk, Options::default()).unwrap();
+    let (source, _, mut keeper) = first_start(Options::default());
     let mut bounds = vec![keeper.shared().bound()];
     for _ in 0..1000 {
         assert_eq!(keeper.due_in().is_zero(), keeper.due_in() < Duration::from_millis(10));
@@ -257,8 +198,7 @@ fn clock_p22_frequent_restarts_do_not_increase_the_lead() {
 /// Runs a process whose clock is ahead of its wall clock for a second, with `per_ms` stamps a millisecond. Returns how
 /// often the bound was written, and how many stamps were refused because of it.
 fn writes_ahead(set_back: u64, per_ms: u64) -> (u64, u64) {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    drop(start(&source, &disk, Options::default()).unwrap());
+    let (source, disk, _) = first_start(Options::default());
     source.set(NOW - set_back);
     let mut keeper = start(&source, &disk, Options::default()).unwrap();
     let (mut writes, mut refused, mut due) = (0, 0, Duration::ZERO);
@@ -293,11 +233,7 @@ fn clock_p22_an_unusable_window_is_rejected() {
     let start = |window, max_lead| {
         let options = KeeperOptions { window, ..KeeperOptions::default() };
         let limits = Options { max_lead, ..Options::default() };
-        Keeper::start(
-            HybridClock::<_, Micros>::with_options(TestSource::at(NOW), limits),
-            Disk::default(),
-            options,
-        )
+        Keeper::start(clock(&TestSource::at(NOW), limits), Disk::default(), options)
     };
     let (tick, lead) = (Duration::from_micros(1), Options::default().max_lead);
     for window in [Duration::ZERO, tick / 2, lead + tick, Duration::from_secs(60), Duration::MAX] {
@@ -320,12 +256,8 @@ fn clock_p22_restarts_work_with_the_longest_window() {
     let (source, disk) = (TestSource::at(NOW), Disk::default());
     let options = KeeperOptions { window: Options::default().max_lead, ..KeeperOptions::default() };
     for _ in 0..50 {
-        let keeper = Keeper::start(
-            HybridClock::<_, Micros>::with_options(source.clone(), Options::default()),
-            disk.clone(),
-            options.clone(),
-        )
-        .unwrap();
+        let keeper =
+            Keeper::start(clock(&source, Options::default()), disk.clone(), options.clone()).unwrap();
         keeper.shared().now().unwrap();
         source.advance(50 * MILLI);
     }
@@ -333,9 +265,7 @@ fn clock_p22_restarts_work_with_the_longest_window() {
 
 /// The wall clock was far in the future for a moment. Unless the jump is refused, this gets into the stored bound.
 fn after_a_bad_future(policy: JumpPolicy) -> (TestSource, Disk, Timestamp) {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let options = Options { jumps: Jumps { policy, ..Jumps::default() }, ..Options::default() };
-    let mut keeper = start(&source, &disk, options).unwrap();
+    let (source, disk, mut keeper) = first_start(on_jump(policy));
     let good = keeper.shared().now().unwrap();
     source.set(NOW + 600_000 * HOUR);
     match policy {
@@ -392,15 +322,13 @@ fn an_invalid_stored_bound_is_an_error() {
     disk.set("hybrid-clock", b"something else").unwrap();
     assert!(matches!(start(&source, &disk, Options::default()), Err(KeeperError::Damaged)));
     let name = KeeperOptions::named("no such/name");
-    let misnamed =
-        Keeper::start(HybridClock::<_, Micros>::with_options(source, Options::default()), disk, name);
+    let misnamed = Keeper::start(clock(&source, Options::default()), disk, name);
     assert!(matches!(misnamed, Err(KeeperError::Store(StoreError::Misuse(_)))));
 }
 
 #[test]
 fn a_stored_bound_can_only_be_read_with_its_own_resolution() {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    drop(start(&source, &disk, Options::default()).unwrap());
+    let (source, disk, _) = first_start(Options::default());
     let other = HybridClock::<_, Millis48>::with_options(source, Options::default());
     assert_eq!(Keeper::start(other, disk, KeeperOptions::default()).unwrap_err(), KeeperError::OtherFormat);
 }
@@ -435,10 +363,7 @@ fn after_a_crash_the_start_waits_until_peers_accept_the_clock() {
 
 #[test]
 fn a_keeper_does_not_swallow_the_report_of_a_jump() {
-    let (source, disk) = (TestSource::at(NOW), Disk::default());
-    let options =
-        Options { jumps: Jumps { policy: JumpPolicy::Report, ..Jumps::default() }, ..Options::default() };
-    let mut keeper = start(&source, &disk, options).unwrap();
+    let (source, _, mut keeper) = first_start(on_jump(JumpPolicy::Report));
     source.set(NOW + HOUR);
     assert!(keeper.extend().is_err() && keeper.extend().is_err());
     assert!(matches!(keeper.shared().now(), Err(HybridError::Jumped { .. })));

@@ -3,7 +3,7 @@
 
 mod cluster;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{Cluster, Event, Mistake, Seen};
 use synod_clock::hybrid::NodeTimestamp;
@@ -40,16 +40,14 @@ fn run(seed: u64, calm: bool, mistake: Option<Mistake>) -> (Vec<Event>, Seen) {
 #[synod_slow::slow]
 #[test]
 fn stamps_follow_causality_despite_drift_steps_restarts_and_crashes() {
-    let mut seen = Seen::default();
+    let mut seen = BTreeMap::new();
     for seed in 0..400 {
         let (events, of_run) = run(seed, false, None);
         assert_eq!(violation(&events), None, "seed {seed}");
-        seen.add(&of_run);
+        of_run.into_iter().for_each(|what| *seen.entry(what).or_insert(0) += 1);
     }
     // If one of these never happened, the simulation would prove little.
-    for (what, count) in seen.named() {
-        assert!(count >= 20, "{what}: {count}");
-    }
+    assert!(seen.len() == cluster::SITUATIONS && seen.values().all(|count| *count >= 20), "{seen:?}");
 }
 
 #[synod_slow::slow]
@@ -67,11 +65,13 @@ fn without_steps_no_clock_is_further_ahead_than_wall_clocks_differ() {
     assert!(most > 1_000, "no clock was ever ahead");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_same_seed_gives_the_same_run() {
     assert_eq!(run(7, false, None).0, run(7, false, None).0);
 }
 
+#[synod_slow::slow]
 #[test]
 fn every_naive_use_of_the_clock_is_found() {
     for mistake in Mistake::ALL {

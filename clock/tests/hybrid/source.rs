@@ -8,18 +8,20 @@ use synod_clock::hybrid::{HybridClock, JumpPolicy, Jumps, Micros, Options, TimeS
 use synod_transport::time::Instant;
 
 /// A wall clock and a monotonic clock, in microseconds. Clones share them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TestSource {
     wall: Arc<AtomicU64>,
     monotonic: Arc<AtomicU64>,
     has_monotonic: bool,
     readings: Arc<AtomicU64>,
+    /// How long the thread is suspended right after the next reading of the wall clock.
+    pub(crate) pause: Arc<AtomicU64>,
 }
 
 impl TestSource {
     pub(crate) fn at(wall: u64) -> Self {
         let number = |value| Arc::new(AtomicU64::new(value));
-        Self { wall: number(wall), monotonic: number(7), has_monotonic: true, readings: number(0) }
+        Self { wall: number(wall), monotonic: number(7), has_monotonic: true, ..Self::default() }
     }
 
     pub(crate) fn without_monotonic(wall: u64) -> Self {
@@ -53,14 +55,13 @@ impl TimeSource for TestSource {
     }
     fn wall_ns(&self) -> u64 {
         self.readings.fetch_add(1, Ordering::Relaxed);
-        self.wall_us().saturating_mul(1000)
+        let reading = self.wall_us().saturating_mul(1000);
+        self.advance(self.pause.swap(0, Ordering::Relaxed));
+        reading
     }
     fn monotonic(&self) -> Instant {
-        Instant::from_nanos(if self.has_monotonic {
-            self.monotonic.load(Ordering::Relaxed) * 1000
-        } else {
-            0
-        })
+        let micros = if self.has_monotonic { self.monotonic.load(Ordering::Relaxed) } else { 0 };
+        Instant::from_nanos(micros * 1000)
     }
 }
 
@@ -80,10 +81,15 @@ pub(crate) fn clock(source: &TestSource, options: Options) -> HybridClock<TestSo
 
 /// Options without limits, except those of the resolution.
 pub(crate) fn boundless() -> Options {
-    Options {
-        max_offset: Duration::MAX,
-        max_lead: Duration::MAX,
-        jumps: Jumps { policy: JumpPolicy::Ignore, ..Jumps::default() },
-        ..Options::default()
-    }
+    Options { max_offset: Duration::MAX, max_lead: Duration::MAX, ..on_jump(JumpPolicy::Ignore) }
+}
+
+pub(crate) fn on_jump(policy: JumpPolicy) -> Options {
+    Options { jumps: Jumps { policy, ..Jumps::default() }, ..Options::default() }
+}
+
+/// A source at [`NOW`], and a clock that reads it.
+pub(crate) fn setup(options: Options) -> (TestSource, HybridClock<TestSource>) {
+    let source = TestSource::at(NOW);
+    (source.clone(), clock(&source, options))
 }

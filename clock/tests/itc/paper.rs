@@ -191,13 +191,14 @@ impl Stamp {
 
     /// The binary encoding, built as a string of zeros and ones.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bits = encode_id(&self.id) + &encode_event(&self.event);
-        while bits.len() % 8 != 0 {
-            bits.push('0');
-        }
-        let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | u8::from(*bit == b'1'));
-        bits.as_bytes().chunks(8).map(byte).collect()
+        bytes_of(&(encode_id(&self.id) + &encode_event(&self.event)))
     }
+}
+
+/// Packs zeros and ones, and fills the last byte with zeros.
+pub(crate) fn bytes_of(bits: &str) -> Vec<u8> {
+    let byte = |bits: &[u8]| (0..8).fold(0, |byte, at| byte << 1 | u8::from(bits.get(at) == Some(&b'1')));
+    bits.as_bytes().chunks(8).map(byte).collect()
 }
 
 fn encode_id(id: &Id) -> String {

@@ -51,6 +51,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     /// The reference is the set of known events: a vector clock in which each event has its own id.
+    #[synod_slow::slow]
     #[test]
     fn repairs_preserve_causality_and_ownership(steps in prop::collection::vec((0..8, 0..64usize, 0..64usize), 0..80)) {
         let mut live = vec![(Stamp::seed(), VectorClock::new())];

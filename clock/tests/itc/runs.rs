@@ -19,12 +19,9 @@ pub(crate) enum Step {
 
 /// Creates this many peers by forking, and then takes any steps.
 pub(crate) fn runs(peers: impl Strategy<Value = usize>, most: usize) -> impl Strategy<Value = Vec<Step>> {
-    let any_peer = 0..usize::MAX;
-    let forks = peers.prop_flat_map({
-        let any_peer = any_peer.clone();
-        move |peers| prop::collection::vec(any_peer.clone().prop_map(Step::Fork), peers - 1)
-    });
-    let step = (0..10u8, any_peer.clone(), any_peer).prop_map(|(kind, one, two)| match kind {
+    let fork = || (0..usize::MAX).prop_map(Step::Fork);
+    let forks = peers.prop_flat_map(move |peers| prop::collection::vec(fork(), peers - 1));
+    let step = (0..10u8, 0..usize::MAX, 0..usize::MAX).prop_map(|(kind, one, two)| match kind {
         0 => Step::Fork(one),
         1 => Step::Join(one, two),
         2..5 => Step::Message(one, two),
@@ -33,94 +30,93 @@ pub(crate) fn runs(peers: impl Strategy<Value = usize>, most: usize) -> impl Str
     (forks, prop::collection::vec(step, 0..most)).prop_map(|(forks, steps)| [forks, steps].concat())
 }
 
-/// One process, with a correct clock or a naive one.
-trait Peer: Sized {
-    type Seen: Clone;
-    fn seed() -> Self;
-    fn fork(&mut self) -> Self;
-    fn event(&mut self);
-    fn join(&mut self, other: Self);
-    fn seen(&self) -> Self::Seen;
-    fn receive(&mut self, sent: &Self::Seen);
-    fn compare(left: &Self::Seen, right: &Self::Seen) -> Causality;
+/// What a naive clock does wrong.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Mistake {
+    None,
+    /// A number instead of a history: every peer is a seed, whose tree never branches.
+    Scalar,
+    ForkCopies,
+    JoinForgets,
+    ReceiptIsNoEvent,
 }
 
-impl Peer for Stamp {
-    type Seen = History;
-    fn seed() -> Self {
-        Self::seed()
+fn fork(stamp: &mut Stamp, mistake: Mistake) -> Stamp {
+    match mistake {
+        Mistake::Scalar => {
+            let mut seed = Stamp::seed();
+            seed.merge(stamp.peek());
+            seed
+        }
+        Mistake::ForkCopies => Stamp::decode(&stamp.encode()).unwrap(),
+        _ => stamp.fork().unwrap(),
     }
-    fn fork(&mut self) -> Self {
-        self.fork().unwrap()
-    }
-    fn event(&mut self) {
-        self.event().unwrap();
-    }
-    fn join(&mut self, other: Self) {
-        self.join(other).unwrap();
-    }
-    fn seen(&self) -> History {
-        self.peek().clone()
-    }
-    fn receive(&mut self, sent: &History) {
-        self.receive(sent).unwrap();
-    }
-    fn compare(left: &History, right: &History) -> Causality {
-        assert_eq!(left.is_within(right), left.compare(right).is_within());
-        assert_eq!(left.partial_cmp(right), left.compare(right).ordering());
-        left.compare(right)
-    }
+}
+
+fn compare(left: &History, right: &History) -> Causality {
+    assert_eq!(left.is_within(right), left.compare(right).is_within());
+    assert_eq!(left.partial_cmp(right), left.compare(right).ordering());
+    left.compare(right)
 }
 
 /// The numbers of events.
 type Past = std::collections::BTreeSet<usize>;
 
 /// After every step, compares the peer that acted with all other peers and with all messages sent so far.
-fn agrees_with_causal_histories<P: Peer>(steps: &[Step]) -> Result<(), TestCaseError> {
-    let mut peers = vec![(P::seed(), Past::new())];
-    let mut sent: Vec<(P::Seen, Past)> = Vec::new();
+fn agrees_with_causal_histories(steps: &[Step], mistake: Mistake) -> Result<(), TestCaseError> {
+    let mut peers = vec![(Stamp::seed(), Past::new())];
+    let mut sent: Vec<(History, Past)> = Vec::new();
     for (number, step) in steps.iter().enumerate() {
         let count = peers.len();
         let moved = match *step {
             Step::Fork(peer) => {
                 let (stamp, past) = &mut peers[peer % count];
-                let new = (stamp.fork(), past.clone());
+                let new = (fork(stamp, mistake), past.clone());
                 peers.push(new);
                 count
             }
             Step::Join(one, two) if count > 1 && one % count != two % count => {
                 let (other, others) = peers.swap_remove(two % count);
                 let place = if one % count == count - 1 { two % count } else { one % count };
-                peers[place].0.join(other);
+                match mistake {
+                    Mistake::Scalar | Mistake::ForkCopies => peers[place].0.merge(other.peek()),
+                    Mistake::JoinForgets => {}
+                    _ => peers[place].0.join(other).unwrap(),
+                }
                 peers[place].1.extend(others);
                 place
             }
             Step::Message(from, to) => {
                 let (stamp, past) = &mut peers[from % count];
-                stamp.event();
+                stamp.event().unwrap();
                 past.insert(2 * number);
-                sent.push((stamp.seen(), past.clone()));
+                sent.push((stamp.peek().clone(), past.clone()));
                 let (seen, carried) = sent[to % sent.len()].clone();
                 let (stamp, past) = &mut peers[to % count];
-                stamp.receive(&seen);
+                if mistake == Mistake::ReceiptIsNoEvent {
+                    stamp.merge(&seen);
+                } else {
+                    stamp.receive(&seen).unwrap();
+                }
                 past.extend(carried);
                 past.insert(2 * number + 1);
                 to % count
             }
             Step::Event(peer) | Step::Join(peer, _) => {
                 let (stamp, past) = &mut peers[peer % count];
-                stamp.event();
+                stamp.event().unwrap();
                 past.insert(2 * number);
                 peer % count
             }
         };
-        let seen: Vec<(P::Seen, &Past)> = peers.iter().map(|(stamp, past)| (stamp.seen(), past)).collect();
+        let seen: Vec<(History, &Past)> =
+            peers.iter().map(|(stamp, past)| (stamp.peek().clone(), past)).collect();
         let (stamp, past) = &seen[moved];
         let all = seen.iter().map(|(other, others)| (other, *others)).chain(sent.iter().map(|(o, p)| (o, p)));
         for (other, others) in all {
             let truth = Causality::from_inclusion(past.is_subset(others), others.is_subset(past));
-            prop_assert_eq!(P::compare(stamp, other), truth, "at step {}", number);
-            prop_assert_eq!(P::compare(other, stamp), truth.reverse(), "at step {}", number);
+            prop_assert_eq!(compare(stamp, other), truth, "at step {}", number);
+            prop_assert_eq!(compare(other, stamp), truth.reverse(), "at step {}", number);
         }
     }
     Ok(())
@@ -131,7 +127,7 @@ proptest! {
     #[synod_slow::slow]
     #[test]
     fn clock_p26_agrees_with_causal_histories(steps in runs(2..=64usize, 120)) {
-        agrees_with_causal_histories::<Stamp>(&steps)?;
+        agrees_with_causal_histories(&steps, Mistake::None)?;
     }
 }
 
@@ -139,7 +135,7 @@ proptest! {
     #[synod_slow::slow]
     #[test]
     fn clock_p26_few_peers_agree_with_causal_histories(steps in runs(2..=5usize, 80)) {
-        agrees_with_causal_histories::<Stamp>(&steps)?;
+        agrees_with_causal_histories(&steps, Mistake::None)?;
     }
 
     /// Stamps are not only correct: their trees and their encoding are exactly those of the paper.
@@ -190,87 +186,12 @@ proptest! {
     }
 }
 
-/// Naive: a number instead of a history.
-struct Scalar(u64);
-
-impl Peer for Scalar {
-    type Seen = u64;
-    fn seed() -> Self {
-        Self(0)
-    }
-    fn fork(&mut self) -> Self {
-        Self(self.0)
-    }
-    fn event(&mut self) {
-        self.0 += 1;
-    }
-    fn join(&mut self, other: Self) {
-        self.0 = self.0.max(other.0);
-    }
-    fn seen(&self) -> u64 {
-        self.0
-    }
-    fn receive(&mut self, sent: &u64) {
-        self.0 = self.0.max(*sent) + 1;
-    }
-    fn compare(left: &u64, right: &u64) -> Causality {
-        Causality::from_inclusion(left <= right, right <= left)
-    }
-}
-
-/// Naive: a stamp with one mistake.
-struct Wrong<const MISTAKE: u8>(Stamp);
-
-const FORK_COPIES: u8 = 0;
-const JOIN_FORGETS: u8 = 1;
-const RECEIPT_IS_NO_EVENT: u8 = 2;
-
-impl<const MISTAKE: u8> Peer for Wrong<MISTAKE> {
-    type Seen = History;
-    fn seed() -> Self {
-        Self(Stamp::seed())
-    }
-    fn fork(&mut self) -> Self {
-        if MISTAKE == FORK_COPIES {
-            return Self(Stamp::decode(&self.0.encode()).unwrap());
-        }
-        Self(Peer::fork(&mut self.0))
-    }
-    fn event(&mut self) {
-        Peer::event(&mut self.0);
-    }
-    fn join(&mut self, other: Self) {
-        if MISTAKE == FORK_COPIES {
-            return self.0.merge(other.0.peek());
-        }
-        if MISTAKE != JOIN_FORGETS {
-            Peer::join(&mut self.0, other.0);
-        }
-    }
-    fn seen(&self) -> History {
-        self.0.peek().clone()
-    }
-    fn receive(&mut self, sent: &History) {
-        self.0.merge(sent);
-        if MISTAKE != RECEIPT_IS_NO_EVENT {
-            Peer::event(&mut self.0);
-        }
-    }
-    fn compare(left: &History, right: &History) -> Causality {
-        left.compare(right)
-    }
-}
-
+#[synod_slow::slow]
 #[test]
 fn clock_p26_the_check_finds_naive_versions() {
-    fn breaks<P: Peer>(name: &str) {
-        let cases = runs(2..=5usize, 60);
-        let broken =
-            TestRunner::deterministic().run(&cases, |steps| agrees_with_causal_histories::<P>(&steps));
-        assert!(broken.is_err(), "the check does not find {name}");
+    for mistake in [Mistake::Scalar, Mistake::ForkCopies, Mistake::JoinForgets, Mistake::ReceiptIsNoEvent] {
+        let check = |steps: Vec<Step>| agrees_with_causal_histories(&steps, mistake);
+        let broken = TestRunner::deterministic().run(&runs(2..=5usize, 60), check);
+        assert!(broken.is_err(), "the check does not find {mistake:?}");
     }
-    breaks::<Scalar>("a number instead of a history");
-    breaks::<Wrong<FORK_COPIES>>("a fork that copies the identity");
-    breaks::<Wrong<JOIN_FORGETS>>("a join that drops the other stamp");
-    breaks::<Wrong<RECEIPT_IS_NO_EVENT>>("a receipt that does not count as an event");
 }

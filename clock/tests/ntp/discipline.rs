@@ -200,6 +200,7 @@ proptest! {
 
     /// Whatever the servers claim, the reading stays within 500 ppm of the counter's rate except in steps, the monotone
     /// reading never goes back, and the interval contains the last accepted claim.
+    #[synod_slow::slow]
     #[test]
     fn rate_and_order_are_bounded_for_any_corrections(
         moves in proptest::collection::vec((1_i64..2000, -400_i64..400, 0_i64..50), 1..60),

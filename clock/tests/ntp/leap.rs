@@ -131,6 +131,7 @@ fn clock_p28_a_leap_second_is_covered_although_one_server_is_wrong_about_it() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p28_a_leap_second_is_covered_while_no_server_answers() {
     for leap in [Leap::Add, Leap::Remove] {

@@ -30,10 +30,9 @@ fn runs() -> impl Strategy<Value = Vec<Step>> {
 
 /// The store under test, as a client uses it.
 trait Store {
-    type Context: Clone + Default;
-    fn read(&self, replica: usize) -> (Vec<usize>, Self::Context);
-    fn write(&mut self, replica: usize, seen: &Self::Context, value: usize);
-    fn remove(&mut self, replica: usize, seen: &Self::Context);
+    fn read(&self, replica: usize) -> (Vec<usize>, VectorClock<usize>);
+    fn write(&mut self, replica: usize, seen: &VectorClock<usize>, value: usize);
+    fn remove(&mut self, replica: usize, seen: &VectorClock<usize>);
     fn sync(&mut self, from: usize, to: usize);
 }
 
@@ -41,14 +40,13 @@ trait Store {
 struct Dotted([Siblings<usize, usize>; REPLICAS]);
 
 impl Store for Dotted {
-    type Context = VectorClock<usize>;
-    fn read(&self, replica: usize) -> (Vec<usize>, Self::Context) {
+    fn read(&self, replica: usize) -> (Vec<usize>, VectorClock<usize>) {
         (self.0[replica].values().copied().collect(), self.0[replica].context().clone())
     }
-    fn write(&mut self, replica: usize, seen: &Self::Context, value: usize) {
+    fn write(&mut self, replica: usize, seen: &VectorClock<usize>, value: usize) {
         self.0[replica].write(&replica, seen, value).unwrap();
     }
-    fn remove(&mut self, replica: usize, seen: &Self::Context) {
+    fn remove(&mut self, replica: usize, seen: &VectorClock<usize>) {
         self.0[replica].remove(seen);
     }
     fn sync(&mut self, from: usize, to: usize) {
@@ -62,13 +60,12 @@ impl Store for Dotted {
 struct PlainVectors([Vec<(VectorClock<usize>, usize)>; REPLICAS]);
 
 impl Store for PlainVectors {
-    type Context = VectorClock<usize>;
-    fn read(&self, replica: usize) -> (Vec<usize>, Self::Context) {
+    fn read(&self, replica: usize) -> (Vec<usize>, VectorClock<usize>) {
         let mut context = VectorClock::new();
         self.0[replica].iter().for_each(|(clock, _)| context.merge(clock));
         (self.0[replica].iter().map(|(_, value)| *value).collect(), context)
     }
-    fn write(&mut self, replica: usize, seen: &Self::Context, value: usize) {
+    fn write(&mut self, replica: usize, seen: &VectorClock<usize>, value: usize) {
         let mut clock = seen.clone();
         let latest = self.0[replica].iter().map(|(clock, _)| clock.get(&replica)).max().unwrap_or(0);
         while clock.get(&replica) <= latest {
@@ -77,7 +74,7 @@ impl Store for PlainVectors {
         self.0[replica].retain(|(other, _)| !other.compare(&clock).is_within());
         self.0[replica].push((clock, value));
     }
-    fn remove(&mut self, replica: usize, seen: &Self::Context) {
+    fn remove(&mut self, replica: usize, seen: &VectorClock<usize>) {
         self.0[replica].retain(|(clock, _)| !clock.compare(seen).is_within());
     }
     fn sync(&mut self, from: usize, to: usize) {
@@ -114,7 +111,7 @@ impl Known {
 fn nothing_is_lost_or_comes_back<S: Store + Default>(steps: &[Step]) -> Result<(), TestCaseError> {
     let mut store = S::default();
     let mut replicas: [Known; REPLICAS] = Default::default();
-    let mut clients: BTreeMap<usize, (S::Context, Known)> = BTreeMap::new();
+    let mut clients: BTreeMap<usize, (VectorClock<usize>, Known)> = BTreeMap::new();
     for (value, step) in steps.iter().enumerate() {
         match *step {
             Step::Read { client, replica } => {
@@ -153,6 +150,7 @@ proptest! {
         nothing_is_lost_or_comes_back::<Dotted>(&steps)?;
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_dotted_sync_is_idempotent_commutative_and_associative(steps in runs()) {
         let mut store = Dotted::default();
@@ -173,6 +171,7 @@ proptest! {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_dotted_the_check_finds_that_plain_version_vectors_lose_a_sibling() {
     assert_some_case_breaks(runs(), |steps| nothing_is_lost_or_comes_back::<PlainVectors>(&steps));

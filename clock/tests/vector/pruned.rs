@@ -1,6 +1,6 @@
 //! P25: a clock that has forgotten something never claims an order that it cannot know.
 
-use crate::histories::{Clocks, Step, assert_some_case_breaks, for_all_pairs, run, steps};
+use crate::histories::{Step, assert_some_case_breaks, for_all_pairs, is_exact, run, steps};
 use proptest::prelude::*;
 use synod_clock::Causality::{self, Concurrent};
 use synod_clock::vector::{PrunedClock, VectorClock, VectorError};
@@ -67,36 +67,20 @@ fn clock_p25_a_newcomer_can_count_but_a_copy_cannot() {
     }
 }
 
-/// Process 3 joins later, with the clock from a message.
-struct Joins {
-    others: Forgetful,
-    has_joined: bool,
-    /// The mistake: process 3 joins again under its old id whenever a message does not name it.
-    rejoins: bool,
-}
-
-impl Clocks for Joins {
-    type Stamp = PrunedClock<usize>;
-    fn event(&mut self, process: usize) -> Self::Stamp {
-        self.has_joined |= process == 3;
-        self.others.event(process)
-    }
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp {
-        if process == 3 && (!self.has_joined || self.rejoins) {
-            if let Ok(clock) = PrunedClock::newcomer(&3, sent) {
-                self.has_joined = true;
-                self.others.clocks[3] = clock.clone();
-                return clock;
-            }
-        }
-        self.others.receive(process, sent)
-    }
-}
-
+/// Process 3 joins later, with the clock from a message. If it `rejoins`, it makes the mistake of joining again under its old id
+/// whenever a message does not name it.
 fn joining(steps: &[Step], forgets: [bool; 4], rejoins: bool) -> Result<(), TestCaseError> {
-    let clocks = [(); 4].map(|()| PrunedClock::from(VectorClock::new()));
-    let others = Forgetful { clocks, forgets };
-    let events = run(steps, Joins { others, has_joined: false, rejoins });
+    let mut has_joined = false;
+    let events = run(steps, empty, |clock, process, sent| {
+        let invitation = sent.filter(|_| process == 3 && (!has_joined || rejoins));
+        if let Some(Ok(new)) = invitation.map(|sent| PrunedClock::newcomer(&3, sent)) {
+            has_joined = true;
+            *clock = new;
+            return clock.clone();
+        }
+        has_joined |= process == 3 && sent.is_none();
+        forgetful(forgets)(clock, process, sent)
+    });
     for_all_pairs(&events, |truth, left, right| {
         let claim = left.compare(right);
         prop_assert!(claim.is_none_or(|claim| claim == truth), "{claim:?} claimed, {truth} true");
@@ -104,54 +88,33 @@ fn joining(steps: &[Step], forgets: [bool; 4], rejoins: bool) -> Result<(), Test
     })
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p25_the_check_finds_a_newcomer_with_an_old_id() {
     assert_some_case_breaks(forgetful_runs(), |(steps, forgets)| joining(&steps, forgets, true));
 }
 
+type Pruned = PrunedClock<usize>;
+
+fn empty() -> Pruned {
+    VectorClock::new().into()
+}
+
 /// After receiving a message, a process forgets some of the processes in `forgets`, but never itself.
-struct Forgetful {
-    clocks: [PrunedClock<usize>; 4],
-    forgets: [bool; 4],
-}
-
-impl Clocks for Forgetful {
-    type Stamp = PrunedClock<usize>;
-    fn event(&mut self, process: usize) -> Self::Stamp {
-        self.clocks[process].tick(&process).unwrap();
-        self.clocks[process].clone()
-    }
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp {
-        self.clocks[process].receive(&process, sent).unwrap();
-        let forgets = self.forgets;
-        let clock = self.clocks[process].clone();
-        self.clocks[process] = clock.prune(|id, least| *id == process || !(forgets[*id] && least % 2 == 0));
-        self.clocks[process].clone()
-    }
-}
-
-/// The naive version: forgotten counters count as zero.
-struct ForgottenIsZero {
-    clocks: [VectorClock<usize>; 4],
-    forgets: [bool; 4],
-}
-
-impl Clocks for ForgottenIsZero {
-    type Stamp = VectorClock<usize>;
-    fn event(&mut self, process: usize) -> Self::Stamp {
-        self.clocks[process].send(&process).unwrap()
-    }
-    fn receive(&mut self, process: usize, sent: &Self::Stamp) -> Self::Stamp {
-        self.clocks[process].receive(&process, sent).unwrap();
-        let kept = Vec::from(self.clocks[process].clone());
-        let keeps = |(id, count): &(usize, u64)| *id == process || !(self.forgets[*id] && count % 2 == 0);
-        self.clocks[process] = VectorClock::try_from(Vec::from_iter(kept.into_iter().filter(keeps))).unwrap();
-        self.clocks[process].clone()
+fn forgetful(forgets: [bool; 4]) -> impl Fn(&mut Pruned, usize, Option<&Pruned>) -> Pruned {
+    move |clock, process, sent| {
+        if let Some(sent) = sent {
+            clock.receive(&process, sent).unwrap();
+            *clock = clock.clone().prune(|id, least| *id == process || !(forgets[*id] && least % 2 == 0));
+        } else {
+            clock.tick(&process).unwrap();
+        }
+        clock.clone()
     }
 }
 
 fn forgetful_runs() -> impl Strategy<Value = (Vec<Step>, [bool; 4])> {
-    (steps(4), prop::array::uniform4(any::<bool>()))
+    (steps(), prop::array::uniform4(any::<bool>()))
 }
 
 proptest! {
@@ -164,8 +127,7 @@ proptest! {
     #[synod_slow::slow]
     #[test]
     fn clock_p25_every_claimed_order_is_true((steps, forgets) in forgetful_runs()) {
-        let clocks = [(); 4].map(|()| PrunedClock::from(VectorClock::new()));
-        let events = run(&steps, Forgetful { clocks, forgets });
+        let events = run(&steps, empty, forgetful(forgets));
         for_all_pairs(&events, |truth, left, right| {
             let claim = left.compare(right);
             prop_assert!(claim.is_none_or(|claim| claim == truth), "{claim:?} claimed, {truth} true");
@@ -178,6 +140,7 @@ proptest! {
         })?;
     }
 
+    #[synod_slow::slow]
     #[test]
     fn clock_p25_bounds_contain_the_forgotten_counters(
         counters in prop::collection::btree_map(0..6u8, 1..9u64, 0..6),
@@ -205,26 +168,30 @@ proptest! {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn clock_p25_the_check_finds_clocks_that_treat_forgotten_counters_as_zero() {
     assert_some_case_breaks(forgetful_runs(), |(steps, forgets)| {
-        let clocks = [(); 4].map(|()| VectorClock::new());
-        for_all_pairs(&run(&steps, ForgottenIsZero { clocks, forgets }), |truth, left, right| {
-            prop_assert_eq!(left.compare(right), truth);
-            Ok(())
-        })
+        let events = run(&steps, VectorClock::new, |clock, process, sent| {
+            let Some(sent) = sent else { return clock.send(&process).unwrap() };
+            clock.receive(&process, sent).unwrap();
+            let mut kept = Vec::from(clock.clone());
+            kept.retain(|(id, count)| *id == process || !(forgets[*id] && count % 2 == 0));
+            *clock = VectorClock::try_from(kept).unwrap();
+            clock.clone()
+        });
+        is_exact(&events, VectorClock::compare)
     });
 }
 
 /// A clock that always answers "unknown" would pass the checks above, but would be useless.
 #[test]
 fn clock_p25_many_orders_are_still_known_after_pruning() {
-    let clocks = [(); 4].map(|()| PrunedClock::from(VectorClock::new()));
     let talk = |from, to| Step::Message { from, to };
     let steps: Vec<Step> = (0..40)
         .map(|step| if step % 3 == 0 { Step::Event(step % 4) } else { talk(step % 4, step % 3) })
         .collect();
-    let events = run(&steps, Forgetful { clocks, forgets: [false, false, true, true] });
+    let events = run(&steps, empty, forgetful([false, false, true, true]));
     let is_known = |wanted: Causality| {
         let forgot = |left: &PrunedClock<usize>, right: &PrunedClock<usize>| {
             !(left.is_whole() && right.is_whole()) && left.compare(right) == Some(wanted)

@@ -1,10 +1,12 @@
 //! Explores the code within the bounds of `spec/Vector.tla`. It must reach as many states as the specification, and the
 //! specification's invariants must hold in each.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::BTreeSet;
 
 use synod_clock::Causality::{Before, Equal};
 use synod_clock::vector::VectorClock;
+
+use crate::shared::Cfg;
 
 /// An event: its process and its number.
 type Name = (usize, u64);
@@ -77,39 +79,26 @@ impl State {
     }
 }
 
-/// Visits all states, breadth first, and returns their number.
-fn explore(processes: usize, most_events: u64) -> usize {
+fn explore(name: &str, processes: usize, most_events: u64) {
     let start = State {
         clocks: vec![VectorClock::new(); processes],
         pasts: vec![Past::new(); processes],
         events: BTreeSet::new(),
         sent: BTreeSet::new(),
     };
-    let mut seen = HashSet::from([start.clone()]);
-    let mut queue = VecDeque::from([start]);
-    while let Some(state) = queue.pop_front() {
+    Cfg::read(name).explore(start, State::clone, |state| {
         state.check();
-        for next in state.successors(most_events) {
-            for (old, new) in state.clocks.iter().zip(&next.clocks) {
-                assert!(matches!(old.compare(new), Equal | Before), "ClocksGrow");
-            }
-            if seen.insert(next.clone()) {
-                queue.push_back(next);
-            }
+        let successors = state.successors(most_events);
+        for (old, new) in successors.iter().flat_map(|next| state.clocks.iter().zip(&next.clocks)) {
+            assert!(matches!(old.compare(new), Equal | Before), "ClocksGrow");
         }
-    }
-    seen.len()
-}
-
-/// The number of states that a cfg expects.
-fn states(cfg: &str) -> usize {
-    let line = cfg.lines().find_map(|line| line.strip_prefix("\\* expect: states ")).unwrap();
-    line.parse().unwrap()
+        successors
+    });
 }
 
 #[synod_slow::slow]
 #[test]
 fn clock_vector_reaches_the_states_of_the_specification() {
-    assert_eq!(explore(2, 3), states(include_str!("../../spec/vector-two.cfg")));
-    assert_eq!(explore(3, 2), states(include_str!("../../spec/vector-three.cfg")));
+    explore("vector-two", 2, 3);
+    explore("vector-three", 3, 2);
 }

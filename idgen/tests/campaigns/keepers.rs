@@ -11,8 +11,8 @@ use synod_idgen::wall::TimeSource as _;
 use synod_transport::rng::Rng;
 use synod_transport::store::StateStore;
 
-use super::clock::{ManualClock, NOON, Small};
-use super::disk::{Disk, FAILURES, Plan, plan};
+use crate::disk::{Disk, FAILURES, Plan, every_plan, plan};
+use crate::fakes::{ManualClock, NOON, Small};
 
 /// When a ceiling is stored and raised. All orders except the keeper's are naive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +38,7 @@ type Ids = Generator<Small, ManualClock>;
 /// A running generator, and what extends its ceiling.
 enum Run {
     Keeper(Keeper<Generator<Small, ManualClock>, Disk>),
-    Naive { generator: Ids, disk: Disk, order: Order, window: Duration },
+    Naive { generator: Box<Ids>, disk: Disk, order: Order, window: Duration },
 }
 
 impl Run {
@@ -70,7 +70,7 @@ impl Run {
         };
         let from = Position::from_u64(if order == Order::Never { 0 } else { from }).unwrap();
         let generator = builder.resume(from).ceiling(ceiling).build(clock.clone()).unwrap();
-        let mut run = Self::Naive { generator, disk: disk.clone(), order, window };
+        let mut run = Self::Naive { generator: Box::new(generator), disk: disk.clone(), order, window };
         run.extend();
         (!disk.failures.has_crashed()).then_some(run)
     }
@@ -113,22 +113,10 @@ impl Run {
 }
 
 /// The ids of a node, in the order in which they were made.
-#[derive(Default)]
-struct Given {
-    last: Option<Id<Small>>,
-    count: usize,
-    rises: bool,
-}
+type Given = Vec<Id<Small>>;
 
-impl Given {
-    fn new() -> Self {
-        Self { rises: true, ..Self::default() }
-    }
-    fn push(&mut self, id: Id<Small>) {
-        self.rises &= self.last.is_none_or(|last| last < id);
-        self.last = Some(id);
-        self.count += 1;
-    }
+fn rises(given: &Given) -> bool {
+    given.is_sorted_by(|a, b| a < b)
 }
 
 fn options(rng: &mut Rng) -> Options {
@@ -144,15 +132,8 @@ fn options(rng: &mut Rng) -> Options {
 fn make_ids(rng: &mut Rng, run: &mut Run, clock: &ManualClock, disk: &Disk, given: &mut Given) {
     for _ in 0..rng.between(1, 40) {
         match rng.below(10) {
-            0..=3 => (0..rng.between(1, 6)).for_each(|_| {
-                if let Ok(id) = run.generator().try_next() {
-                    given.push(id);
-                }
-            }),
-            4 => {
-                let block = run.generator().reserve(rng.between(1, 8) as u32);
-                block.into_iter().flatten().for_each(|id| given.push(id));
-            }
+            0..=3 => given.extend((0..rng.between(1, 6)).flat_map(|_| run.generator().try_next())),
+            4 => given.extend(run.generator().reserve(rng.between(1, 8) as u32).into_iter().flatten()),
             5 => clock.advance(rng.below(30)),
             6 => clock.back(rng.below(200)),
             7 => clock.advance(rng.below(400)),
@@ -166,7 +147,7 @@ fn make_ids(rng: &mut Rng, run: &mut Run, clock: &ManualClock, disk: &Disk, give
     }
 }
 
-/// Starts a process `count` times. Returns whether all ids rise, and how many there were.
+/// Starts a process `count` times. Returns all ids.
 fn simulate(seed: u64, count: u64, order: Order) -> Given {
     let mut rng = Rng::new(seed);
     let (clock, disk, mut given) = (ManualClock::at(NOON), Disk::default(), Given::new());
@@ -192,8 +173,8 @@ fn idgen_p06_a_hundred_thousand_restarts_repeat_no_id() {
     // Some starts are refused, because the clock is too far behind.
     for seed in 0..6_000 {
         let given = simulate(seed, 20, Order::Keeper);
-        assert!(given.rises, "seed {seed}");
-        ids += given.count;
+        assert!(rises(&given), "seed {seed}");
+        ids += given.len();
     }
     assert!(ids > 400_000, "too few ids: {ids}");
 }
@@ -201,7 +182,7 @@ fn idgen_p06_a_hundred_thousand_restarts_repeat_no_id() {
 #[test]
 fn idgen_p06_the_simulation_notices_naive_keepers() {
     for order in NAIVE {
-        let found = (0..100).find(|seed| !simulate(*seed, 20, order).rises);
+        let found = (0..100).find(|seed| !rises(&simulate(*seed, 20, order)));
         assert!(found.is_some(), "{order:?} is not noticed");
     }
 }
@@ -237,22 +218,18 @@ fn three_runs(failures: [Plan; 2], set_by: i64, goes_on: bool, order: Order) -> 
     given
 }
 
-fn every_plan(operations: u64) -> impl Iterator<Item = Plan> + Clone {
-    (0..operations).flat_map(|at| FAILURES.map(|failure| Some((at, failure)))).chain([None])
-}
-
 const SETS_MS: [i64; 7] = [0, 5, -5, 1_000, -1_000, 3_600_000, -3_600_000];
 
 #[test]
 fn idgen_p06_a_failure_at_any_operation_of_two_runs_repeats_no_id() {
     let mut tried = 0;
-    for first in every_plan(16) {
-        for second in every_plan(16) {
+    for first in every_plan(16, &FAILURES) {
+        for second in every_plan(16, &FAILURES) {
             for (set_by, goes_on) in SETS_MS.into_iter().flat_map(|set_by| [(set_by, false), (set_by, true)])
             {
                 let given = three_runs([first, second], set_by, goes_on, Order::Keeper);
-                assert!(given.rises, "{first:?}, {second:?}, clock set by {set_by} ms, {goes_on}");
-                assert!(given.count >= 12, "the last run must make ids");
+                assert!(rises(&given), "{first:?}, {second:?}, clock set by {set_by} ms, {goes_on}");
+                assert!(given.len() >= 12, "the last run must make ids");
                 tried += 1;
             }
         }
@@ -263,8 +240,8 @@ fn idgen_p06_a_failure_at_any_operation_of_two_runs_repeats_no_id() {
 #[test]
 fn idgen_p06_some_failure_reveals_each_naive_keeper() {
     for order in NAIVE {
-        let repeats = every_plan(16).any(|first| {
-            SETS_MS.iter().any(|set_by| !three_runs([first, None], *set_by, false, order).rises)
+        let repeats = every_plan(16, &FAILURES).any(|first| {
+            SETS_MS.iter().any(|set_by| !rises(&three_runs([first, None], *set_by, false, order)))
         });
         assert!(repeats, "{order:?} is not noticed");
     }

@@ -1,7 +1,7 @@
 //! Many simulated processes with leased nodes (P32). They crash, sleep and lose answers, and their clocks step back or
 //! run at the wrong speed.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,12 +11,9 @@ use synod_idgen::layout::{Id, Position};
 use synod_idgen::machine::{Grant, GrantOptions, GrantTimer, Granted, MemGrants, NodeGrants};
 use synod_idgen::node::Ownership;
 use synod_transport::rng::Rng;
-use synod_transport::time::Instant;
-use synod_transport::time::TimeSource;
 
-use super::clock::Ticks;
-use super::clock::{ManualClock, NOON, Small};
-use super::disk::{Failures, plan};
+use crate::disk::{Failures, plan};
+use crate::fakes::{ManualClock, NOON, Small};
 
 /// The rules, or one that is broken on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,26 +29,13 @@ enum Rule {
     NoHold,
 }
 
-/// A monotonic clock with its own speed, in thousandths of the true speed.
-#[derive(Clone, Debug)]
-struct Paced(Ticks, u64);
-
-impl TimeSource for Paced {
-    fn wall(&self) -> Duration {
-        Duration::from_millis(self.0.0.get() * self.1 / 1_000)
-    }
-    fn monotonic(&self) -> Instant {
-        Instant::ZERO.plus(self.wall())
-    }
-}
-
 /// The newest turn and the greatest ceiling of each node.
 type Record = RefCell<BTreeMap<u32, (u64, Position<Small>)>>;
 
 /// A grantor that sometimes can't be reached, and whose answers may get lost.
 #[derive(Clone)]
 struct Remote {
-    grantor: MemGrants<Small, Ticks>,
+    grantor: MemGrants<Small, ManualClock>,
     record: Rc<Record>,
     failures: Failures,
     rule: Rule,
@@ -69,8 +53,7 @@ impl NodeGrants<Small> for Remote {
     type Error = ();
 
     fn acquire(&mut self, wanted: Position<Small>) -> Result<Grant<Small>, ()> {
-        let mut grantor = self.grantor.clone();
-        let mut grant = self.failures.run(|| grantor.acquire(wanted)).ok_or(())?.map_err(drop)?;
+        let mut grant = self.failures.run(|| self.grantor.acquire(wanted)).ok_or(())?.map_err(drop)?;
         self.note(&grant);
         match self.rule {
             Rule::NoFloor => grant.floor = Position::ZERO,
@@ -81,9 +64,8 @@ impl NodeGrants<Small> for Remote {
     }
 
     fn renew(&mut self, grant: &Grant<Small>, wanted: Position<Small>) -> Result<Grant<Small>, ()> {
-        let mut grantor = self.grantor.clone();
         let wanted = if self.rule == Rule::NoCeiling { grant.floor } else { wanted };
-        let renewed = self.failures.run(|| grantor.renew(grant, wanted)).ok_or(())?;
+        let renewed = self.failures.run(|| self.grantor.renew(grant, wanted)).ok_or(())?;
         let ceiling = |own| if self.rule == Rule::NoCeiling { Position::END } else { own };
         match renewed {
             Ok(renewed) => Ok(Grant { ceiling: ceiling(renewed.ceiling), ..renewed }),
@@ -95,12 +77,11 @@ impl NodeGrants<Small> for Remote {
     }
 
     fn release(&mut self, grant: &Grant<Small>) -> Result<(), ()> {
-        let mut grantor = self.grantor.clone();
-        self.failures.run(|| grantor.release(grant)).ok_or(())?.map_err(drop)
+        self.failures.run(|| self.grantor.release(grant)).ok_or(())?.map_err(drop)
     }
 }
 
-type Tenant = Granted<Small, ManualClock, Remote, Paced>;
+type Tenant = Granted<Small, ManualClock, Remote, ManualClock>;
 
 struct Process {
     wall: ManualClock,
@@ -116,13 +97,11 @@ struct Nodes {
     repeats: u32,
     out_of_order: u32,
     overlaps: u32,
-    turns: BTreeMap<u32, u64>,
 }
 
 impl Nodes {
     fn push(&mut self, id: Id<Small>, turn: u64, newest: u64) {
         self.overlaps += u32::from(turn < newest);
-        self.turns.insert(id.node().get(), newest);
         if self.given.insert(id, turn).is_some() {
             self.repeats += 1;
             return;
@@ -143,7 +122,7 @@ const TERM_MS: u64 = 200;
 /// allowed limits. Other clocks have any speed.
 fn simulate(seed: u64, starts: u64, honest: bool, rule: Rule) -> Nodes {
     let mut rng = Rng::new(seed);
-    let ticks = Ticks(Rc::new(Cell::new(0)));
+    let ticks = ManualClock::ticking();
     let grantor = MemGrants::<Small, _>::new(0..=1, Duration::from_millis(TERM_MS), ticks.clone());
     let record = Rc::default();
     let mut processes: Vec<Process> = (0..3)
@@ -172,7 +151,7 @@ fn simulate(seed: u64, starts: u64, honest: bool, rule: Rule) -> Nodes {
                     failures: process.failures.clone(),
                     rule,
                 };
-                let clock = Paced(ticks.clone(), process.pace);
+                let clock = ticks.paced(process.pace);
                 process.tenant = Granted::start(grants, process.wall.clone(), clock, options(&mut rng)).ok();
                 left -= u64::from(process.tenant.is_some());
             }
@@ -184,7 +163,7 @@ fn simulate(seed: u64, starts: u64, honest: bool, rule: Rule) -> Nodes {
         }
         if rng.below(6) == 0 {
             let by = rng.below(TERM_MS / 2);
-            ticks.0.set(ticks.0.get() + by);
+            ticks.advance(by);
             processes.iter().for_each(|process| process.wall.advance(by));
         }
         if rng.below(20) == 0 {
@@ -251,7 +230,7 @@ fn idgen_p32_the_simulation_notices_each_broken_rule() {
 
 #[test]
 fn a_grant_can_be_ended_explicitly() {
-    let ticks = Ticks::default();
+    let ticks = ManualClock::ticking();
     let hold = GrantTimer::new(ticks, Duration::from_millis(5));
     assert!(hold.is_held() && hold.prolong(Duration::from_millis(3)));
     assert_eq!(hold.left(), Duration::from_millis(5), "a shorter term changes nothing");

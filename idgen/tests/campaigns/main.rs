@@ -12,14 +12,14 @@
     reason = "tests"
 )]
 
-#[allow(dead_code, reason = "the other tests use the rest")]
-#[path = "../integration/restarts/clock.rs"]
-mod clock;
-#[allow(dead_code, reason = "the other tests use the rest")]
-#[path = "../integration/restarts/disk.rs"]
+#[path = "../../../xtask/kit/nodes/failing_store.rs"]
 mod disk;
+#[path = "../integration/fakes.rs"]
+mod fakes;
 mod keepers;
 mod leases;
 mod sequence_spec_states;
+#[path = "../../../clock/tests/shared.rs"]
+mod shared;
 mod shared_nodes;
 mod threads;

@@ -12,8 +12,8 @@ use synod_idgen::node::NodeId;
 use synod_transport::rng::Rng;
 use synod_transport::store::{StateStore, StoreError};
 
-use super::clock::{ManualClock, NOON, Small};
-use super::disk::{Disk, Failures, plan};
+use crate::disk::{Disk, Failures, plan};
+use crate::fakes::{ManualClock, NOON, Small};
 
 type Kept = Keeper<Generator<Small, ManualClock>, View>;
 

@@ -4,20 +4,14 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use synod_idgen::generator::{Exhausted, Generator, GeneratorError, Options};
+use synod_idgen::generator::{Generator, GeneratorError};
 use synod_idgen::layout::{Id, Position, Twitter};
-use synod_idgen::node::NodeId;
 use synod_idgen::wall::{self, System};
 
+use crate::fakes::{START, borrowing, node};
+use crate::shared::in_threads;
+
 type Ids = Id<Twitter>;
-
-fn node() -> NodeId<Twitter> {
-    NodeId::new(7).unwrap()
-}
-
-fn borrowing() -> Options {
-    Options { exhausted: Exhausted::Borrow(Duration::from_secs(86_400)), ..Options::default() }
-}
 
 /// Which positions were given, with one bit for each.
 struct Given {
@@ -38,7 +32,7 @@ impl Given {
         let offset = id.position().as_u64() - self.from;
         let bit = 1 << (offset % 64);
         let word = &self.bits[usize::try_from(offset / 64).unwrap()];
-        id.node() == node() && word.fetch_or(bit, Ordering::Relaxed) & bit == 0
+        id.node() == node(7) && word.fetch_or(bit, Ordering::Relaxed) & bit == 0
     }
 
     fn count(&self) -> u64 {
@@ -46,57 +40,53 @@ impl Given {
     }
 }
 
-/// Eight threads make this many ids each. The error is an id that was repeated or out of order.
-fn eight_threads(
+/// Threads make this many ids each. The error is an id that was repeated or out of order.
+fn race<F: FnMut() -> Ids>(
+    threads: usize,
     each: u64,
     given: &Given,
-    make: impl Fn() -> Box<dyn FnMut() -> Ids + Send> + Sync,
+    make: impl Fn() -> F + Sync,
 ) -> Result<(), Ids> {
-    std::thread::scope(|scope| {
-        let run = || {
-            let mut next = make();
-            let mut last = None;
-            for _ in 0..each {
-                let id = next();
-                if !given.note(id) || last >= Some(id) {
-                    return Err(id);
-                }
-                last = Some(id);
+    let run = || {
+        let mut next = make();
+        let mut last = None;
+        for _ in 0..each {
+            let id = next();
+            if !given.note(id) || last >= Some(id) {
+                return Err(id);
             }
-            Ok(())
-        };
-        let threads: Vec<_> = (0..8).map(|_| scope.spawn(run)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().unwrap())
-    })
+            last = Some(id);
+        }
+        Ok(())
+    };
+    in_threads(threads, run).into_iter().collect()
 }
 
 #[test]
 fn eight_threads_make_50_million_different_ids() {
     const EACH: u64 = 6_250_000;
-    let generator: &'static _ =
-        Box::leak(Box::new(Generator::builder(node()).options(borrowing()).build(System).unwrap()));
+    let generator = Generator::builder(node(7)).options(borrowing(86_400)).build(System).unwrap();
     let start = generator.try_next().unwrap().position().plus(1);
     // Enough room for a slow machine that needs minutes.
     let given = Given::new(start, 1 << 30);
-    eight_threads(EACH, &given, || Box::new(|| generator.try_next().unwrap())).unwrap();
+    race(8, EACH, &given, || || generator.try_next().unwrap()).unwrap();
     assert_eq!(given.count(), 8 * EACH);
     assert!(generator.high_water().as_u64() >= start.as_u64() + 8 * EACH);
 }
 
 #[test]
 fn eight_buffers_and_blocks_share_no_id() {
-    let generator: &'static _ =
-        Box::leak(Box::new(Generator::builder(node()).options(borrowing()).build(System).unwrap()));
+    let generator = Generator::builder(node(7)).options(borrowing(86_400)).build(System).unwrap();
     let start = generator.try_next().unwrap().position().plus(1);
     let given = Given::new(start, 1 << 30);
     let length = AtomicU64::new(0);
-    let make = || -> Box<dyn FnMut() -> Ids + Send> {
+    let make = || {
         let mut buffer = generator.buffered(
             [1, 7, 256, 5_000][usize::try_from(length.fetch_add(1, Ordering::Relaxed) % 4).unwrap()],
         );
-        Box::new(move || buffer.try_next().unwrap())
+        move || buffer.try_next().unwrap()
     };
-    eight_threads(500_000, &given, make).unwrap();
+    race(8, 500_000, &given, make).unwrap();
     assert_eq!(given.count(), 8 * 500_000);
 }
 
@@ -111,16 +101,16 @@ fn the_check_rejects_a_generator_that_loads_and_stores() {
             std::thread::yield_now();
         }
         NEXT.store(position + 1, Ordering::SeqCst);
-        Position::from_u64(position).unwrap().id(node()).unwrap()
+        Position::from_u64(position).unwrap().id(node(7)).unwrap()
     };
-    assert!(eight_threads(1_000_000, &given, || Box::new(naive)).is_err());
+    assert!(race(8, 1_000_000, &given, || naive).is_err());
 }
 
 #[test]
 fn idgen_p07_two_threads_get_exactly_the_ids_of_a_frozen_tick() {
     let millis = AtomicU64::new(1_767_225_600_000);
     let wall = wall::from_fn(|| Duration::from_millis(millis.load(Ordering::Relaxed)));
-    let generator = Generator::with_clock(node(), wall).unwrap();
+    let generator = Generator::with_clock(node(7), wall).unwrap();
     let barrier = Barrier::new(2);
     let mut all: Vec<Ids> = Vec::new();
     for tick in 0..3 {
@@ -135,10 +125,7 @@ fn idgen_p07_two_threads_get_exactly_the_ids_of_a_frozen_tick() {
                 }
             }
         };
-        let (mine, theirs) = std::thread::scope(|scope| {
-            let thread = scope.spawn(take_all);
-            (take_all(), thread.join().unwrap())
-        });
+        let [mine, theirs]: [_; 2] = in_threads(2, take_all).try_into().unwrap();
         assert_eq!(mine.1.max(theirs.1), Duration::from_millis(1));
         assert_eq!(mine.0.len() + theirs.0.len(), 4096, "tick {tick}");
         all.extend(mine.0.into_iter().chain(theirs.0));
@@ -152,8 +139,7 @@ fn idgen_p07_two_threads_get_exactly_the_ids_of_a_frozen_tick() {
 
 #[test]
 fn idgen_p05_a_thread_does_not_wait_forever_for_a_clock_that_has_stopped() {
-    let generator =
-        Generator::with_clock(node(), wall::from_fn(|| Duration::from_secs(1_767_225_600))).unwrap();
+    let generator = Generator::with_clock(node(7), wall::from_fn(|| START)).unwrap();
     assert_eq!(generator.reserve_next(4_096).unwrap().count(), 4_096);
     let Err(GeneratorError::Stalled { waited }) = generator.next() else {
         panic!("an id from a used-up tick")
@@ -165,21 +151,14 @@ fn idgen_p05_a_thread_does_not_wait_forever_for_a_clock_that_has_stopped() {
 fn threads_that_wait_get_all_ids_of_each_tick_in_order() {
     // The system's clock may step back during the test.
     let start = Instant::now();
-    let now = move || Duration::from_secs(1_767_225_600) + start.elapsed();
-    let generator = Generator::with_clock(node(), wall::from_fn(now)).unwrap();
+    let now = move || START + start.elapsed();
+    let generator = Generator::with_clock(node(7), wall::from_fn(now)).unwrap();
     let given = Given::new(Position::at(now()), 1 << 30);
-    std::thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| {
-                let mut last = None;
-                for _ in 0..40_000 {
-                    let id = generator.next().unwrap();
-                    assert!(given.note(id) && last < Some(id));
-                    assert!(id.time() <= now(), "an id from the future");
-                    last = Some(id);
-                }
-            });
-        }
-    });
+    let next = || {
+        let id = generator.next().unwrap();
+        assert!(id.time() <= now(), "an id from the future");
+        id
+    };
+    race(2, 40_000, &given, || next).unwrap();
     assert_eq!(given.count(), 80_000);
 }

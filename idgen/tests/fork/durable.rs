@@ -35,12 +35,11 @@ pub(super) fn a_lock_belongs_to_the_process_that_locked_it() {
     let lock = Lock::acquire(folder.path(), 5..=5).unwrap();
     assert!(lock.is_held() && !is_free(folder.path()));
     let mut lock = Some(lock);
-    let status = in_child(|| {
+    in_child(|| {
         let lock = lock.take().unwrap();
         assert!(!lock.is_held(), "a child does not hold it");
         drop(lock);
     });
-    assert_eq!(status, 0);
     assert!(!is_free(folder.path()), "dropping the copy in a child must not release it");
     assert!(lock.as_ref().is_some_and(|lock| lock.is_held() && lock.is_in_place()));
 
@@ -67,7 +66,7 @@ pub(super) fn a_lock_stays_in_place_when_the_working_directory_changes() {
     let (folder, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     for relative in ["", ".", "locks"] {
         std::fs::create_dir_all(folder.path().join(relative)).unwrap();
-        let status = in_child(|| {
+        in_child(|| {
             std::env::set_current_dir(folder.path()).unwrap();
             let lock = Lock::acquire(relative, 5..=5).unwrap();
             std::env::set_current_dir(elsewhere.path()).unwrap();
@@ -75,14 +74,12 @@ pub(super) fn a_lock_stays_in_place_when_the_working_directory_changes() {
             std::fs::remove_file(folder.path().join(relative).join("node-5.lock")).unwrap();
             assert!(!lock.is_in_place());
         });
-        assert_eq!(status, 0, "{relative:?}");
     }
 }
 
 pub(super) fn a_process_releases_its_lock_when_it_ends() {
     let folder = tempfile::tempdir().unwrap();
-    let status = in_child(|| std::mem::forget(Lock::acquire(folder.path(), 5..=5).unwrap()));
-    assert_eq!(status, 0);
+    in_child(|| std::mem::forget(Lock::acquire(folder.path(), 5..=5).unwrap()));
     assert!(folder.path().join("node-5.lock").exists(), "the file is left behind");
     assert!(is_free(folder.path()), "nobody holds the lock");
 }
@@ -105,7 +102,7 @@ pub(super) fn a_child_extends_nothing_and_takes_no_number() {
     let sequence = Sequence::new(SequenceOptions::default());
     let ticket = sequence.request().unwrap().ticket;
 
-    let status = in_child(|| {
+    in_child(|| {
         assert!(matches!(durable.take().unwrap().close(), Err(KeeperError::Forked)));
         assert_eq!(keeper.extend(), Err(KeeperError::Source(GeneratorError::Forked)));
         let mut granted = tenant.take().unwrap();
@@ -117,7 +114,6 @@ pub(super) fn a_child_extends_nothing_and_takes_no_number() {
         assert_eq!(sequence.answer(ticket, Block::new(0, 9).unwrap()), Err(AnswerError::Forked));
         assert_eq!(sequence.try_next(), Err(SequenceError::Forked));
     });
-    assert_eq!(status, 0);
     let mut granted = tenant.unwrap();
     assert_eq!(durable.unwrap().close(), Ok(()));
     assert!(keeper.extend().is_ok() && granted.renew().is_ok(), "the parent continues");

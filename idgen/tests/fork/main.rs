@@ -35,14 +35,15 @@ fn main() {
     }
 }
 
-/// Runs this in a child process, and returns its exit status.
-fn in_child(run: impl FnOnce()) -> i32 {
+/// Runs this in a child process, which must succeed.
+#[track_caller]
+fn in_child(run: impl FnOnce()) {
     match fork().unwrap() {
         Fork::Child => {
             run();
             std::process::exit(0)
         }
-        Fork::Parent(pid) => waitpid(pid).unwrap(),
+        Fork::Parent(pid) => assert_eq!(waitpid(pid).unwrap(), 0, "the child failed"),
     }
 }
 

@@ -67,7 +67,7 @@ pub(super) fn ids_without_random_bits_are_errors_in_a_child() {
     let ids = TimeGenerator::new(System, &SystemRandom, TimeOptions::default()).unwrap();
     let mut steps = UlidStepper::new(OverflowPolicy::Error);
     steps.try_next_at(NOW, &SystemRandom).unwrap();
-    let status = in_child(|| {
+    in_child(|| {
         assert_eq!(ids.try_next_v1(), Err(UuidError::Forked));
         assert_eq!(ids.try_next_v6(), Err(UuidError::Forked));
         assert_eq!(steps.try_next_at(NOW, &SystemRandom), Err(UlidError::Overflow));
@@ -76,17 +76,15 @@ pub(super) fn ids_without_random_bits_are_errors_in_a_child() {
         let next = steps.try_next_at(later, &SystemRandom).unwrap();
         assert_eq!(steps.try_next_at(later, &SystemRandom), next.increment());
     });
-    assert_eq!(status, 0);
     assert!(ids.try_next_v1().is_ok() && steps.try_next_at(NOW, &SystemRandom).is_ok());
 }
 
 pub(super) fn a_grandchild_has_its_own_random_bits() {
     let before = SystemRandom.next_u64().unwrap();
-    let status = in_child(|| {
+    in_child(|| {
         assert_ne!(SystemRandom.next_u64().unwrap(), before);
         assert_eq!(repeated(|| SystemRandom.next_u128().unwrap()), 0);
     });
-    assert_eq!(status, 0);
 }
 
 pub(super) fn the_check_notices_copied_random_bits() {

@@ -137,6 +137,7 @@ proptest! {
     }
 
     /// Replacing any character is an error or gives another number.
+    #[synod_slow::slow]
     #[test]
     fn idgen_codec_changed_characters_are_noticed(number: u128, found in prop_oneof![any::<char>(), proptest::char::range(' ', '~')]) {
         for codec in &CODECS {
@@ -160,6 +161,7 @@ proptest! {
         }
     }
 
+    #[synod_slow::slow]
     #[test]
     fn idgen_codec_any_text_is_decoded_or_rejected(text in "\\PC{0,40}", ascii in "[0-9A-Za-z]{26}") {
         for codec in &CODECS {

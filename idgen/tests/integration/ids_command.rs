@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Parser as _;
-use expect_test::{Expect, expect};
+use expect_test::{Expect, expect, expect_file};
 
 /// 2026-01-01. The command uses this as the current time.
 const NOW: Duration = Duration::from_secs(1_767_225_600);
@@ -34,8 +34,15 @@ fn run_at(arguments: &str, now: Duration) -> Result<String, String> {
     Ok(String::from_utf8(out).unwrap())
 }
 
-fn prints(arguments: &str, expected: &Expect) {
-    expected.assert_eq(&run(arguments).unwrap());
+/// Runs the commands of a transcript, which must print what follows them there. `UPDATE_EXPECT=1` rewrites it.
+fn replay(name: &str) {
+    let path = format!("{}/tests/transcripts/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    let mut printed = String::new();
+    for line in std::fs::read_to_string(&path).unwrap().lines().filter_map(|line| line.strip_prefix("$ ids "))
+    {
+        printed += &format!("$ ids {line}\n{}", run(line.split(" # ").next().unwrap()).unwrap());
+    }
+    expect_file![path].assert_eq(&printed);
 }
 
 fn fails(arguments: &str, expected: &Expect) {
@@ -44,255 +51,31 @@ fn fails(arguments: &str, expected: &Expect) {
 
 #[test]
 fn text_with_only_one_meaning_is_explained() {
-    prints(
-        "decode 01ARZ3NDEKTSV4RRFFQ69G5FAV",
-        &expect![[r#"
-            ULID: 48 bits for milliseconds, 80 random bits
-              time       2016-07-30T23:54:10.259Z
-              random     d6764c61efb99302bd5b
-              as a UUID  01563e3a-b5d3-d676-4c61-efb99302bd5b
-        "#]],
-    );
-    prints(
-        "decode 01arz3ndektsv4rrffq69g5fav",
-        &expect![[r#"
-            ULID: 48 bits for milliseconds, 80 random bits
-              time       2016-07-30T23:54:10.259Z
-              random     d6764c61efb99302bd5b
-              as a UUID  01563e3a-b5d3-d676-4c61-efb99302bd5b
-        "#]],
-    );
-    prints(
-        "decode 0o5Fs0EELR0fUjHjbCnEtdUwQe3",
-        &expect![[r#"
-            KSUID: 32 bits for seconds, 128 random bits
-              time     2017-05-17T01:49:21Z
-              payload  d7b6fe8cd7cff211704d8e7b9421210b
-        "#]],
-    );
+    replay("texts");
 }
 
 #[test]
 fn uuids_are_explained() {
-    prints(
-        "decode 550e8400-e29b-41d4-a716-446655440000",
-        &expect![[r#"
-        UUID, version 4: random
-          variant  RFC 9562
-    "#]],
-    );
-    prints(
-        "decode C232AB00-9414-11EC-B3C8-9F6BDECED846",
-        &expect![[r#"
-        UUID, version 1: time and node
-          time            2022-02-22T19:22:22Z
-          clock sequence  13256
-          node            9f:6b:de:ce:d8:46
-          variant         RFC 9562
-    "#]],
-    );
-    prints(
-        "decode 1EC9414C-232A-6B00-B3C8-9F6BDECED846",
-        &expect![[r#"
-        UUID, version 6: time and node, sortable
-          time            2022-02-22T19:22:22Z
-          clock sequence  13256
-          node            9f:6b:de:ce:d8:46
-          variant         RFC 9562
-    "#]],
-    );
-    prints(
-        "decode 017F22E2-79B0-7CC3-98C4-DC0C0C07398F",
-        &expect![[r#"
-            UUID, version 7: Unix time and random bits
-              time     2022-02-22T19:22:22Z
-              rand_a   cc3, which may contain a counter or a fraction of a millisecond
-              rand_b   18c4dc0c0c07398f
-              variant  RFC 9562
-        "#]],
-    );
-    prints(
-        "decode 00000000-0000-1000-8000-000000000000",
-        &expect![[r#"
-        UUID, version 1: time and node
-          time            before 1970
-          clock sequence  0
-          node            00:00:00:00:00:00
-          variant         RFC 9562
-    "#]],
-    );
+    replay("uuids");
     for same in ["017F22E279B07CC398C4DC0C0C07398F", "urn:uuid:017F22E2-79B0-7CC3-98C4-DC0C0C07398F"] {
         assert_eq!(run(&format!("decode {same}")), run("decode 017F22E2-79B0-7CC3-98C4-DC0C0C07398F"));
     }
-    prints(
-        "decode 00000000-0000-0000-0000-000000000000",
-        &expect![[r#"
-        The nil UUID
-    "#]],
-    );
-    prints(
-        "decode 550e8400-e29b-41d4-6716-446655440000",
-        &expect![[r#"
-            UUID
-              variant  NCS, before RFC 9562
-              version  none, because of the variant
-        "#]],
-    );
 }
 
 /// The worked example of the project.
 #[test]
 fn a_snowflake_with_another_epoch_is_explained() {
-    prints(
-        "decode 396814713251434496 --epoch-ms 1609459200000",
-        &expect![[r#"
-            This could be any of 6 kinds:
-
-            Snowflake with your epoch: 41 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2024-01-01T00:00:00.1Z
-              node      1
-              sequence  0
-
-            Twitter (X): a Snowflake: 41 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2013-11-03T01:42:54.757Z
-              node      1
-              sequence  0
-
-            Discord: 42 bits for milliseconds, 5 for the worker, 5 for the process, 12 for the sequence
-              time      2017-12-31T00:00:00.1Z
-              worker    0
-              process   1
-              sequence  0
-
-            Instagram: 41 bits for milliseconds, 13 for the shard, 10 for the sequence
-              time      2013-02-22T09:07:01.771Z
-              shard     4
-              sequence  0
-
-            Sonyflake: 39 bits for 10 ms, 8 for the sequence, 16 for the machine
-              time      2022-02-28T12:00:00.25Z
-              sequence  0
-              machine   4096
-
-            TSID: 42 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2022-12-31T00:00:00.1Z
-              node      1
-              sequence  0
-              text      0B0E4W4CG0400
-
-            Probably not Mastodon: its time would be 2161-11-15T00:00:06.4Z.
-        "#]],
-    );
+    replay("epoch");
 }
 
 #[test]
 fn a_number_can_be_of_many_kinds() {
-    prints(
-        "decode 175928847299117063", // the example of Discord's own documentation
-        &expect![[r#"
-            This could be any of 5 kinds:
-
-            Twitter (X): a Snowflake: 41 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2012-03-03T13:01:20.453Z
-              node      32
-              sequence  7
-
-            Discord: 42 bits for milliseconds, 5 for the worker, 5 for the process, 12 for the sequence
-              time      2016-04-30T11:18:25.796Z
-              worker    1
-              process   0
-              sequence  7
-
-            Instagram: 41 bits for milliseconds, 13 for the shard, 10 for the sequence
-              time      2012-04-23T14:46:14.619Z
-              shard     128
-              sequence  7
-
-            Sonyflake: 39 bits for 10 ms, 8 for the sequence, 16 for the machine
-              time      2017-12-27T16:16:04.49Z
-              sequence  2
-              machine   7
-
-            TSID: 42 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2021-04-30T11:18:25.796Z
-              node      32
-              sequence  7
-              text      04W86BB0G4007
-
-            Probably not Mastodon: its time would be 2055-01-25T03:39:30.946Z.
-        "#]],
-    );
-    prints(
-        "decode 4611686018427387904",
-        &expect![[r#"
-            Probably not Twitter (X): its time would be 2045-09-06T21:36:42.433Z.
-            Probably not Discord: its time would be 2049-11-03T19:53:47.776Z.
-            Probably not Instagram: its time would be 2029-01-24T19:03:55.609Z.
-            Probably not Sonyflake: its time would be 2101-10-09T13:44:29.44Z.
-            Probably not TSID: its time would be 2054-11-03T19:53:47.776Z.
-            Probably not Mastodon: its time would be 4199-11-24T01:22:57.664Z.
-        "#]],
-    );
+    replay("numbers");
 }
 
 #[test]
 fn text_of_13_characters_is_a_tsid_and_sometimes_also_a_number() {
-    prints(
-        "decode 0DRFMHC8ZRK8M",
-        &expect![[r#"
-            TSID, as text: 42 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2023-09-30T13:13:35.047Z
-              node      964
-              sequence  3348
-              text      0DRFMHC8ZRK8M
-        "#]],
-    );
-    prints(
-        "decode 0123456789012",
-        &expect![[r#"
-            This could be any of 7 kinds:
-
-            TSID, as text: 42 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2020-04-15T22:31:02.458Z
-              node      72
-              sequence  34
-              text      0123456789012
-
-            Twitter (X): a Snowflake: 41 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2010-11-04T01:43:24.091Z
-              node      401
-              sequence  2580
-
-            Discord: 42 bits for milliseconds, 5 for the worker, 5 for the process, 12 for the sequence
-              time      2015-01-01T00:00:29.434Z
-              worker    12
-              process   17
-              sequence  2580
-
-            Instagram: 41 bits for milliseconds, 13 for the shard, 10 for the sequence
-              time      2011-08-24T21:07:16.438Z
-              shard     1606
-              sequence  532
-
-            Sonyflake: 39 bits for 10 ms, 8 for the sequence, 16 for the machine
-              time      2014-09-01T00:01:13.58Z
-              sequence  153
-              machine   6676
-
-            TSID: 42 bits for milliseconds, 10 for the node, 12 for the sequence
-              time      2020-01-01T00:00:29.434Z
-              node      401
-              sequence  2580
-              text      000003JZ9J6GM
-
-            53 bits, for JavaScript: 41 bits for milliseconds, 5 for the node, 7 for the sequence
-              time      2020-01-01T08:22:20.817Z
-              node      20
-              sequence  20
-
-            Probably not Mastodon: its time would be 1970-01-01T00:31:23.801Z.
-        "#]],
-    );
+    replay("tsids");
 }
 
 #[test]
@@ -397,16 +180,5 @@ fn new_ids_are_recognised() {
 #[cfg(feature = "name-based")]
 #[test]
 fn ids_of_names_are_always_the_same() {
-    prints(
-        "uuid v5 --name https://example.org/",
-        &expect![[r#"
-        527dda32-a0de-5105-a042-cb475b5f7d11
-    "#]],
-    );
-    prints(
-        "uuid v3 --name https://example.org/",
-        &expect![[r#"
-        38596661-c8a8-346e-825a-af55484b9a75
-    "#]],
-    );
+    replay("names");
 }

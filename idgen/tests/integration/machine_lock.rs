@@ -9,6 +9,8 @@ use synod_idgen::layout::Twitter;
 use synod_idgen::machine::{LockError, NodeLock};
 use synod_idgen::node::Ownership;
 
+use crate::shared::in_threads;
+
 type Lock = NodeLock<Twitter>;
 
 #[test]
@@ -92,9 +94,6 @@ fn a_file_that_is_removed_while_it_is_locked_does_not_count() {
         }
         held
     };
-    let held = std::thread::scope(|scope| {
-        let threads = [scope.spawn(clean_up), scope.spawn(clean_up)];
-        threads.map(|thread| thread.join().unwrap())
-    });
-    assert!(held.into_iter().sum::<u32>() > 1_000, "{held:?}");
+    let held = in_threads(2, clean_up);
+    assert!(held.iter().sum::<u32>() > 1_000, "{held:?}");
 }

@@ -39,32 +39,27 @@ mod compat;
 #[path = "../compat_api.rs"]
 mod compat_api;
 mod defaults;
+#[path = "../../../xtask/kit/nodes/failing_store.rs"]
+mod disk;
+mod examples;
+mod fakes;
 mod generator;
+mod ids_command;
+mod ksuid;
 mod layouts;
+#[cfg(unix)]
+mod machine_lock;
 mod no_std;
 mod one_liners;
+mod restarts;
 #[cfg(feature = "serde")]
 mod serialize;
+#[path = "../../../clock/tests/shared.rs"]
+mod shared;
+mod support;
 #[path = "../../../clock/tests/text_formats.rs"]
 mod text_formats;
-
-#[cfg(feature = "std")]
-mod examples;
-#[cfg(feature = "std")]
-mod ids_command;
-#[cfg(feature = "std")]
-mod ksuid;
-#[cfg(all(feature = "std", unix))]
-mod machine_lock;
-#[cfg(feature = "std")]
-mod restarts;
-#[cfg(feature = "std")]
-mod support;
-#[cfg(feature = "std")]
 mod traits;
-#[cfg(feature = "std")]
 mod ulid;
-#[cfg(feature = "std")]
 mod uuid;
-#[cfg(feature = "std")]
 mod v7_and_ulid;

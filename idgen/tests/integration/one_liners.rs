@@ -1,25 +1,21 @@
 //! The shortest ways to an id, and what they cost to build.
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
 use synod_idgen::{Ksuid, Snowflake, Ulid, Uuid};
 
+use crate::shared::{Package, in_threads};
+
 /// Checks that each id is greater than all that any thread had got before the call.
 fn check_order<T: Ord + Copy + Send>(make: fn() -> T) {
     let seen = Mutex::new(BTreeSet::from([make()]));
-    std::thread::scope(|scope| {
-        for _ in 0..4 {
-            scope.spawn(|| {
-                for _ in 0..2000 {
-                    let before = *seen.lock().unwrap().last().unwrap();
-                    let id = make();
-                    assert!(id > before && seen.lock().unwrap().insert(id));
-                }
-            });
+    in_threads(4, || {
+        for _ in 0..2000 {
+            let before = *seen.lock().unwrap().last().unwrap();
+            let id = make();
+            assert!(id > before && seen.lock().unwrap().insert(id));
         }
     });
 }
@@ -58,24 +54,13 @@ fn a_node_is_a_number_a_pod_or_a_variable() {
 #[cfg(target_os = "linux")]
 fn default_features_need_five_packages_and_survive_a_fork() {
     let ours = env!("CARGO_MANIFEST_DIR");
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("idgen-default");
-    std::fs::create_dir_all(&folder).unwrap();
-    std::fs::copy(format!("{ours}/../Cargo.lock"), folder.join("Cargo.lock")).unwrap();
     let manifest = format!(
-        "[package]\nname = 'program'\nedition = '2024'\n[workspace]\n\
-         [[bin]]\nname = 'program'\npath = '{ours}/tests/default_features/program.rs'\n\
+        "[[bin]]\nname = 'program'\npath = '{ours}/tests/default_features/program.rs'\n\
          [dependencies]\nsynod-idgen.path = '{ours}'\nfork = '*'\n"
     );
-    std::fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+    let package = Package::new("idgen-default", &manifest);
     let first_words = |arguments: &str| -> BTreeSet<String> {
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(arguments.split(' ')).args(["--quiet", "--offline"]).current_dir(&folder);
-        let output = cargo.env_remove("RUSTFLAGS").env_remove("CARGO_TARGET_DIR").output().unwrap();
-        assert_eq!((output.status.success(), &*String::from_utf8_lossy(&output.stderr)), (true, ""));
-        String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .map(|line| line.split(' ').next().unwrap().into())
-            .collect()
+        package.cargo(arguments).unwrap().lines().map(|line| line.split(' ').next().unwrap().into()).collect()
     };
     let packages = Vec::from_iter(first_words("tree -p synod-idgen --edges=no-dev --prefix=none"));
     assert_eq!(packages, ["cfg-if", "forkguard", "getrandom", "libc", "synod-idgen"]);

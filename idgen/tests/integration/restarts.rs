@@ -1,10 +1,6 @@
 //! Restarts with a store that fails or crashes, while clocks are set back. No id or number may repeat.
 //! The long simulations are in `../campaigns`, and share the clock and the disk.
 
-#[allow(dead_code, reason = "the campaigns use the rest")]
-mod clock;
-#[allow(dead_code, reason = "the campaigns use the rest")]
-mod disk;
 mod keeper_steps;
 mod lease_steps;
 mod sequences;

@@ -110,6 +110,7 @@ fn a_uuid_is_read_in_all_forms_that_the_crate_uuid_reads() {
 }
 
 /// The crates `ulid` and `svix-ksuid` write text in every format, and so do the types of `uuid::fmt`.
+#[synod_slow::slow]
 #[test]
 fn text_is_read_from_binary_formats() {
     fn read<T: DeserializeOwned>(text: &str) -> [Option<T>; 3] {
@@ -129,6 +130,7 @@ fn text_is_read_from_binary_formats() {
     assert_eq!(read::<Ulid>("8ZZZZZZZZZZZZZZZZZZZZZZZZZ"), [None; 3]);
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_uuid_is_read_with_its_cbor_tag() {
     let tagged = [&[0xd8, 37, 0x50][..], &UUID.to_bytes()].concat();
@@ -145,6 +147,7 @@ struct Row {
     ksuid: Ksuid,
 }
 
+#[synod_slow::slow]
 #[test]
 fn ids_are_read_back_from_csv_toml_and_query_strings() {
     // The text of the small ULIDs and KSUIDs has only digits, so csv takes it for a number.
@@ -166,6 +169,7 @@ fn ids_are_read_back_from_csv_toml_and_query_strings() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn text_that_looks_like_a_float_is_never_misread_from_csv() {
     let text = "000000000000000000000001E5";
@@ -180,6 +184,7 @@ fn text_that_looks_like_a_float_is_never_misread_from_csv() {
 }
 
 /// An untagged enum takes the first variant that accepts a value, so an id must not accept what another variant has written.
+#[synod_slow::slow]
 #[test]
 fn untagged_enums_keep_their_variant() {
     #[derive(serde::Serialize, serde::Deserialize, PartialEq, Debug)]
@@ -206,6 +211,7 @@ fn untagged_enums_keep_their_variant() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn toml_may_contain_a_large_id_as_a_number() {
     let id = toml::Value::Integer(i64::MAX).try_into::<Id<Twitter>>().unwrap();
@@ -238,6 +244,7 @@ fn idgen_p31_binary_formats_contain_bytes() {
 
 /// For flattened fields and for tagged or untagged enums, serde first reads the whole value and forgets that the format is binary. So a type that expects
 /// text gets bytes.
+#[synod_slow::slow]
 #[test]
 fn idgen_p31_bytes_are_read_even_if_serde_forgets_that_the_format_is_binary() {
     #[derive(serde::Deserialize, PartialEq, Debug)]

@@ -17,6 +17,8 @@ use synod_idgen::wall::{System, TimeSource};
 use synod_transport::store::MemStateStore;
 use synod_transport::time::Instant;
 
+use crate::fakes::Relayed;
+
 static V7: LazyLock<V7Generator> = LazyLock::new(V7Generator::new);
 static ULIDS: LazyLock<UlidGenerator> = LazyLock::new(UlidGenerator::new);
 static ORDERS: OnceLock<Arc<Generator<Twitter>>> = OnceLock::new();
@@ -45,26 +47,6 @@ impl TimeSource for Hidden {
     }
 }
 
-/// A grantor without `Debug`.
-struct Private(MemGrants<Twitter, System>);
-
-impl synod_idgen::machine::NodeGrants<Twitter> for Private {
-    type Error = synod_idgen::machine::MemGrantsError;
-
-    fn acquire(&mut self, wanted: Position) -> Result<Grant, Self::Error> {
-        self.0.acquire(wanted)
-    }
-    fn renew(&mut self, grant: &Grant, wanted: Position) -> Result<Grant, Self::Error> {
-        self.0.renew(grant, wanted)
-    }
-    fn release(&mut self, grant: &Grant) -> Result<(), Self::Error> {
-        self.0.release(grant)
-    }
-}
-
-type Grant = synod_idgen::machine::Grant<Twitter>;
-type Position = synod_idgen::layout::Position<Twitter>;
-
 fn shown(value: &(impl Debug + Send)) -> String {
     format!("{value:?}")
 }
@@ -78,7 +60,7 @@ fn generators_can_be_printed_even_if_their_clock_or_grantor_cannot() {
     let text = shown(&keeper);
     assert!(text.starts_with("Keeper { shared: Generator { node: Snowflake node 7"), "{text}");
     assert!(shown(&keeper.shared().buffered(8)).starts_with("Buffered { length: 8"));
-    let grants = Private(MemGrants::new(3..=3, Duration::from_secs(10), System));
+    let grants = Relayed(MemGrants::<Twitter, _>::new(3..=3, Duration::from_secs(10), System), |_, _| {});
     let granted = Granted::start(grants, Hidden, System, GrantOptions::default()).unwrap();
     let text = shown(&granted);
     assert!(text.starts_with("Granted { generator: Generator { node: Snowflake node 3"), "{text}");

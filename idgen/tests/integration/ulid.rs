@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::support::{Fixed, Listed, Settable};
+use super::support::{Fixed, Listed, wall_at};
 use serde_json::Value;
 use synod_idgen::codec::CodecError;
 use synod_idgen::random::{RandomError, SeededRandom};
@@ -106,14 +106,14 @@ fn idgen_p13_the_shared_generator_counts_16_bits_with_either_policy() {
         (OverflowPolicy::Error, Err(UlidError::Overflow)),
         (OverflowPolicy::NextMs, Ulid::from_parts(1_469_918_176_386, 5)),
     ] {
-        let wall = Settable::at(now);
+        let wall = wall_at(now);
         let ids =
             UlidGenerator::with(&wall, Fixed(5 << 64), UlidOptions { overflow, ..UlidOptions::default() });
         let in_this_ms: Vec<Ulid> = (0..0x1_0000 - 5).map(|_| ids.try_next().unwrap()).collect();
         assert!(in_this_ms.iter().all(|id| id.time() == now));
         assert!(in_this_ms.is_sorted_by(|a, b| a < b));
         assert_eq!(ids.try_next(), expected);
-        wall.set(now + 2 * MS);
+        wall.set_wall(now + 2 * MS);
         assert_eq!(ids.try_next().unwrap().time(), now + 2 * MS);
         assert_eq!(ids.lead(), Ok(Duration::ZERO));
     }
@@ -179,7 +179,7 @@ fn idgen_p12_at_the_end_of_the_time_field_ids_do_not_start_again() {
 
 #[test]
 fn idgen_ulid_without_random_bits_there_is_an_error_and_no_id() {
-    let ids = UlidGenerator::with(Settable::at(MS), Listed::new(&[]), UlidOptions::default());
+    let ids = UlidGenerator::with(wall_at(MS), Listed::new(&[]), UlidOptions::default());
     assert_eq!(ids.try_next(), Err(UlidError::Random(RandomError::Source)));
     let mut stepper = UlidStepper::new(OverflowPolicy::Error);
     assert_eq!(stepper.try_next_at(MS, &Listed::new(&[1])), Err(RandomError::Source.into()));

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Barrier;
 use std::time::Duration;
 
-use super::support::{Fixed, Settable, VECTORS};
+use super::support::{Fixed, VECTORS, wall_at};
+use crate::shared::in_threads;
 use synod_idgen::random::{Random, SeededRandom, SystemRandom};
 use synod_idgen::ulid::{Ulid, UlidError, UlidGenerator, UlidOptions};
 use synod_idgen::uuid::{TimeGenerator, TimeOptions, Uuid, UuidError, V7Generator, V7Method, V7Options};
 use synod_idgen::wall::{System, TimeSource};
+use synod_transport::time::ManualTime;
 
 const MS: Duration = Duration::from_millis(1);
 const THREADS: usize = 8;
@@ -23,10 +25,7 @@ fn unique<Id: Ord + Copy + Send>(make: impl Fn() -> Id + Sync) -> Vec<Id> {
         assert!(ids.is_sorted_by(|a, b| a < b), "a thread's ids fall");
         ids
     };
-    let mut all: Vec<Id> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(thread)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
+    let mut all: Vec<Id> = in_threads(THREADS, thread).concat();
     // The stable sort only has to merge the eight runs.
     all.sort();
     all.dedup();
@@ -65,7 +64,7 @@ struct Kind<'a> {
     counter: fn(u128) -> u128,
 }
 
-fn kinds<'a>(wall: &'a Settable, random: &'a (impl Random + Sync)) -> [Kind<'a>; 2] {
+fn kinds<'a>(wall: &'a ManualTime, random: &'a (impl Random + Sync)) -> [Kind<'a>; 2] {
     let v7 = std::rc::Rc::new(V7Generator::with(wall, random, V7Options::default()));
     let ulid = std::rc::Rc::new(UlidGenerator::with(wall, random, UlidOptions::default()));
     let (v7_lead, ulid_lead) = (v7.clone(), ulid.clone());
@@ -85,24 +84,24 @@ fn kinds<'a>(wall: &'a Settable, random: &'a (impl Random + Sync)) -> [Kind<'a>;
     ]
 }
 
-fn ms_of(wall: &Settable) -> u64 {
+fn ms_of(wall: &ManualTime) -> u64 {
     wall.wall().as_millis().try_into().unwrap()
 }
 
 #[test]
 fn idgen_p05_ids_stay_in_order_after_any_step_back_and_return_to_the_clock() {
     for step in [MS, 5 * MS, Duration::from_secs(10), Duration::from_secs(3600)] {
-        let wall = Settable::at(VECTORS);
+        let wall = wall_at(VECTORS);
         let random = SeededRandom::new(1);
         for kind in kinds(&wall, &random) {
-            wall.set(VECTORS);
+            wall.set_wall(VECTORS);
             let mut all = vec![(kind.next)()];
-            wall.set(VECTORS - step);
+            wall.set_wall(VECTORS - step);
             all.extend((0..1000).map(|_| (kind.next)()));
             // Ids keep the time that they had.
             assert_eq!((kind.ms)(all[1000]), (kind.ms)(all[0]));
             assert_eq!((kind.lead)(), step);
-            wall.set(VECTORS + MS);
+            wall.set_wall(VECTORS + MS);
             all.push((kind.next)());
             assert_eq!((kind.ms)(all[1001]), ms_of(&wall));
             assert!(all.is_sorted_by(|a, b| a < b));
@@ -113,9 +112,9 @@ fn idgen_p05_ids_stay_in_order_after_any_step_back_and_return_to_the_clock() {
 
 #[test]
 fn idgen_p15_when_the_counter_is_used_up_ids_continue_ahead_and_return_to_the_clock() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     for kind in kinds(&wall, &Fixed(u128::MAX)) {
-        wall.set(VECTORS);
+        wall.set_wall(VECTORS);
         // The counter starts at 0x7fff, so 32 769 ids fit.
         let all: Vec<u128> = (0..32_769).map(|_| (kind.next)()).collect();
         assert_eq!(((kind.counter)(all[0]), (kind.counter)(all[32_768])), (0x7fff, 0xffff));
@@ -125,10 +124,10 @@ fn idgen_p15_when_the_counter_is_used_up_ids_continue_ahead_and_return_to_the_cl
         assert_eq!(((kind.ms)(ahead), (kind.counter)(ahead)), (ms_of(&wall) + 1, 0));
         assert_eq!((kind.lead)(), MS);
         // When the clock reaches that millisecond, its counter continues. A millisecond later, ids have the clock's time and a new counter.
-        wall.set(VECTORS + MS);
+        wall.set_wall(VECTORS + MS);
         let same = (kind.next)();
         assert_eq!(((kind.ms)(same), (kind.counter)(same)), (ms_of(&wall), 1));
-        wall.set(VECTORS + 2 * MS);
+        wall.set_wall(VECTORS + 2 * MS);
         let back = (kind.next)();
         assert_eq!(((kind.ms)(back), (kind.counter)(back)), (ms_of(&wall), 0x7fff));
         assert!(ahead < same && same < back);
@@ -137,15 +136,15 @@ fn idgen_p15_when_the_counter_is_used_up_ids_continue_ahead_and_return_to_the_cl
 
 #[test]
 fn idgen_p05_the_lead_can_be_limited() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let max_lead = Duration::from_secs(10);
     let v7 = V7Generator::with(&wall, Fixed(0), V7Options { max_lead, ..V7Options::default() });
     let ulid = UlidGenerator::with(&wall, Fixed(0), UlidOptions { max_lead, ..UlidOptions::default() });
     let first = v7.try_next().unwrap();
     ulid.try_next().unwrap();
-    wall.set(VECTORS - max_lead);
+    wall.set_wall(VECTORS - max_lead);
     assert!(v7.try_next().is_ok() && ulid.try_next().is_ok());
-    wall.set(VECTORS - max_lead - MS);
+    wall.set_wall(VECTORS - max_lead - MS);
     let lead = max_lead + MS;
     for _ in 0..3 {
         assert_eq!(v7.try_next(), Err(UuidError::Ahead { lead, most: max_lead }));
@@ -153,7 +152,7 @@ fn idgen_p05_the_lead_can_be_limited() {
         assert_eq!(ulid.try_next(), Err(UlidError::Ahead { lead, most: max_lead }));
     }
     // Calls that failed have taken nothing.
-    wall.set(VECTORS);
+    wall.set_wall(VECTORS);
     assert_eq!((v7.try_next().unwrap().as_u128() - first.as_u128()) >> 58, 2);
 }
 
@@ -178,9 +177,9 @@ fn idgen_p12_v7_uuids_end_with_the_time_field_and_do_not_start_again() {
 
 #[test]
 fn idgen_p06_after_a_restart_ids_continue_above_the_old_ones() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let before = V7Generator::with(&wall, Fixed(u128::MAX), V7Options::default()).try_next().unwrap();
-    wall.set(VECTORS - Duration::from_secs(3600));
+    wall.set_wall(VECTORS - Duration::from_secs(3600));
     let ids = V7Generator::with(&wall, Fixed(0), V7Options::default());
     assert!(ids.raise_above(before));
     let after = ids.try_next().unwrap();
@@ -196,7 +195,7 @@ fn idgen_p06_after_a_restart_ids_continue_above_the_old_ones() {
 /// A single id from the year 10889 must not stop the generator forever.
 #[test]
 fn idgen_p06_ids_from_the_far_future_are_ignored_if_the_lead_is_limited() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let max_lead = Duration::from_secs(1);
     let ms = u64::try_from(VECTORS.as_millis()).unwrap();
     let last_ms = (1 << 48) - 1;
@@ -232,7 +231,7 @@ fn idgen_p06_ids_from_the_far_future_are_ignored_if_the_lead_is_limited() {
 
 #[test]
 fn idgen_p15_with_a_lead_of_zero_ids_always_have_the_clocks_millisecond() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let options = V7Options { max_lead: Duration::ZERO, ..V7Options::default() };
     let ids = V7Generator::with(&wall, Fixed(u128::MAX), options);
     // The counter goes from 0x7fff, its greatest start, to 0xffff.
@@ -241,18 +240,18 @@ fn idgen_p15_with_a_lead_of_zero_ids_always_have_the_clocks_millisecond() {
     assert_eq!(ids.try_next(), Err(ahead));
     assert_eq!(ids.lead(), Ok(Duration::ZERO));
     // A block must fit as a whole.
-    wall.set(VECTORS + Duration::from_millis(1));
+    wall.set_wall(VECTORS + Duration::from_millis(1));
     assert_eq!(ids.reserve(0x8002).map(|block| block.len()), Err(ahead));
     assert_eq!(ids.reserve(0x8001).map(|block| block.len()), Ok(0x8001));
     assert_eq!(ids.try_next(), Err(ahead));
     // Less than a millisecond is not a lead.
-    wall.set(VECTORS);
+    wall.set_wall(VECTORS);
     assert_eq!(ids.lead(), Ok(Duration::from_millis(1)));
 }
 
 #[test]
 fn idgen_v7_blocks_are_complete_and_share_no_id() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let ids = V7Generator::with(&wall, SystemRandom, V7Options::default());
     let mut all = BTreeSet::new();
     for count in [0, 1, 7, u16::MAX] {
@@ -275,9 +274,9 @@ fn idgen_v7_blocks_are_complete_and_share_no_id() {
 
 #[test]
 fn idgen_p34_with_a_clock_before_1970_there_are_ids_and_no_panic() {
-    let wall = Settable::default();
+    let wall = wall_at(Duration::ZERO);
     for kind in kinds(&wall, &Fixed(0)) {
-        wall.set(Duration::ZERO);
+        wall.set_wall(Duration::ZERO);
         let first = (kind.next)();
         assert_eq!((kind.ms)(first), 0);
         assert!((kind.next)() > first);

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use synod_clock::hybrid::{
-    HybridClock, HybridError, Keeper, KeeperError, KeeperOptions, Micros, Options, Timestamp,
-};
+use synod_clock::hybrid::{HybridClock, HybridError, Keeper, KeeperError, Options, Timestamp};
 use synod_transport::rng::Rng;
 
-use crate::hybrid::restart::{Crash, Disk};
+use crate::disk::{Disk, Failure};
+use crate::hybrid::restart::start;
 use crate::hybrid::source::{MILLI, NOW, SECOND, TestSource};
 
 /// How far a clock may be ahead of its wall clock, in microseconds.
@@ -53,50 +52,11 @@ impl Event {
     }
 }
 
-/// How often each situation occurred.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
-    received: u32,
-    observed: u32,
-    rejected: u32,
-    restarts: u32,
-    crashes_before: u32,
-    crashes_after: u32,
-    unable_to_start: u32,
-    at_the_bound: u32,
-    at_the_lead: u32,
-    set_back: u32,
-}
+/// The number of different situations that a cluster records.
+pub(crate) const SITUATIONS: usize = 10;
 
-impl Seen {
-    pub(crate) fn named(&self) -> [(&'static str, u32); 10] {
-        [
-            ("received", self.received),
-            ("observed", self.observed),
-            ("rejected", self.rejected),
-            ("restarts", self.restarts),
-            ("crashes before a write", self.crashes_before),
-            ("crashes after a write", self.crashes_after),
-            ("unable to start", self.unable_to_start),
-            ("at the bound", self.at_the_bound),
-            ("at the lead", self.at_the_lead),
-            ("set back", self.set_back),
-        ]
-    }
-
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.received += other.received;
-        self.observed += other.observed;
-        self.rejected += other.rejected;
-        self.restarts += other.restarts;
-        self.crashes_before += other.crashes_before;
-        self.crashes_after += other.crashes_after;
-        self.unable_to_start += other.unable_to_start;
-        self.at_the_bound += other.at_the_bound;
-        self.at_the_lead += other.at_the_lead;
-        self.set_back += other.set_back;
-    }
-}
+/// The situations that occurred, each as often as it did.
+pub(crate) type Seen = Vec<&'static str>;
 
 struct Node {
     source: TestSource,
@@ -187,7 +147,7 @@ impl Cluster {
 
     fn set_wall(&mut self, node: usize) {
         let by = self.rng.below(12 * SECOND) as i64 - 6 * SECOND as i64;
-        self.seen.set_back += u32::from(by < 0);
+        self.seen.extend((by < 0).then_some("set back"));
         let source = &self.nodes[node].source;
         source.set(source.wall_us().checked_add_signed(by).unwrap());
     }
@@ -206,7 +166,7 @@ impl Cluster {
             Err(error) => return self.count(error),
         };
         if let Some(message) = message {
-            self.seen.received += 1;
+            self.seen.push("received");
             join(&mut node.past, &message.past);
         }
         node.past[at] += 1;
@@ -217,9 +177,9 @@ impl Cluster {
 
     fn count(&mut self, error: HybridError) {
         match error {
-            HybridError::Offset { .. } => self.seen.rejected += 1,
-            HybridError::UpperBound => self.seen.at_the_bound += 1,
-            HybridError::Lead { .. } => self.seen.at_the_lead += 1,
+            HybridError::Offset { .. } => self.seen.push("rejected"),
+            HybridError::UpperBound => self.seen.push("at the bound"),
+            HybridError::Lead { .. } => self.seen.push("at the lead"),
             other => panic!("{other}"),
         }
     }
@@ -257,7 +217,7 @@ impl Cluster {
         match result {
             Ok(()) => {
                 join(&mut node.past, &message.past);
-                self.seen.observed += 1;
+                self.seen.push("observed");
             }
             Err(error) => self.count(error),
         }
@@ -267,21 +227,18 @@ impl Cluster {
     fn extend(&mut self, at: usize) {
         let crash = match self.rng.below(6) {
             _ if self.calm => None,
-            0 => Some(Crash::Before),
-            1 => Some(Crash::After),
+            0 => Some(Failure::CrashBefore),
+            1 => Some(Failure::CrashAfter),
             _ => None,
         };
         let node = &mut self.nodes[at];
         let Some(keeper) = &mut node.process else { return };
         // The keeper reads once before it writes.
-        node.disk.crash_at(crash.map(|crash| (1, crash)));
+        node.disk.failures.plan(crash.map(|crash| (1, crash)));
         let extended = keeper.extend();
-        node.disk.crash_at(None);
+        node.disk.failures.plan(None);
         if let (Err(KeeperError::Store(_)), Some(crash)) = (extended, crash) {
-            match crash {
-                Crash::Before => self.seen.crashes_before += 1,
-                Crash::After => self.seen.crashes_after += 1,
-            }
+            self.seen.push(if crash == Failure::CrashBefore { "crashes before" } else { "crashes after" });
             node.process = None;
         }
     }
@@ -299,19 +256,15 @@ impl Cluster {
             Some(Mistake::ForgetsItsBound) => Disk::default(),
             _ => node.disk.clone(),
         };
-        match Keeper::start(
-            HybridClock::<_, Micros>::with_options(node.source.clone(), options()),
-            disk,
-            KeeperOptions::default(),
-        ) {
+        match start(&node.source, &disk, options()) {
             Ok(keeper) => {
                 if self.mistake == Some(Mistake::UsesItsBoundFirst) {
                     keeper.shared().raise_bound(Timestamp::MAX);
                 }
-                self.seen.restarts += u32::from(!self.events.is_empty());
+                self.seen.extend((!self.events.is_empty()).then_some("restarts"));
                 node.process = Some(keeper);
             }
-            Err(KeeperError::Future { .. }) => self.seen.unable_to_start += 1,
+            Err(KeeperError::Future { .. }) => self.seen.push("unable to start"),
             Err(other) => panic!("{other}"),
         }
     }

@@ -4,32 +4,28 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use synod_idgen::generator::{Exhausted, Generator, GeneratorError, Options};
+use synod_idgen::generator::{Generator, GeneratorError};
 use synod_idgen::layout::{
     Discord, Id, Instagram, JavaScript, Layout, Mastodon, Position, Sonyflake, Tsid, Twitter, end_of,
 };
-use synod_idgen::node::{NodeId, Ownership};
+use synod_idgen::node::NodeId;
 use synod_idgen::wall;
+
+use crate::fakes::{Held, START, borrowing, frozen, node};
 
 synod_idgen::layout! {
     /// No sequence, so each id has its own tick.
     struct Ticks { bits: 40, epoch_ms: 0, time: 36, node: 4, sequence: 0 }
 }
 
-const START: Duration = Duration::from_secs(1_767_225_600);
-
-fn borrowing() -> Options {
-    Options { exhausted: Exhausted::Borrow(Duration::from_secs(3_600)), ..Options::default() }
-}
-
 /// Checks that a block contains consecutive positions, with `used` of its ids taken before looking at the rest.
 fn check<L: Layout>(node: u64, from: u64, count: u32, used: usize) {
-    let node = NodeId::<L>::of_any(node);
+    let node = NodeId::<L>::new(node % (u64::from(NodeId::<L>::GREATEST) + 1)).unwrap();
     // Use any position within the layout's time.
     let from = Position::<L>::from_u64(from % (Position::<L>::END.as_u64() - 100_000)).unwrap();
     let now = Duration::from_millis(L::EPOCH_MS).max(from.time());
     let generator =
-        Generator::builder(node).options(borrowing()).resume(from).build(wall::from_fn(|| now)).unwrap();
+        Generator::builder(node).options(borrowing(3_600)).resume(from).build(wall::from_fn(|| now)).unwrap();
     let mut block = generator.reserve(count).unwrap();
     let start = block.start();
     assert_eq!((start, block.node(), block.left()), (from, node, u64::from(count)));
@@ -42,16 +38,6 @@ fn check<L: Layout>(node: u64, from: u64, count: u32, used: usize) {
     assert_eq!(ids, expected);
     assert_eq!((block.next(), block.start(), block.left()), (None, block.end(), 0));
     assert_eq!(block.end(), generator.high_water());
-}
-
-trait OfAny {
-    fn of_any(node: u64) -> Self;
-}
-
-impl<L: Layout> OfAny for NodeId<L> {
-    fn of_any(node: u64) -> Self {
-        Self::new(node % (u64::from(Self::GREATEST) + 1)).unwrap()
-    }
 }
 
 proptest! {
@@ -69,17 +55,13 @@ proptest! {
     }
 }
 
-fn node() -> NodeId<Twitter> {
-    NodeId::new(7).unwrap()
-}
-
 #[test]
 fn blocks_at_the_end_of_a_64_bit_layout_do_not_overflow() {
     let node = NodeId::<Mastodon>::new(0).unwrap();
     let from = Position::<Mastodon>::from_u64(u64::MAX - 3).unwrap();
     let now = end_of::<Mastodon>() - Duration::from_millis(1);
     let generator =
-        Generator::builder(node).options(borrowing()).resume(from).build(wall::from_fn(|| now)).unwrap();
+        Generator::builder(node).options(borrowing(3_600)).resume(from).build(wall::from_fn(|| now)).unwrap();
     assert_eq!(generator.reserve(4).err(), Some(GeneratorError::EpochExhausted));
     let ids: Vec<u64> = generator.reserve(3).unwrap().map(Id::as_u64).collect();
     assert_eq!(ids, [u64::MAX - 3, u64::MAX - 2, u64::MAX - 1]);
@@ -88,7 +70,7 @@ fn blocks_at_the_end_of_a_64_bit_layout_do_not_overflow() {
 
 #[test]
 fn impossible_block_lengths_are_errors() {
-    let generator = Generator::with_clock(node(), wall::from_fn(|| START)).unwrap();
+    let generator = Generator::with_clock(node(7), frozen()).unwrap();
     for count in [0, 4_097, u32::MAX] {
         let error = GeneratorError::Length { count: count.into(), most: 4_096 };
         assert_eq!(generator.reserve(count).err(), Some(error));
@@ -106,7 +88,7 @@ fn impossible_block_lengths_are_errors() {
 #[test]
 fn buffer_ids_are_as_old_as_their_block_but_not_older_than_allowed() {
     let now = Cell::new(START);
-    let generator = Generator::with_clock(node(), wall::from_fn(|| now.get())).unwrap();
+    let generator = Generator::with_clock(node(7), wall::from_fn(|| now.get())).unwrap();
     let mut buffer = generator.buffered(100);
     assert_eq!(buffer.try_next().unwrap().time(), START);
     let second = Duration::from_secs(1);
@@ -126,15 +108,9 @@ fn buffer_ids_are_as_old_as_their_block_but_not_older_than_allowed() {
 
 #[test]
 fn idgen_p32_buffers_check_the_lease_before_each_id_and_respect_the_ceiling() {
-    struct Lease(Cell<bool>);
-    impl Ownership for Lease {
-        fn is_held(&self) -> bool {
-            self.0.get()
-        }
-    }
-    let lease = Lease(Cell::new(true));
-    let builder = Generator::builder(node()).ownership(&lease).ceiling(Position::at(START).plus(15));
-    let generator = builder.build(wall::from_fn(|| START)).unwrap();
+    let lease = Held(Cell::new(true));
+    let builder = Generator::builder(node(7)).ownership(&lease).ceiling(Position::at(START).plus(15));
+    let generator = builder.build(frozen()).unwrap();
     let mut buffer = generator.buffered(10);
     buffer.try_next().unwrap();
     lease.0.set(false);

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use synod_idgen::generator::{Backward, Exhausted, Generator, GeneratorError, Options, Timer};
 use synod_idgen::layout::{Id, Position, Twitter};
-use synod_idgen::node::NodeId;
 use synod_idgen::wall::TimeSource;
 use synod_transport::time::Instant;
+
+use crate::fakes::{START, node};
 
 type Ids = Id<Twitter>;
 
@@ -21,6 +22,7 @@ const STEPS: [Duration; 4] =
     [MS, Duration::from_millis(5), Duration::from_secs(10), Duration::from_secs(3_600)];
 
 /// Simulated time, and a clock that may be behind it. Only sleeping makes time pass.
+#[derive(Default)]
 struct Sim {
     passed: Cell<Duration>,
     back: Cell<Duration>,
@@ -28,10 +30,6 @@ struct Sim {
 }
 
 impl Sim {
-    fn new() -> Self {
-        Self { passed: Cell::default(), back: Cell::default(), frozen: false }
-    }
-
     fn pass(&self, span: Duration) {
         self.passed.set(self.passed.get() + span);
     }
@@ -44,7 +42,7 @@ impl Sim {
 impl TimeSource for Sim {
     fn wall(&self) -> Duration {
         let passed = if self.frozen { Duration::ZERO } else { self.passed.get() };
-        Duration::from_secs(1_767_225_600) + passed - self.back.get()
+        START + passed - self.back.get()
     }
     fn monotonic(&self) -> Instant {
         Instant::ZERO
@@ -58,16 +56,23 @@ impl Timer for Sim {
     }
 }
 
+/// A timer that calls a function in each sleep.
+struct Meanwhile<'a, F: Fn(Duration)>(&'a Sim, F);
+
+impl<F: Fn(Duration)> Timer for Meanwhile<'_, F> {
+    fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
+        self.0.pass(span);
+        (self.1)(span);
+        std::future::ready(())
+    }
+}
+
 /// Runs a future whose sleeps are all simulated.
 fn run<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
         Poll::Pending => panic!("a simulated sleep did not end"),
     }
-}
-
-fn node(node: u64) -> NodeId<Twitter> {
-    NodeId::new(node).unwrap()
 }
 
 /// Makes an id, and waits if necessary.
@@ -124,7 +129,7 @@ struct Outcome {
 /// Runs a policy with each step.
 fn under(backward: Backward, longest_wait: Duration) -> [Outcome; 4] {
     STEPS.map(|step| {
-        let sim = Sim::new();
+        let sim = Sim::default();
         let builder = Generator::builder(node(7)).options(Options { backward, ..Options::default() });
         let builder = if backward == Backward::Spill {
             builder.spare(node(8), Position::ZERO).spare(node(9), Position::ZERO)
@@ -178,7 +183,7 @@ fn idgen_p05_spill_switches_to_another_node_immediately() {
 
 #[test]
 fn idgen_p05_borrowing_is_limited_and_ends_when_the_clock_has_caught_up() {
-    let sim = Sim::new();
+    let sim = Sim::default();
     let options = Options { backward: Backward::Borrow(5 * MS), ..Options::default() };
     let generator = Generator::builder(node(7)).options(options).build(&sim).unwrap();
     generator.try_next().unwrap();
@@ -198,24 +203,17 @@ fn idgen_p05_borrowing_is_limited_and_ends_when_the_clock_has_caught_up() {
 fn idgen_p05_a_wait_survives_a_clock_that_is_set_but_not_one_that_stops() {
     let options = |backward| Options { backward, exhausted: Exhausted::Wait, ..Options::default() };
     // Even if the clock is set back again and again, the wait ends.
-    let sim = Sim::new();
+    let sim = Sim::default();
     let generator = Generator::builder(node(7)).options(options(Backward::Wait(SECOND))).build(&sim).unwrap();
     generator.try_next().unwrap();
     sim.step_back(SECOND);
-    struct Pushed<'a>(&'a Sim);
-    impl Timer for Pushed<'_> {
-        fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
-            self.0.pass(span);
-            self.0.step_back(span);
-            std::future::ready(())
-        }
-    }
-    let Err(GeneratorError::Stalled { waited }) = run(generator.next_async(&Pushed(&sim))) else {
+    let pushed = Meanwhile(&sim, |span| sim.step_back(span));
+    let Err(GeneratorError::Stalled { waited }) = run(generator.next_async(&pushed)) else {
         panic!("it waits forever");
     };
     assert!(waited > 3 * SECOND && waited <= 4 * SECOND);
     // The clock has stopped.
-    let frozen = Sim { frozen: true, ..Sim::new() };
+    let frozen = Sim { frozen: true, ..Sim::default() };
     let generator = Generator::builder(node(7)).options(options(Backward::Error)).build(&frozen).unwrap();
     assert_eq!(generator.reserve(4_096).unwrap().count(), 4_096);
     assert!(matches!(run(generator.next_async(&frozen)), Err(GeneratorError::Stalled { .. })));
@@ -224,19 +222,13 @@ fn idgen_p05_a_wait_survives_a_clock_that_is_set_but_not_one_that_stops() {
 #[test]
 fn idgen_p05_a_task_does_not_sleep_in_nanoseconds_forever() {
     // The clock has stopped a nanosecond before the next tick. The task must not sleep 10⁹ times for a nanosecond.
-    let frozen = Sim { frozen: true, ..Sim::new() };
+    let frozen = Sim { frozen: true, ..Sim::default() };
     frozen.step_back(Duration::from_nanos(1));
     let generator = Generator::with_clock(node(7), &frozen).unwrap();
     assert_eq!(generator.reserve(4_096).unwrap().count(), 4_096);
-    struct Counted<'a>(&'a Sim, Cell<u32>);
-    impl Timer for Counted<'_> {
-        fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
-            self.1.set(self.1.get() + 1);
-            assert!(self.1.get() < 1_000, "too many sleeps");
-            self.0.sleep(span)
-        }
-    }
-    let counted = Counted(&frozen, Cell::new(0));
+    let sleeps = Cell::new(1);
+    let counted =
+        Meanwhile(&frozen, |_| assert!(sleeps.replace(sleeps.get() + 1) < 1_000, "too many sleeps"));
     let Err(GeneratorError::Stalled { waited }) = run(generator.next_async(&counted)) else {
         panic!("an id from a tick that is used up")
     };
@@ -245,28 +237,21 @@ fn idgen_p05_a_task_does_not_sleep_in_nanoseconds_forever() {
 
 #[test]
 fn a_block_of_a_whole_tick_fails_if_others_take_ids_of_each_tick() {
-    let sim = Sim::new();
+    let sim = Sim::default();
     let generator = Generator::with_clock(node(7), &sim).unwrap();
     generator.try_next().unwrap();
     // The clock advances, but somebody else always takes the first id of a tick.
-    struct Greedy<'a>(&'a Sim, &'a Generator<Twitter, &'a Sim>);
-    impl Timer for Greedy<'_> {
-        fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
-            self.0.pass(span);
-            self.1.try_next().unwrap();
-            std::future::ready(())
-        }
-    }
-    let starved = run(generator.reserve_async(4_096, &Greedy(&sim, &generator))).unwrap_err();
+    let greedy = Meanwhile(&sim, |_| _ = generator.try_next().unwrap());
+    let starved = run(generator.reserve_async(4_096, &greedy)).unwrap_err();
     assert!(matches!(starved, GeneratorError::Stalled { .. }), "{starved:?}");
     assert!(starved.to_string().contains("or other threads were faster"), "{starved}");
-    assert!(run(generator.reserve_async(4_095, &Greedy(&sim, &generator))).is_ok());
+    assert!(run(generator.reserve_async(4_095, &greedy)).is_ok());
 }
 
 #[test]
 fn idgen_p34_a_clock_before_the_epoch_counts_as_a_step_back() {
     for now in [Duration::ZERO, Duration::from_millis(1_288_834_974_656)] {
-        let sim = Sim::new();
+        let sim = Sim::default();
         let generator = Generator::with_clock(node(7), &sim).unwrap();
         generator.try_next().unwrap();
         assert!(matches!(generator.try_next_at(now), Err(GeneratorError::Backward { .. })));
@@ -276,7 +261,7 @@ fn idgen_p34_a_clock_before_the_epoch_counts_as_a_step_back() {
 
 #[test]
 fn idgen_p06_a_restart_with_a_clock_that_was_set_back_repeats_nothing() {
-    let sim = Sim::new();
+    let sim = Sim::default();
     let mut high_water = Position::ZERO;
     for back in STEPS {
         let builder = Generator::builder(node(7)).resume(high_water);
@@ -306,7 +291,7 @@ fn idgen_p05_the_checks_reject_naive_generators() {
         (STEPS[3], "sleeps until the clock has caught up", "a wait is too long"),
         (STEPS[2], "follows the clock and continues its sequence", "ids of a node are out of order"),
     ] {
-        let sim = Sim::new();
+        let sim = Sim::default();
         let (last, sequence) = (Cell::new(Duration::ZERO), Cell::new(0));
         let make = || {
             if naive == "sleeps until the clock has caught up" && sim.wall() < last.get() {

@@ -8,10 +8,12 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{Config, TestRunner};
-use synod_idgen::generator::{Backward, Exhausted, Generator, GeneratorError, Options, Start};
+use synod_idgen::generator::{Backward, Generator, GeneratorError, Options, Start};
 use synod_idgen::layout::{Id, Layout, Position, end_of};
 use synod_idgen::node::NodeId;
 use synod_idgen::wall;
+
+use super::reference::policies;
 
 const LAST_EPOCH_MS: u64 = 4_102_444_799_000;
 
@@ -66,29 +68,9 @@ fn number<L: Layout>(name: u8, some: u64) -> Position<L> {
 }
 
 fn options() -> impl Strategy<Value = Options> {
-    let spans = || {
-        select(vec![
-            Duration::ZERO,
-            Duration::from_nanos(1),
-            Duration::from_secs(1),
-            Duration::new(u64::MAX, 0),
-            Duration::MAX,
-        ])
-    };
-    let backward = prop_oneof![
-        Just(Backward::Error),
-        spans().prop_map(Backward::Wait),
-        spans().prop_map(Backward::Borrow),
-        Just(Backward::Spill),
-    ];
-    let exhausted =
-        prop_oneof![Just(Exhausted::Wait), spans().prop_map(Exhausted::Borrow), Just(Exhausted::Error)];
+    let (nano, second) = (Duration::from_nanos(1), Duration::from_secs(1));
     let start = prop_oneof![Just(Start::Zero), Just(Start::Continue), any::<u64>().prop_map(Start::Random)];
-    (backward, exhausted, start).prop_map(|(backward, exhausted, start)| Options {
-        backward,
-        exhausted,
-        start,
-    })
+    policies(select(vec![Duration::ZERO, nano, second, Duration::new(u64::MAX, 0), Duration::MAX]), start)
 }
 
 #[derive(Clone, Debug)]

@@ -5,26 +5,13 @@ use std::time::Duration;
 
 use synod_idgen::generator::{Backward, BuildError, Exhausted, Generator, GeneratorError, Options};
 use synod_idgen::layout::{Layout, Position, Twitter, end_of};
-use synod_idgen::node::{Always, NodeId, Ownership};
+use synod_idgen::node::Always;
 use synod_idgen::wall::{self, TimeSource};
 
-const START: Duration = Duration::from_secs(1_767_225_600);
-
-/// A lease that the test can end.
-struct Held(Cell<bool>);
-
-impl Ownership for Held {
-    fn is_held(&self) -> bool {
-        self.0.get()
-    }
-}
-
-fn node(node: u64) -> NodeId<Twitter> {
-    NodeId::new(node).unwrap()
-}
+use crate::fakes::{Held, START, frozen, node};
 
 fn generator(options: Options) -> Generator<Twitter, impl TimeSource> {
-    Generator::builder(node(7)).options(options).build(wall::from_fn(|| START)).unwrap()
+    Generator::builder(node(7)).options(options).build(frozen()).unwrap()
 }
 
 #[test]
@@ -33,7 +20,7 @@ fn idgen_p01_the_end_of_time_is_a_permanent_error() {
     let generator = Generator::builder(node(7)).resume(Position::from_u64(end.as_u64() - 2).unwrap());
     let generator =
         generator.options(Options { backward: Backward::Borrow(Duration::MAX), ..Options::default() });
-    let generator = generator.build(wall::from_fn(|| START)).unwrap();
+    let generator = generator.build(frozen()).unwrap();
     let ids = [generator.try_next().unwrap(), generator.try_next().unwrap()];
     assert!(ids[0] < ids[1]);
     for _ in 0..10 {
@@ -77,7 +64,7 @@ fn when_a_tick_is_full_the_policy_decides() {
 #[test]
 fn ids_do_not_reach_the_ceiling_before_it_is_raised() {
     let ceiling = Position::at(START).plus(1);
-    let generator = Generator::builder(node(7)).ceiling(ceiling).build(wall::from_fn(|| START)).unwrap();
+    let generator = Generator::builder(node(7)).ceiling(ceiling).build(frozen()).unwrap();
     assert!(generator.try_next().unwrap().position() < ceiling);
     assert_eq!(generator.try_next(), Err(GeneratorError::Ceiling));
     generator.raise_ceiling(ceiling.plus(1));
@@ -88,7 +75,7 @@ fn ids_do_not_reach_the_ceiling_before_it_is_raised() {
 #[test]
 fn idgen_p32_there_is_no_id_after_the_lease_has_ended() {
     let lease = Held(Cell::new(true));
-    let generator = Generator::builder(node(7)).ownership(&lease).build(wall::from_fn(|| START)).unwrap();
+    let generator = Generator::builder(node(7)).ownership(&lease).build(frozen()).unwrap();
     generator.try_next().unwrap();
     let mark = generator.high_water();
     lease.0.set(false);
@@ -103,7 +90,7 @@ fn a_spare_node_takes_over_after_a_step_back() {
     let generator = Generator::builder(node(7))
         .options(Options { backward: Backward::Spill, ..Options::default() })
         .spare(node(8), Position::ZERO)
-        .build(wall::from_fn(|| START))
+        .build(frozen())
         .unwrap();
     assert_eq!(generator.try_next_at(START).unwrap().node(), node(7));
     let back = START - Duration::from_secs(3600);
@@ -118,14 +105,13 @@ fn a_spare_node_takes_over_after_a_step_back() {
 #[test]
 fn idgen_p01_a_generator_whose_time_ends_soon_can_be_rejected() {
     let left = end_of::<Twitter>() - START;
-    let build = |least| Generator::builder(node(7)).require_left(least).build(wall::from_fn(|| START));
+    let build = |least| Generator::builder(node(7)).require_left(least).build(frozen());
     assert_eq!(build(left).unwrap().time_left(), left);
     let error = BuildError::EndsSoon { left, layout: "Snowflake" };
     assert_eq!(build(left + Duration::from_nanos(1)).err(), Some(error));
     // Time that an earlier run used up is gone as well.
     let year = Duration::from_secs(365 * 86_400);
-    let resumed =
-        Generator::builder(node(7)).resume(Position::at(START + year)).build(wall::from_fn(|| START));
+    let resumed = Generator::builder(node(7)).resume(Position::at(START + year)).build(frozen());
     assert_eq!(resumed.unwrap().time_left(), left - year);
 }
 
@@ -136,7 +122,7 @@ fn contradictory_options_are_rejected() {
         let builder = Generator::builder(node(7)).options(options);
         let builder =
             spares.iter().fold(builder, |builder, spare| builder.spare(node(*spare), Position::ZERO));
-        builder.build(wall::from_fn(|| START)).err()
+        builder.build(frozen()).err()
     };
     assert_eq!(build(spill, &[]), Some(BuildError::Spares));
     assert_eq!(build(Options::default(), &[8]), Some(BuildError::Spares));
@@ -168,7 +154,7 @@ fn an_adopted_generator_continues_above_its_ids_without_its_old_nodes() {
     let options = Options { backward: Backward::Spill, ..Options::default() };
     let builder =
         Generator::builder(node(7)).ownership(&theirs).options(options).spare(node(8), Position::ZERO);
-    let mut generator = builder.build(wall::from_fn(|| START)).unwrap();
+    let mut generator = builder.build(frozen()).unwrap();
     let newest = generator.try_next_at(START).unwrap();
     let back = START - Duration::from_secs(1);
     assert_eq!(generator.try_next_at(back).unwrap().node(), node(8));
@@ -207,7 +193,7 @@ fn idgen_p09_an_adopted_generator_also_continues_above_the_ids_of_its_new_node()
 fn idgen_p09_the_ceiling_of_the_old_node_does_not_apply_to_the_new_one() {
     let ceiling = Position::at(START + Duration::from_secs(1));
     let builder = Generator::builder(node(7)).ceiling(ceiling);
-    let mut generator = builder.build(wall::from_fn(|| START)).unwrap();
+    let mut generator = builder.build(frozen()).unwrap();
     generator.try_next().unwrap();
     generator.adopt(node(8), Position::ZERO, Always);
     assert_eq!(generator.try_next(), Err(GeneratorError::Ceiling), "node 8 has no ceiling yet");

@@ -188,20 +188,19 @@ enum Call {
     Raise(u64),
 }
 
-fn span() -> impl Strategy<Value = Duration> {
-    (0u64..12_000).prop_map(Duration::from_micros)
-}
-
-fn options() -> impl Strategy<Value = Options> {
+/// All policies, with these time spans and starts.
+pub(super) fn policies(
+    span: impl Strategy<Value = Duration> + Clone,
+    start: impl Strategy<Value = Start>,
+) -> impl Strategy<Value = Options> {
     let backward = prop_oneof![
         Just(Backward::Error),
-        span().prop_map(Backward::Wait),
-        span().prop_map(Backward::Borrow),
+        span.clone().prop_map(Backward::Wait),
+        span.clone().prop_map(Backward::Borrow),
         Just(Backward::Spill)
     ];
     let exhausted =
-        prop_oneof![Just(Exhausted::Wait), span().prop_map(Exhausted::Borrow), Just(Exhausted::Error)];
-    let start = prop_oneof![Just(Start::Zero), Just(Start::Continue)];
+        prop_oneof![Just(Exhausted::Wait), span.prop_map(Exhausted::Borrow), Just(Exhausted::Error)];
     (backward, exhausted, start).prop_map(|(backward, exhausted, start)| Options {
         backward,
         exhausted,
@@ -249,7 +248,9 @@ type Scenario = (Options, Vec<u64>, u64, Vec<Call>);
 /// Options, the first position of each node, the first ceiling, and calls.
 fn scenarios() -> impl Strategy<Value = Scenario> {
     let ceiling = prop_oneof![3 => Just(TICKS * SEQUENCES), 1 => 100u64..TICKS * SEQUENCES];
-    (options(), prop::collection::vec(prop_oneof![Just(0), 0u64..400], 3), ceiling, calls())
+    let start = prop_oneof![Just(Start::Zero), Just(Start::Continue)];
+    let options = policies((0u64..12_000).prop_map(Duration::from_micros), start);
+    (options, prop::collection::vec(prop_oneof![Just(0), 0u64..400], 3), ceiling, calls())
 }
 
 fn at(position: u64) -> At {
@@ -336,6 +337,7 @@ fn the_generator_agrees_with_the_reference() {
     runner().run(&scenarios(), |scenario| compare(scenario, Flaw::None)).unwrap();
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_comparison_finds_every_flaw() {
     for flaw in [

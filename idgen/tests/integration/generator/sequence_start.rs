@@ -3,18 +3,14 @@
 use std::time::Duration;
 
 use synod_idgen::generator::{Generator, Options, Start};
-use synod_idgen::layout::Twitter;
-use synod_idgen::node::NodeId;
-use synod_idgen::wall;
 
-const FIRST: Duration = Duration::from_secs(1_767_225_600);
+use crate::fakes::{START, frozen, node};
 
 /// 10 000 ids, one per tick, with 1 to 7 ms between ticks.
 fn one_per_tick(start: Start) -> Vec<u64> {
     let options = Options { start, ..Options::default() };
-    let node = NodeId::<Twitter>::new(7).unwrap();
-    let generator = Generator::builder(node).options(options).build(wall::from_fn(|| FIRST)).unwrap();
-    let mut now = FIRST;
+    let generator = Generator::builder(node(7)).options(options).build(frozen()).unwrap();
+    let mut now = START;
     let id = |step: u64| {
         now += Duration::from_millis(1 + step % 7);
         generator.try_next_at(now).unwrap().as_u64()

@@ -7,13 +7,13 @@ use std::time::Duration;
 use synod_idgen::generator::{Backward, Generator, GeneratorError, Options};
 use synod_idgen::keeper::{Durable, Keeper, KeeperError, KeeperOptions};
 use synod_idgen::layout::{Position, Twitter};
-use synod_idgen::node::{NodeId, Ownership};
+use synod_idgen::node::NodeId;
 use synod_idgen::wall;
 use synod_transport::store::{MemStateStore, StateStore};
 use synod_transport::time::ManualTime;
 
-use super::clock::{ManualClock, NOON, Small};
-use super::disk::{Disk, Failure};
+use crate::disk::{Disk, Failure};
+use crate::fakes::{Held, ManualClock, NOON, Small};
 
 const WINDOW_MS: u64 = 2_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -26,11 +26,15 @@ fn start<S: StateStore>(
     clock: &ManualClock,
     store: S,
 ) -> Result<Keeper<Generator<Small, ManualClock>, S>, KeeperError<GeneratorError>> {
-    Keeper::start(Generator::builder(node(3)).build(clock.clone()).unwrap(), store, KeeperOptions::default())
+    Keeper::start(ids(3, clock), store, KeeperOptions::default())
 }
 
 fn generator() -> Generator<Small, ManualClock> {
-    Generator::builder(node(3)).build(ManualClock::at(NOON)).unwrap()
+    ids(3, &ManualClock::at(NOON))
+}
+
+fn ids(number: u64, clock: &ManualClock) -> Generator<Small, ManualClock> {
+    Generator::builder(node(number)).build(clock.clone()).unwrap()
 }
 
 fn stored(store: &impl StateStore) -> Position<Small> {
@@ -132,9 +136,7 @@ fn idgen_p06_a_ceiling_in_the_far_future_is_an_error_that_can_be_overruled() {
     assert_eq!(stored(&store).time(), Duration::from_millis(NOON) + ahead);
     // Another node is not affected.
     let options = KeeperOptions::named("node-4");
-    let other =
-        Keeper::start(Generator::builder(node(4)).build(clock.clone()).unwrap(), store.clone(), options)
-            .unwrap();
+    let other = Keeper::start(ids(4, &clock), store.clone(), options).unwrap();
     assert_eq!(other.shared().try_next().unwrap().position(), at(NOON));
     // If no id from tomorrow is left, the ceiling can be overruled.
     Keeper::overrule(&generator(), &mut store, &KeeperOptions::default(), at(NOON)).unwrap();
@@ -146,9 +148,7 @@ fn idgen_p06_a_clock_that_jumps_ahead_is_only_stored_on_request() {
     let (clock, disk) = (ManualClock::at(NOON), Disk::default());
     let most = Duration::from_millis(HOUR_MS);
     let options = KeeperOptions { max_jump: most, ..KeeperOptions::default() };
-    let mut keeper =
-        Keeper::start(Generator::builder(node(3)).build(clock.clone()).unwrap(), disk.clone(), options)
-            .unwrap();
+    let mut keeper = Keeper::start(ids(3, &clock), disk.clone(), options).unwrap();
     clock.set(NOON + 24 * HOUR_MS);
     let by = Duration::from_millis(24 * HOUR_MS - WINDOW_MS);
     assert_eq!(keeper.extend(), Err(KeeperError::Jumped { by, most }));
@@ -182,11 +182,7 @@ fn a_value_that_belongs_to_others_is_an_error_and_not_changed() {
     let clock = ManualClock::at(NOON);
     let mut store = start(&clock, Disk::default()).unwrap().into_store();
     let before = store.get("idgen").unwrap();
-    let other = Keeper::start(
-        Generator::builder(node(4)).build(clock.clone()).unwrap(),
-        store.clone(),
-        KeeperOptions::default(),
-    );
+    let other = Keeper::start(ids(4, &clock), store.clone(), KeeperOptions::default());
     assert!(matches!(other, Err(KeeperError::OtherNode { stored: 3, node: 4 })));
     assert_eq!(store.get("idgen").unwrap(), before);
     store.set("idgen", b"1704110400000").unwrap();
@@ -201,11 +197,7 @@ fn windows_that_are_too_short_or_too_long_are_rejected() {
     let nano = Duration::from_nanos(1);
     for (window, is_good) in [(least - nano, false), (least, true), (most, true), (most + nano, false)] {
         let options = KeeperOptions { window, ..KeeperOptions::default() };
-        let started = Keeper::start(
-            Generator::builder(node(3)).build(ManualClock::at(NOON)).unwrap(),
-            MemStateStore::new(),
-            options,
-        );
+        let started = Keeper::start(generator(), MemStateStore::new(), options);
         match started {
             Ok(_) => assert!(is_good, "{window:?}"),
             Err(error) => assert_eq!((error, is_good), (KeeperError::Window { window, least, most }, false)),
@@ -237,20 +229,13 @@ fn spare_nodes_also_start_at_the_ceiling() {
 
 #[test]
 fn the_ceiling_of_a_lost_node_is_not_extended() {
-    #[derive(Clone)]
-    struct Lost(std::rc::Rc<Cell<bool>>);
-    impl Ownership for Lost {
-        fn is_held(&self) -> bool {
-            !self.0.get()
-        }
-    }
     let (clock, disk) = (ManualClock::at(NOON), Disk::default());
-    let lost = Lost(std::rc::Rc::default());
-    let builder = Generator::builder(node(3)).ownership(lost.clone());
+    let lease = Held(Cell::new(true));
+    let builder = Generator::builder(node(3)).ownership(&lease);
     let mut keeper =
         Keeper::start(builder.build(clock.clone()).unwrap(), disk.clone(), KeeperOptions::default()).unwrap();
-    lost.0.set(true);
-    let other = Generator::builder(node(4)).ownership(lost.clone());
+    lease.0.set(false);
+    let other = Generator::builder(node(4)).ownership(&lease);
     let options = KeeperOptions::named("node-4");
     let refused = Keeper::start(other.build(clock.clone()).unwrap(), disk.clone(), options);
     assert_eq!(refused.map(drop), Err(KeeperError::Source(GeneratorError::NotHeld)));
@@ -315,13 +300,6 @@ fn closing_stores_the_exact_position_unless_somebody_can_still_make_ids() {
 
 #[test]
 fn a_durable_generator_goes_on_by_itself_and_says_when_it_cannot() {
-    let eventually = |is_true: &dyn Fn() -> bool| {
-        let begun = std::time::Instant::now();
-        while !is_true() {
-            assert!(begun.elapsed().as_secs() < 60, "the thread does nothing");
-            std::thread::yield_now();
-        }
-    };
     let time = Arc::new(ManualTime::default());
     time.set_wall(Duration::from_millis(NOON));
     let generator = Generator::builder(node(3)).build(Arc::clone(&time)).unwrap();
@@ -329,10 +307,10 @@ fn a_durable_generator_goes_on_by_itself_and_says_when_it_cannot() {
     let ids = Durable::start_with(generator, MemStateStore::new(), options).unwrap();
     for minutes in 1..3 {
         time.set_wall(Duration::from_millis(NOON + HOUR_MS));
-        eventually(&|| matches!(ids.last_error(), Some(KeeperError::Jumped { .. })));
+        synod_kit::until(|| matches!(ids.last_error(), Some(KeeperError::Jumped { .. })));
         assert!(matches!(ids.try_next(), Err(GeneratorError::NotYet { .. })), "`next` would wait");
         time.set_wall(Duration::from_millis(NOON + minutes * 60_000));
-        eventually(&|| ids.try_next().is_ok() && ids.last_error().is_none());
+        synod_kit::until(|| ids.try_next().is_ok() && ids.last_error().is_none());
     }
     assert_eq!(ids.close(), Ok(()));
 }

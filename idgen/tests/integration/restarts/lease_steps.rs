@@ -12,7 +12,7 @@ use synod_idgen::machine::{
 use synod_transport::time::Instant;
 use synod_transport::time::TimeSource;
 
-use super::clock::{ManualClock, NOON, Small, Ticks};
+use crate::fakes::{Answer, ManualClock, NOON, Relayed, Small};
 
 const TERM_MS: u64 = 10_000;
 const WINDOW_MS: u64 = 2_000;
@@ -21,18 +21,18 @@ fn exact() -> GrantOptions {
     GrantOptions { drift_ppm: 0, ..GrantOptions::default() }
 }
 
-type Grantor = MemGrants<Small, Ticks>;
-type Tenant = Granted<Small, ManualClock, Grantor, Ticks>;
+type Grantor = MemGrants<Small, ManualClock>;
+type Tenant = Granted<Small, ManualClock, Grantor, ManualClock>;
 
 /// A grantor and its clock.
 struct Setup {
-    ticks: Ticks,
+    ticks: ManualClock,
     grantor: Grantor,
 }
 
 impl Setup {
     fn new(nodes: u32) -> Self {
-        let ticks = Ticks::default();
+        let ticks = ManualClock::ticking();
         let grantor = MemGrants::new(0..=nodes - 1, Duration::from_millis(TERM_MS), ticks.clone());
         Self { ticks, grantor }
     }
@@ -40,7 +40,18 @@ impl Setup {
         Granted::start(self.grantor.clone(), wall.clone(), self.ticks.clone(), exact())
     }
     fn advance(&self, ms: u64) {
-        self.ticks.0.set(self.ticks.0.get() + ms);
+        self.ticks.advance(ms);
+    }
+    /// The grantor, whose answers to renewals are changed on their way.
+    fn on_renewal(
+        &self,
+        change: impl Fn(&mut Grant<Small>),
+    ) -> impl NodeGrants<Small, Error = MemGrantsError> {
+        Relayed(self.grantor.clone(), move |answer, grant| {
+            if answer == Answer::Renewed {
+                change(grant);
+            }
+        })
     }
 }
 
@@ -81,7 +92,7 @@ fn idgen_p32_there_is_no_id_after_a_grant_has_ended() {
 fn idgen_p32_a_holder_that_does_not_notice_the_end_repeats_nothing() {
     let (setup, wall) = (Setup::new(1), ManualClock::at(NOON));
     // Its monotonic clock has stopped, so it always believes that it holds the node.
-    let still = Ticks::default();
+    let still = ManualClock::ticking();
     let mut old = Granted::start(setup.grantor.clone(), wall.clone(), still, exact()).unwrap();
     setup.advance(TERM_MS);
     let mut new = setup.start(&wall).unwrap();
@@ -149,7 +160,7 @@ fn idgen_p32_a_node_has_one_holder_and_is_free_after_its_release() {
 #[test]
 fn idgen_p32_terms_are_shortened_for_a_slow_clock() {
     let (setup, wall) = (Setup::new(1), ManualClock::at(NOON));
-    let own = Ticks::default();
+    let own = ManualClock::ticking();
     let options = GrantOptions { drift_ppm: 100_000, ..GrantOptions::default() };
     let tenant = Granted::start(setup.grantor.clone(), wall.clone(), own.clone(), options).unwrap();
     // This clock runs at nine tenths of the grantor's speed.
@@ -162,7 +173,7 @@ fn idgen_p32_terms_are_shortened_for_a_slow_clock() {
 fn idgen_p32_terms_are_shortened_for_old_readings() {
     /// Readings are exact while the grantor is asked, and 8 ms old otherwise.
     #[derive(Clone)]
-    struct Old(Ticks, Rc<Cell<u64>>);
+    struct Old(ManualClock, Rc<Cell<u64>>);
     impl TimeSource for Old {
         fn wall(&self) -> Duration {
             Duration::from_millis(self.0.0.get() - self.1.get())
@@ -196,31 +207,10 @@ fn idgen_p32_terms_are_shortened_for_old_readings() {
 #[test]
 fn idgen_p32_a_term_starts_before_the_grantor_is_asked() {
     const DELAY_MS: u64 = 3_000;
-    /// A grantor whose answers take a long time to arrive.
-    struct Slow(Grantor, Ticks);
-    impl NodeGrants<Small> for Slow {
-        type Error = MemGrantsError;
-        fn acquire(&mut self, wanted: Position<Small>) -> Result<Grant<Small>, MemGrantsError> {
-            let answer = self.0.acquire(wanted);
-            self.1.0.set(self.1.0.get() + DELAY_MS);
-            answer
-        }
-        fn renew(
-            &mut self,
-            grant: &Grant<Small>,
-            wanted: Position<Small>,
-        ) -> Result<Grant<Small>, MemGrantsError> {
-            let answer = self.0.renew(grant, wanted);
-            self.1.0.set(self.1.0.get() + DELAY_MS);
-            answer
-        }
-        fn release(&mut self, grant: &Grant<Small>) -> Result<(), MemGrantsError> {
-            self.0.release(grant)
-        }
-    }
     for renewals in [0, 2] {
         let (setup, wall) = (Setup::new(1), ManualClock::at(NOON));
-        let grantor = Slow(setup.grantor.clone(), setup.ticks.clone());
+        // Its answers take a long time to arrive.
+        let grantor = Relayed(setup.grantor.clone(), |_, _| setup.advance(DELAY_MS));
         let mut tenant = Granted::start(grantor, wall.clone(), setup.ticks.clone(), exact()).unwrap();
         (0..renewals).for_each(|_| tenant.renew().unwrap());
         setup.advance(TERM_MS - DELAY_MS - 1);
@@ -239,8 +229,7 @@ fn idgen_p32_a_term_starts_before_the_grantor_is_asked() {
 fn idgen_p32_a_renewal_fails_if_the_answer_arrives_after_the_end() {
     let (setup, wall) = (Setup::new(1), ManualClock::at(NOON));
     // The grantor extends the grant, but its answer takes as long as the old term.
-    let ticks = setup.ticks.clone();
-    let slow = Confused(setup.grantor.clone(), Box::new(move |_| ticks.0.set(ticks.0.get() + TERM_MS)));
+    let slow = setup.on_renewal(|_| setup.advance(TERM_MS));
     let mut late = Granted::start(slow, wall.clone(), setup.ticks.clone(), exact()).unwrap();
     let ceiling = late.generator().ceiling();
     wall.advance(WINDOW_MS);
@@ -273,47 +262,10 @@ fn a_grantor_in_memory_follows_the_rules() {
 
 #[test]
 fn a_grant_without_room_for_ids_is_rejected() {
-    struct NoRoom(Grantor);
-    impl NodeGrants<Small> for NoRoom {
-        type Error = MemGrantsError;
-        fn acquire(&mut self, wanted: Position<Small>) -> Result<Grant<Small>, MemGrantsError> {
-            let grant = self.0.acquire(wanted)?;
-            Ok(Grant { floor: grant.ceiling, ..grant })
-        }
-        fn renew(&mut self, _: &Grant<Small>, _: Position<Small>) -> Result<Grant<Small>, MemGrantsError> {
-            Err(MemGrantsError::NoneFree)
-        }
-        fn release(&mut self, grant: &Grant<Small>) -> Result<(), MemGrantsError> {
-            self.0.release(grant)
-        }
-    }
     let (setup, wall) = (Setup::new(1), ManualClock::at(NOON));
-    let refused = Granted::start(NoRoom(setup.grantor.clone()), wall, setup.ticks.clone(), exact());
+    let no_room = Relayed(setup.grantor.clone(), |_, grant| grant.floor = grant.ceiling);
+    let refused = Granted::start(no_room, wall, setup.ticks.clone(), exact());
     assert_eq!(refused.map(drop), Err(GrantedError::Answer));
-}
-
-/// A grantor whose answers to renewals are changed on their way.
-struct Confused(Grantor, Change);
-
-type Change = Box<dyn Fn(&mut Grant<Small>)>;
-
-impl NodeGrants<Small> for Confused {
-    type Error = MemGrantsError;
-    fn acquire(&mut self, wanted: Position<Small>) -> Result<Grant<Small>, MemGrantsError> {
-        self.0.acquire(wanted)
-    }
-    fn renew(
-        &mut self,
-        grant: &Grant<Small>,
-        wanted: Position<Small>,
-    ) -> Result<Grant<Small>, MemGrantsError> {
-        let mut grant = self.0.renew(grant, wanted)?;
-        (self.1)(&mut grant);
-        Ok(grant)
-    }
-    fn release(&mut self, grant: &Grant<Small>) -> Result<(), MemGrantsError> {
-        self.0.release(grant)
-    }
 }
 
 #[test]
@@ -325,7 +277,7 @@ fn an_answer_for_another_grant_is_rejected() {
     ];
     for answer in answers {
         let (setup, wall) = (Setup::new(2), ManualClock::at(NOON));
-        let grantor = Confused(setup.grantor.clone(), Box::new(answer));
+        let grantor = setup.on_renewal(answer);
         let mut tenant = Granted::start(grantor, wall.clone(), setup.ticks.clone(), exact()).unwrap();
         let before = *tenant.grant();
         wall.advance(WINDOW_MS);
@@ -342,7 +294,7 @@ fn the_ceiling_is_the_one_that_was_granted_even_if_another_was_requested() {
             let granted = grant.ceiling.as_u64().checked_add_signed(by).unwrap();
             grant.ceiling = Position::from_u64(granted).unwrap();
         };
-        let grantor = Confused(setup.grantor.clone(), Box::new(change));
+        let grantor = setup.on_renewal(change);
         let mut tenant = Granted::start(grantor, wall.clone(), setup.ticks.clone(), exact()).unwrap();
         wall.advance(WINDOW_MS);
         tenant.renew().unwrap();

@@ -1,7 +1,6 @@
 //! Restarts of processes that use a sequence. Their store fails at every operation, or they share a counter over a
 //! network that loses, repeats and delays messages.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +13,8 @@ use synod_idgen::sequence::{
 use synod_transport::rng::Rng;
 use synod_transport::store::{MemStateStore, StateStore, StoreError};
 
-use super::disk::{Disk, FAILURES, Plan, plan};
+use crate::disk::{Disk, FAILURES, Plan, every_plan, plan};
+use crate::shared::in_threads;
 
 fn count(count: u64) -> NonZeroU64 {
     NonZeroU64::new(count).unwrap()
@@ -113,6 +113,7 @@ fn a_hundred_thousand_restarts_of_a_sequence_repeat_no_number() {
     assert!(sum > 500_000, "too few numbers: {sum}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_simulation_notices_naive_counters() {
     for order in [Order::StoreLast, Order::IgnoreFailure] {
@@ -122,7 +123,7 @@ fn the_simulation_notices_naive_counters() {
 
 #[test]
 fn a_failure_at_any_operation_of_two_runs_repeats_no_number() {
-    let every = || (0..8).flat_map(|at| FAILURES.map(|failure| Some((at, failure)))).chain([None]);
+    let every = || every_plan(8, &FAILURES);
     let mut tried = 0;
     for (first, second) in every().flat_map(|first: Plan| every().map(move |second| (first, second))) {
         for refill in 0..=3 {
@@ -247,6 +248,7 @@ fn a_network_that_loses_repeats_and_delays_messages_repeats_no_number() {
     assert!(sum > 200_000, "too few numbers: {sum}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_simulation_notices_naive_processes() {
     for takes in [Takes::SameTickets, Takes::Anything] {
@@ -255,6 +257,17 @@ fn the_simulation_notices_naive_processes() {
 }
 
 // Single steps.
+
+/// A counter whose blocks start at these numbers.
+struct Blocks<I>(I);
+
+impl<I: Iterator<Item = u64>> Counter for Blocks<I> {
+    type Error = ();
+    fn reserve(&mut self, count: NonZeroU64) -> Result<Option<Block>, ()> {
+        let first = self.0.next().unwrap();
+        Ok(Block::new(first, first + count.get()))
+    }
+}
 
 fn sequence(block: u64, refill: u64) -> Sequence {
     Sequence::new(SequenceOptions { block: count(block), refill, life: 0 })
@@ -306,18 +319,10 @@ fn a_counter_that_went_back_or_returns_too_much_is_rejected() {
 
 #[test]
 fn a_counter_that_was_set_back_is_noticed_even_if_it_recovers_in_time() {
-    /// Restored from an old copy after its second block.
-    struct Restored(Cell<u64>);
-    impl Counter for Restored {
-        type Error = StoreError;
-        fn reserve(&mut self, count: NonZeroU64) -> Result<Option<Block>, StoreError> {
-            let blocks = [0, 4, 4, 8, 12];
-            let first = blocks[self.0.replace(self.0.get() + 1) as usize];
-            Ok(Block::new(first, first + count.get()))
-        }
-    }
+    // Restored from an old copy after its second block.
+    let restored = Blocks([0, 4, 4, 8, 12].into_iter());
     let options = SequenceOptions { block: count(4), refill: 2, life: 0 };
-    let sequence = AutoIncrement::new(Restored(Cell::new(0)), options);
+    let sequence = AutoIncrement::new(restored, options);
     assert!((0..10).map(|_| sequence.next().unwrap()).eq(0..10), "the next block was requested early enough");
     assert_eq!(sequence.statistics().refused, 1);
 }
@@ -413,22 +418,10 @@ fn very_long_blocks_do_not_overflow() {
 #[synod_slow::slow]
 #[test]
 fn threads_that_share_a_sequence_get_all_numbers_once() {
-    struct Counting(Cell<u64>);
-    impl Counter for Counting {
-        type Error = ();
-        fn reserve(&mut self, count: NonZeroU64) -> Result<Option<Block>, ()> {
-            let first = self.0.get();
-            self.0.set(first + count.get());
-            Ok(Block::new(first, first + count.get()))
-        }
-    }
     let options = SequenceOptions { block: count(100), refill: 30, life: 0 };
-    let sequence = AutoIncrement::new(Counting(Cell::new(0)), options);
-    let mut all: Vec<u64> = std::thread::scope(|scope| {
-        let take = || (0..100_000).map(|_| sequence.next().unwrap()).collect::<Vec<_>>();
-        let threads: Vec<_> = (0..4).map(|_| scope.spawn(take)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
+    let sequence = AutoIncrement::new(Blocks((0..).step_by(100)), options);
+    let take = || (0..100_000).map(|_| sequence.next().unwrap()).collect::<Vec<_>>();
+    let mut all: Vec<u64> = in_threads(4, take).concat();
     all.sort_unstable();
     all.dedup();
     assert_eq!(all.len(), 400_000);
@@ -436,6 +429,7 @@ fn threads_that_share_a_sequence_get_all_numbers_once() {
 }
 
 /// Threads take and request blocks without a lock. Blocks have a single number, so that each request is a race.
+#[synod_slow::slow]
 #[test]
 fn threads_that_request_blocks_themselves_lose_none() {
     let (sequence, counter) = (sequence(1, 1), AtomicU64::new(0));
@@ -451,10 +445,7 @@ fn threads_that_request_blocks_themselves_lose_none() {
         }
         mine
     };
-    let mut all: Vec<u64> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..4).map(|_| scope.spawn(run)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
+    let mut all: Vec<u64> = in_threads(4, run).concat();
     all.extend(std::iter::from_fn(|| sequence.try_next().ok()));
     all.sort_unstable();
     assert!(all.iter().copied().eq(0..counter.into_inner()), "each reserved number must be given once");

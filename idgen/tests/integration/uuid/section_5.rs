@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::support::{Fixed, Settable, VECTORS, node, uuid, vectors};
+use super::super::support::{Fixed, VECTORS, node, uuid, vectors, wall_at};
 use synod_idgen::uuid::{Node, TimeGenerator, TimeOptions, Uuid, UuidError, Variant};
 
 #[test]
@@ -52,7 +52,7 @@ fn idgen_rfc9562_5_1_the_time_ends_after_60_bits() {
 #[test]
 fn idgen_rfc9562_5_1_the_clock_sequence_starts_at_a_random_value() {
     let start = |random: u128| {
-        let ids = TimeGenerator::new(Settable::at(VECTORS), &Fixed(random), TimeOptions::default()).unwrap();
+        let ids = TimeGenerator::new(wall_at(VECTORS), &Fixed(random), TimeOptions::default()).unwrap();
         ids.try_next_v1().unwrap().clock_sequence().unwrap()
     };
     assert_eq!(start(0), 0);
@@ -62,34 +62,34 @@ fn idgen_rfc9562_5_1_the_clock_sequence_starts_at_a_random_value() {
 
 #[test]
 fn idgen_rfc9562_5_1_the_clock_sequence_changes_after_a_step_back() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let ids = TimeGenerator::new(&wall, &Fixed(0), TimeOptions::default()).unwrap();
     let before = ids.try_next_v1().unwrap();
-    wall.set(VECTORS - Duration::from_secs(10));
+    wall.set_wall(VECTORS - Duration::from_secs(10));
     let after = ids.try_next_v1().unwrap();
     assert_eq!(after.time(), Some(VECTORS - Duration::from_secs(10)));
     assert_eq!(after.clock_sequence(), before.clock_sequence().map(|sequence| sequence + 1));
     assert_eq!((after.node(), ids.clock_sequence()), (before.node(), 1));
     // After a small step, ids continue ahead of the clock instead.
-    wall.set(VECTORS - Duration::from_millis(10_999));
+    wall.set_wall(VECTORS - Duration::from_millis(10_999));
     let held = ids.try_next_v1().unwrap();
     assert_eq!((held.clock_sequence(), held.ticks()), (Some(1), after.ticks().map(|ticks| ticks + 1)));
 }
 
 #[test]
 fn idgen_rfc9562_5_1_nothing_repeats_when_clock_sequences_are_used_up() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let ids = TimeGenerator::new(&wall, &Fixed(0), TimeOptions::default()).unwrap();
     let mut all = vec![ids.try_next_v1().unwrap()];
     for step in 1..16 {
-        wall.set(VECTORS - Duration::from_secs(2 * step));
+        wall.set_wall(VECTORS - Duration::from_secs(2 * step));
         all.push(ids.try_next_v1().unwrap());
     }
-    wall.set(VECTORS - Duration::from_secs(32));
+    wall.set_wall(VECTORS - Duration::from_secs(32));
     let lead = Duration::from_secs(2);
     assert_eq!(ids.try_next_v1(), Err(UuidError::NoClockSequence { lead }));
     // When the clock has caught up, the last clock sequence continues.
-    wall.set(VECTORS - Duration::from_secs(30));
+    wall.set_wall(VECTORS - Duration::from_secs(30));
     all.push(ids.try_next_v1().unwrap());
     let distinct: std::collections::BTreeSet<_> = all.iter().collect();
     assert_eq!((distinct.len(), ids.clock_sequence()), (17, 15));

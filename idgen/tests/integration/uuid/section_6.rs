@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::super::support::{Fixed, Flaky, Listed, Settable, VECTORS, vectors};
+use super::super::support::{Fixed, Listed, VECTORS, vectors, wall_at};
 use synod_idgen::random::{RandomError, SeededRandom, SystemRandom};
 use synod_idgen::uuid::{
     Node, StateError, TimeGenerator, TimeOptions, Uuid, UuidError, V7Generator, V7Method, V7Options, V7Random,
@@ -15,7 +15,7 @@ const MS: Duration = Duration::from_millis(1);
 
 #[test]
 fn idgen_rfc9562_6_1_if_ids_are_made_faster_than_ticks_they_continue_ahead_and_then_fail() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let options = TimeOptions { max_lead: Duration::from_nanos(400) };
     let ids = TimeGenerator::new(&wall, &Fixed(0), options).unwrap();
     let ticks: Vec<u64> = (0..5).map(|_| ids.try_next_v6().unwrap().ticks().unwrap()).collect();
@@ -27,15 +27,14 @@ fn idgen_rfc9562_6_1_if_ids_are_made_faster_than_ticks_they_continue_ahead_and_t
     let more = (0..74).filter(|_| ids.try_next_v6().is_ok()).count();
     assert_eq!(more, 74);
     assert!(matches!(ids.try_next_v6(), Err(UuidError::NoClockSequence { .. })));
-    wall.set(VECTORS + MS);
+    wall.set_wall(VECTORS + MS);
     assert_eq!(ids.try_next_v6().unwrap().time(), Some(VECTORS + MS));
 }
 
 #[test]
 fn idgen_rfc9562_6_2_the_counter_has_16_bits_and_starts_in_its_lower_half() {
     for (random, counter) in [(0, 0), (u64::MAX, 0x7fff), (0x8001, 1)] {
-        let ids =
-            V7Generator::with(Settable::at(VECTORS), Listed::new(&[0, random, 0]), V7Options::default());
+        let ids = V7Generator::with(wall_at(VECTORS), Listed::new(&[0, random, 0]), V7Options::default());
         let count = || {
             let id = ids.try_next().unwrap().as_u128();
             (id >> 64 & 0xfff) << 4 | id >> 58 & 0xf
@@ -47,10 +46,10 @@ fn idgen_rfc9562_6_2_the_counter_has_16_bits_and_starts_in_its_lower_half() {
 
 #[test]
 fn idgen_rfc9562_6_2_without_random_bits_there_is_an_error_and_no_id() {
-    let ids = V7Generator::with(Settable::at(VECTORS), Listed::new(&[]), V7Options::default());
+    let ids = V7Generator::with(wall_at(VECTORS), Listed::new(&[]), V7Options::default());
     assert_eq!(ids.try_next(), Err(UuidError::Random(RandomError::Source)));
     assert_eq!(V7Random::new().try_next_at(VECTORS, &Listed::new(&[1])), Err(RandomError::Source.into()));
-    let ids = V7Generator::with(Settable::at(VECTORS), Listed::new(&[0, 7, 9]), V7Options::default());
+    let ids = V7Generator::with(wall_at(VECTORS), Listed::new(&[0, 7, 9]), V7Options::default());
     let mut block = ids.reserve(3).unwrap();
     assert!(matches!((block.next(), block.next()), (Some(Ok(_)), Some(Ok(_)))));
     assert_eq!((block.next(), block.len()), (Some(Err(RandomError::Source)), 0));
@@ -59,8 +58,8 @@ fn idgen_rfc9562_6_2_without_random_bits_there_is_an_error_and_no_id() {
 #[test]
 fn idgen_rfc9562_6_2_a_call_that_fails_takes_nothing() {
     let counter = |id: Uuid| (id.as_u128() >> 64 & 0xfff) << 4 | id.as_u128() >> 58 & 0xf;
-    let random = Flaky::new(&[Some(0), Some(0), None, Some(0)]);
-    let ids = V7Generator::with(Settable::at(VECTORS), random, V7Options::default());
+    let random = Listed::flaky(&[Some(0), Some(0), None, Some(0)]);
+    let ids = V7Generator::with(wall_at(VECTORS), random, V7Options::default());
     assert_eq!(ids.try_next().map(counter), Ok(0));
     assert_eq!(ids.try_next(), Err(UuidError::Random(RandomError::Source)));
     assert_eq!(ids.try_next().map(counter), Ok(1));
@@ -69,8 +68,8 @@ fn idgen_rfc9562_6_2_a_call_that_fails_takes_nothing() {
 /// An iterator that skips errors must still end, and `len` must be right.
 #[test]
 fn idgen_rfc9562_6_2_a_block_ends_even_if_its_random_bits_fail() {
-    let random = Flaky::new(&[Some(0), Some(0), None, Some(0)]);
-    let ids = V7Generator::with(Settable::at(VECTORS), random, V7Options::default());
+    let random = Listed::flaky(&[Some(0), Some(0), None, Some(0)]);
+    let ids = V7Generator::with(wall_at(VECTORS), random, V7Options::default());
     let drawn: Vec<_> = ids.reserve(3).unwrap().take(10).collect();
     assert_eq!(drawn.len(), 3);
     // The id without random bits leaves a gap.
@@ -124,7 +123,7 @@ fn idgen_rfc9562_6_2_method_3_contains_the_fraction_of_the_millisecond() {
     assert_eq!((vector["frac_of_ms"].as_str(), vector["bits"].as_u64()), (Some("0.4567"), Some(12)));
     let options = V7Options { method: V7Method::Precision, ..V7Options::default() };
     let precise = |nanos| {
-        let ids = V7Generator::with(Settable::at(VECTORS + Duration::from_nanos(nanos)), Fixed(0), options);
+        let ids = V7Generator::with(wall_at(VECTORS + Duration::from_nanos(nanos)), Fixed(0), options);
         let id = ids.try_next().unwrap();
         assert_eq!(id.time(), Some(VECTORS));
         u64::try_from(id.as_u128() >> 64 & 0xfff).unwrap()
@@ -135,11 +134,11 @@ fn idgen_rfc9562_6_2_method_3_contains_the_fraction_of_the_millisecond() {
 
 #[test]
 fn idgen_rfc9562_6_2_method_3_stays_in_order_within_a_fraction() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let options = V7Options { method: V7Method::Precision, ..V7Options::default() };
     let ids = V7Generator::with(&wall, SeededRandom::new(1), options);
     let mut all: Vec<Uuid> = (0..100).map(|_| ids.try_next().unwrap()).collect();
-    wall.set(VECTORS + Duration::from_micros(500));
+    wall.set_wall(VECTORS + Duration::from_micros(500));
     all.push(ids.try_next().unwrap());
     assert_eq!(all[100].as_u128() >> 64 & 0xfff, 2048);
     assert!(all.is_sorted_by(|a, b| a < b));
@@ -217,16 +216,16 @@ fn idgen_p06_if_the_store_fails_there_is_no_v1_uuid() {
 #[test]
 fn idgen_p06_a_restart_with_a_clock_that_was_set_back_repeats_no_v1_uuid() {
     let mut store = MemStateStore::new();
-    let wall = Settable::default();
+    let wall = wall_at(Duration::ZERO);
     let mut all = BTreeSet::new();
     for run in 0..200 {
         // Each run starts at the same time, so all ticks repeat.
-        wall.set(VECTORS);
+        wall.set_wall(VECTORS);
         let ids =
             TimeGenerator::restore(&wall, None, &SystemRandom, TimeOptions::default(), &mut store, "ids")
                 .unwrap();
         for step in 0..10 {
-            wall.set(VECTORS + MS * (step % 3) * run);
+            wall.set_wall(VECTORS + MS * (step % 3) * run);
             assert!(all.insert(ids.try_next_v1().unwrap()), "run {run}");
         }
     }
@@ -273,19 +272,19 @@ fn idgen_rfc9562_6_10_random_nodes_have_the_multicast_bit() {
 
 #[test]
 fn idgen_rfc9562_6_11_versions_6_and_7_sort_by_time_as_bytes_and_as_text() {
-    let wall = Settable::at(VECTORS);
+    let wall = wall_at(VECTORS);
     let sixes = TimeGenerator::new(&wall, &Fixed(7), TimeOptions::default()).unwrap();
     let sevens = V7Generator::with(&wall, SeededRandom::new(1), V7Options::default());
     for make in [&(|| sixes.try_next_v6()) as &dyn Fn() -> _, &(|| sevens.try_next())] {
         let mut all: Vec<Uuid> = Vec::new();
         for step in 0..1000_u32 {
-            wall.set(VECTORS + Duration::from_micros(700) * (step / 3));
+            wall.set_wall(VECTORS + Duration::from_micros(700) * (step / 3));
             all.push(make().unwrap());
         }
         assert!(all.is_sorted_by(|a, b| a < b));
         assert!(all.is_sorted_by(|a, b| a.to_bytes() < b.to_bytes()));
         assert!(all.is_sorted_by(|a, b| a.to_string() < b.to_string()));
-        wall.set(VECTORS);
+        wall.set_wall(VECTORS);
     }
 }
 
