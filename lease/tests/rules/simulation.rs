@@ -12,7 +12,7 @@ use synod_transport::time::Instant;
 
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 1] = [("two holders are never valid at the same time", never_two_holders)];
+pub(crate) const RULES: [Rule; 1] = [("two holders are never valid at the same time", never_two_holders)];
 
 const TERM: Duration = Duration::from_secs(2);
 const NODES: usize = 3;
