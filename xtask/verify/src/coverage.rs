@@ -7,6 +7,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+/// How often each event happened.
+pub type Counts = BTreeMap<&'static str, u64>;
+
+/// Adds more events to a sum.
+pub fn add_counts(sum: &mut Counts, more: impl IntoIterator<Item = (&'static str, u64)>) {
+    more.into_iter().for_each(|(event, count)| *sum.entry(event).or_default() += count);
+}
+
 /// The events that occurred, by name. Clones share the same set.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage(Rc<RefCell<BTreeSet<&'static str>>>);
@@ -38,7 +46,7 @@ impl Coverage {
     }
 
     /// Records the events that a simulation has counted.
-    pub fn note_counts(&self, counts: &BTreeMap<&'static str, u64>) {
+    pub fn note_counts(&self, counts: &Counts) {
         COUNTED
             .iter()
             .filter(|(counter, _)| counts.contains_key(counter))

@@ -12,6 +12,7 @@ pub mod log_cluster;
 pub mod refine;
 #[allow(clippy::indexing_slicing, clippy::expect_used, reason = "a tool")]
 pub mod register_states;
+mod run;
 pub mod script;
 pub mod simulate;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
@@ -19,6 +20,7 @@ pub mod planted {
     include!(concat!(env!("OUT_DIR"), "/paxos.rs"));
 }
 
+use crate::coverage::{Counts, add_counts};
 pub use fault::Fault;
 pub use planted::*;
 
@@ -26,17 +28,12 @@ pub use planted::*;
 ///
 /// # Errors
 /// The first violation.
-pub fn simulate_all(
-    seeds: std::ops::Range<u64>,
-    fault: Option<&Fault>,
-) -> Result<std::collections::BTreeMap<&'static str, u64>, String> {
+pub fn simulate_all(seeds: std::ops::Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
     let mut seen = simulate::simulate_all(seeds.clone(), fault)?;
     if fault.is_none() {
         seen.extend(connectivity::simulate_all(seeds.clone())?);
     }
-    let logs = log_cluster::simulate_all(seeds.clone(), fault)?;
-    for (event, count) in logs.into_iter().chain(log_cluster::simulate_all_with_churn(seeds, fault)?) {
-        *seen.entry(event).or_default() += count;
-    }
+    add_counts(&mut seen, log_cluster::simulate_all(seeds.clone(), fault)?);
+    add_counts(&mut seen, log_cluster::simulate_all_with_churn(seeds, fault)?);
     Ok(seen)
 }

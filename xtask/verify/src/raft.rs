@@ -19,14 +19,13 @@ pub mod invariants;
 pub mod leases;
 pub mod managed;
 mod node;
-mod plant;
 mod read_index;
 pub mod refine;
 pub mod registry;
 pub mod script;
-mod setup;
+pub(crate) mod setup;
 mod simulation;
-mod simulation_invariants;
+pub(crate) mod simulation_invariants;
 pub mod small_cluster;
 pub mod unreliable;
 
@@ -39,6 +38,6 @@ pub mod planted {
 pub use churn::CHURN;
 pub use fault::Fault;
 pub use managed::MANAGED;
-pub use node::{LogState, Node, RaftState, View, start};
+pub use node::{LogState, Node, View, start};
 pub use setup::{config, invariants};
 pub use simulation::{factory, simulate, simulate_traced, simulate_unreliable};

@@ -47,20 +47,12 @@ impl<F: PlantedFault> Plant<F> {
 /// A checker that must find a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Checker {
-    /// Simulations with five and with three nodes.
+    /// Simulations.
     Simulation {
         /// The most seeds that it may need.
         seeds: u64,
-    },
-    /// Simulations of a cluster whose members change.
-    Managed {
-        /// The most seeds that it may need.
-        seeds: u64,
-    },
-    /// Simulations of a cluster whose voters change all the time, with delayed links.
-    Churn {
-        /// The most seeds that it may need.
-        seeds: u64,
+        /// The sizes or kinds of clusters, in this order for each seed.
+        clusters: &'static [u64],
     },
     /// Reading from a leader whose lease is about to end.
     Leases {

@@ -13,7 +13,10 @@
 //! | `campaign N` | N starts an election |
 //! | `lead N` | N wins an election and sends a heartbeat; prints a summary |
 //! | `propose N x y`, `read N` | a client sends a request to N |
-//! | `ask N …` | gives N a command that only this protocol knows |
+//! | `ask N add 4`, `ask N remove 4` | makes node 4 a learner, or removes this learner |
+//! | `ask N promote 4`, `ask N demote 4` | gives a learner a vote, or takes it |
+//! | `ask N voters 1,2,4` | changes several votes at once |
+//! | `ask N transfer 2` | makes node 2 the leader |
 //! | `snapshot N` | N takes a snapshot of what it has applied |
 //! | `persist N`, `persist-one N` | N's disk syncs all writes, or only the oldest |
 //! | `deliver A->B`, `deliver A->B K` | delivers the messages on this link: all, or the K oldest |
@@ -41,7 +44,8 @@ mod show;
 mod snapshots;
 
 pub use problem::{Problem, ScriptError};
-pub use protocol::{Features, Scripted, Settings};
+pub use protocol::Scripted;
+pub(crate) use protocol::{ADDRESS, first_members};
 
 use cluster::Cluster;
 use command::Command;

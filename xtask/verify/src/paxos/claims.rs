@@ -1,15 +1,15 @@
 //! Every execution of a small cluster whose nodes claim a register. Only one of them can be successful.
 
-use synod_sim::explorer::Explorer;
-use synod_sim::explorer::cluster::{Bounds, Cluster, Local, Monitor, Step, Violation};
+use synod_sim::explorer::cluster::{Bounds, Local, Monitor, Step, Violation};
 use synod_transport::explorable::Renaming;
-use synod_transport::ids::NodeId;
 use synod_transport::machine::Event;
-use synod_transport::quorum::{Members, NodeSet, Static};
+use synod_transport::quorum::NodeSet;
 use synod_transport::store::LogSummary;
 
 use crate::paxos::Fault;
 use crate::paxos::registers::{News, Registers};
+use crate::paxos::run::{during, explore_cluster};
+use crate::raft::setup::fixed;
 
 type Node = Registers;
 
@@ -46,22 +46,9 @@ impl Monitor<Node> for OneOwner {
 /// How two nodes become its owner.
 pub fn explore(crashes: u32, fault: Option<Fault>) -> Result<u64, String> {
     let start = |id, stored: &LogSummary| {
-        let members = Members::new([1, 2, 3].map(NodeId::new)).map_err(|error| error.to_string())?;
-        Registers::new(id, Static::new(members), 0, stored).ok_or_else(|| "not a member".to_owned())
+        Registers::new(id, fixed(3)?, 0, stored).ok_or_else(|| "not a member".to_owned())
     };
     let campaigners = NodeSet::first(2);
     let bounds = Bounds { max_term: 1, campaigners, duplicates: 0, crashes, ..Bounds::default() };
-    let run = || {
-        let cluster = Cluster::new(bounds, Box::new(start), OneOwner).map_err(|error| error.to_string())?;
-        let report = Explorer::new(&cluster)
-            .threads(1)
-            .always("one owner", |state| cluster.check(state).map_err(|it| it.to_string()))
-            .run()
-            .map_err(|error| error.to_string())?;
-        match report.broken().and_then(|finding| finding.path.as_ref()) {
-            Some(path) => Err(cluster.describe(path)),
-            None => Ok(report.states),
-        }
-    };
-    fault.map_or_else(run, |fault| fault.during(run))
+    during(fault, || explore_cluster(bounds, Box::new(start), OneOwner))
 }

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use synod_membership::quorum::Flexible;
-use synod_sim::explorer::{Explorer, Model};
 use synod_transport::ids::{Ballot, NodeId};
 use synod_transport::store::{Receipt, Sealed};
 
 use crate::paxos::Fault;
+use crate::paxos::run::count_states;
 use crate::paxos::single::{Acceptor, Choice, Learner, Promise, Proposal, choose};
 
 /// Which acceptors form a quorum.
@@ -42,7 +42,6 @@ struct Cluster {
     acceptors: usize,
     quorums: Flexible,
     ballots: Vec<Ballot>,
-    fault: Option<Fault>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -145,26 +144,6 @@ impl Cluster {
         }
         if chosen.len() <= 1 { Ok(()) } else { Err(format!("{chosen:?} are chosen")) }
     }
-
-    fn during<T>(&self, work: impl FnOnce() -> T) -> T {
-        match self.fault {
-            Some(fault) => fault.during(work),
-            None => work(),
-        }
-    }
-}
-
-impl Model for Cluster {
-    type State = State;
-    type Action = Message;
-
-    fn initial(&self) -> Vec<State> {
-        vec![State { acceptors: vec![Acceptor::default(); self.acceptors], messages: BTreeSet::new() }]
-    }
-
-    fn steps(&self, state: &State, out: &mut Vec<(Message, State)>) {
-        self.during(|| self.steps_of(state, out));
-    }
 }
 
 /// Visits all states, and returns their number.
@@ -175,13 +154,8 @@ pub fn explore(system: System, ballots: usize, fault: Option<Fault>) -> Result<u
     let (acceptors, quorums) = system.quorums();
     let next = |ballot: &Ballot| ballot.next(NodeId::new(1));
     let ballots = std::iter::successors(next(&Ballot::ZERO), next).take(ballots).collect();
-    let cluster = Cluster { acceptors, quorums, ballots, fault };
-    let report = Explorer::new(&cluster)
-        .always("at most one value is chosen", |state| cluster.during(|| cluster.check(state)))
-        .run()
-        .map_err(|error| error.to_string())?;
-    match report.broken() {
-        Some(finding) => Err(format!("{finding:?}")),
-        None => Ok(report.states),
-    }
+    let cluster = Cluster { acceptors, quorums, ballots };
+    let initial = State { acceptors: vec![Acceptor::default(); acceptors], messages: BTreeSet::new() };
+    let check = |state: &State| cluster.check(state);
+    count_states(initial, |it, out| cluster.steps_of(it, out), "at most one value is chosen", check, fault)
 }

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::error::Error;
 
-use synod_sim::explorer::{Explorer, Model};
 use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Runs, Span};
 use synod_transport::machine::{Effects, Input, Machine, Outgoing, Role};
@@ -18,6 +17,7 @@ use synod_transport::time::Instant;
 
 use crate::paxos::Fault;
 use crate::paxos::log::{Body, Kind, Message, MultiPaxos};
+use crate::paxos::run::count_states;
 
 /// The constants of the specification. There are always three nodes.
 #[derive(Clone, Copy, Debug)]
@@ -37,11 +37,10 @@ pub const THREE_LEADERS: Constants = Constants { values: &['v'], ballots: 3, len
 /// # Errors
 /// The shortest way to lose a decision, or to make a node fail.
 pub fn explore(constants: Constants, fault: Option<Fault>) -> Result<u64, String> {
-    let cluster = Cluster { constants, fault };
-    let check = |state: &State| cluster.during(|| state.check()).map_err(|error| error.to_string());
-    let report = Explorer::new(&cluster).always("no decision is lost", check).run();
-    let report = report.map_err(|error| error.to_string())?;
-    report.broken().map_or(Ok(report.states), |finding| Err(format!("{finding:?}")))
+    let ballots = (1..=constants.ballots).map(|round| (round, Sent::default())).collect();
+    let initial = State { ballots, ..State::default() };
+    let check = |state: &State| state.check().map_err(|error| error.to_string());
+    count_states(initial, |state, out| state.steps(constants, out), "no decision is lost", check, fault)
 }
 
 const NODES: usize = 3;
@@ -90,45 +89,17 @@ enum Step {
 
 type Steps = Vec<((u64, Step), State)>;
 
-struct Cluster {
-    constants: Constants,
-    fault: Option<Fault>,
-}
-
-impl Cluster {
-    fn during<T>(&self, work: impl Fn() -> T) -> T {
-        self.fault.map_or_else(&work, |fault| fault.during(&work))
-    }
-}
-
-impl Model for Cluster {
-    type State = State;
-    type Action = (u64, Step);
-
-    fn initial(&self) -> Vec<State> {
-        let ballots = (1..=self.constants.ballots).map(|round| (round, Sent::default())).collect();
-        vec![State { ballots, ..State::default() }]
-    }
-
-    fn steps(&self, state: &State, out: &mut Steps) {
-        for (&round, sent) in &state.ballots {
-            let steps = self.during(|| {
-                if sent.log.is_empty() {
-                    state.phase_one(round)
-                } else {
-                    state.phase_two(round, self.constants)
-                }
-            });
-            match steps {
-                Ok(steps) => out.extend(steps),
-                Err(error) => out
-                    .push(((round, Step::Fail), State { failed: Some(error.to_string()), ..state.clone() })),
-            }
+impl State {
+    fn steps(&self, constants: Constants, out: &mut Steps) {
+        for (&round, sent) in &self.ballots {
+            let steps =
+                if sent.log.is_empty() { self.phase_one(round) } else { self.phase_two(round, constants) };
+            out.extend(steps.unwrap_or_else(|error| {
+                vec![((round, Step::Fail), Self { failed: Some(error.to_string()), ..self.clone() })]
+            }));
         }
     }
-}
 
-impl State {
     /// `Promise`, `Adopt` and `Lead`.
     fn phase_one(&self, round: u64) -> Checked<Steps> {
         let mut steps = Vec::new();

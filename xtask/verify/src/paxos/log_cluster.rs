@@ -4,28 +4,30 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use crate::coverage::Coverage;
-use crate::raft::small_cluster::{Figure3, SAFETY};
+use crate::coverage::{Counts, Coverage, add_counts};
+use crate::raft::small_cluster::{Figure3, Setup};
 use crate::raft::unreliable::{self, Scenario, Times};
 use crate::raft::{LogState, View, churn, managed};
 use synod_membership::quorum::Flexible;
-use synod_sim::explorer::Explorer;
-use synod_sim::explorer::cluster::{Bounds, Cluster};
+use synod_sim::explorer::cluster::Bounds;
 use synod_sim::history::Request;
-use synod_sim::invariant::{Broken, Invariant};
+use synod_sim::invariant::Invariant;
 use synod_sim::load::{Load, LogLoad};
 use synod_sim::options::Options;
 use synod_sim::simulation::{Factory, Simulation};
 use synod_sim::{Outcome, run, run_seed};
-use synod_transport::ids::{NodeId, Position};
+use synod_transport::ids::NodeId;
 use synod_transport::machine::{Fatal, Machine, Role};
-use synod_transport::quorum::{ConfigurationHistory, Members, NodeSet, Static};
+use synod_transport::quorum::{ConfigurationHistory, Members, Static};
 use synod_transport::replication::{Command, Config, ReplicatedLog};
 use synod_transport::rng::Rng;
 use synod_transport::store::LogSummary;
 
 use crate::paxos::Fault;
 use crate::paxos::log::{Kind, Message, MultiPaxos};
+use crate::paxos::run::{count_events, during, explore_cluster};
+use crate::raft::setup::{explored_config, factory_of, fixed};
+use crate::raft::simulation_invariants::invariant;
 
 impl<H: ConfigurationHistory> LogState for MultiPaxos<H> {
     fn view(&self) -> View<'_> {
@@ -42,36 +44,20 @@ const ADOPTED: &str = "log adopted";
 /// A node removed entries that another leader had replaced.
 const TRUNCATED: &str = "log truncated";
 
-/// Notes what only this protocol does. As an invariant, it is called after every step.
-struct Watcher {
-    coverage: Coverage,
-    /// The role and the last entry of each node after its last step.
-    nodes: BTreeMap<NodeId, (Role, Position)>,
-}
-
-impl<M: Machine + LogState> Invariant<M> for Watcher {
-    fn name(&self) -> &'static str {
-        "coverage"
-    }
-
-    fn check(&mut self, simulation: &Simulation<M>, touched: NodeId) -> Result<(), Broken> {
-        let Some(node) = simulation.machine(touched) else { return Ok(()) };
+/// All invariants, and a watcher that notes what only this protocol does. It remembers the role and the last entry of each node.
+fn invariants<M: Machine + LogState + 'static>(coverage: &Coverage) -> Vec<Box<dyn Invariant<M>>> {
+    let mut all = crate::raft::invariants();
+    all.push(invariant("coverage", (coverage.clone(), BTreeMap::new()), |(coverage, nodes), _, node: &M| {
         let (role, last) = (node.role(), node.log().last());
-        if let Some((before, end)) = self.nodes.insert(touched, (role, last)) {
-            if before == Role::Candidate && role == before && last != end {
-                self.coverage.note(ADOPTED);
-            }
-            if end.index > node.log().base().index && !node.log().contains(end) {
-                self.coverage.note(TRUNCATED);
-            }
+        let Some((before, end)) = nodes.insert(node.id(), (role, last)) else { return Ok(()) };
+        if before == Role::Candidate && role == before && last != end {
+            coverage.note(ADOPTED);
+        }
+        if end.index > node.log().base().index && !node.log().contains(end) {
+            coverage.note(TRUNCATED);
         }
         Ok(())
-    }
-}
-
-fn invariants<M: Machine + LogState>(coverage: &Coverage) -> Vec<Box<dyn Invariant<M>>> {
-    let mut all = crate::raft::invariants();
-    all.push(Box::new(Watcher { coverage: coverage.clone(), nodes: BTreeMap::new() }));
+    }));
     all
 }
 
@@ -85,19 +71,13 @@ fn simulate(seed: u64, coverage: &Coverage) -> Outcome {
         });
         return run_seed(seed, &Options::new(5), start, &mut invariants(coverage));
     }
-    let start: Factory<MultiPaxos<_>> = Box::new(move |id, _, own_seed, stored| {
-        let config = managed::config(seed, id, own_seed);
-        MultiPaxos::new(config, managed::history(seed, id)?, stored).map_err(|error| error.to_string())
-    });
+    let start = factory_of(MultiPaxos::new, managed::settings(seed));
     run(&mut managed::simulation_of(seed, start, None, coverage), &mut invariants(coverage))
 }
 
 /// Simulates a cluster whose voters change all the time, with reads at any node and delayed links.
 fn simulate_churn(seed: u64, coverage: &Coverage) -> Outcome {
-    let start: Factory<MultiPaxos<_>> = Box::new(move |id, _, own_seed, stored| {
-        let config = churn::config(seed, id, own_seed);
-        MultiPaxos::new(config, churn::history(seed, id)?, stored).map_err(|error| error.to_string())
-    });
+    let start = factory_of(MultiPaxos::new, churn::settings(seed));
     churn::run(&mut churn::simulation_of(seed, start, None, coverage), invariants(coverage), coverage)
 }
 
@@ -194,7 +174,7 @@ pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, Strin
 /// The first seed that breaks an invariant, or whose cluster doesn't recover.
 pub fn simulate_all(seeds: Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
     let events = managed::EVENTS.iter().filter(|event| **event != managed::SNAPSHOT_RECEIVED);
-    count_events(simulate, seeds, fault, events.chain(&[ADOPTED, TRUNCATED]))
+    count_events(seeds, fault, events.chain(&[ADOPTED, TRUNCATED]), |seed| events_of(simulate, seed))
 }
 
 /// The same for clusters whose voters change all the time: see [`churn`].
@@ -202,51 +182,19 @@ pub fn simulate_all(seeds: Range<u64>, fault: Option<&Fault>) -> Result<Counts, 
 /// # Errors
 /// The first seed that breaks an invariant, or whose cluster doesn't recover.
 pub fn simulate_all_with_churn(seeds: Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
-    count_events(simulate_churn, seeds, fault, churn::EVENTS.iter())
+    count_events(seeds, fault, churn::EVENTS, |seed| events_of(simulate_churn, seed))
         .map_err(|violation| format!("with churn, {violation}"))
 }
 
-/// How often each event happened.
-pub type Counts = BTreeMap<&'static str, u64>;
-
-fn count_events(
-    simulate: fn(u64, &Coverage) -> Outcome,
-    seeds: Range<u64>,
-    fault: Option<&Fault>,
-    expected: impl Iterator<Item = &'static &'static str>,
-) -> Result<Counts, String> {
-    let mut seen: Counts = expected.map(|event| (*event, 0)).collect();
-    for seed in seeds {
-        let coverage = Coverage::default();
-        let simulate = || simulate(seed, &coverage);
-        let outcome = fault.map_or_else(simulate, |fault| fault.during(simulate));
-        if let Some(violation) = outcome.violation {
-            return Err(format!("seed {seed}: {violation}"));
-        }
-        for (event, count) in outcome.counts.into_iter().chain(coverage.all().into_iter().map(|it| (it, 1))) {
-            *seen.entry(event).or_default() += count;
-        }
-    }
-    Ok(seen)
+fn events_of(simulate: fn(u64, &Coverage) -> Outcome, seed: u64) -> Result<Counts, String> {
+    let coverage = Coverage::default();
+    let Outcome { mut counts, violation, .. } = simulate(seed, &coverage);
+    add_counts(&mut counts, coverage.all().into_iter().map(|event| (event, 1)));
+    violation.map_or(Ok(counts), |violation| Err(violation.to_string()))
 }
 
 /// Two of three nodes want to lead: 314 459 states.
-pub const LEADER_CHANGE: Bounds = Bounds {
-    nodes: 3,
-    max_term: 2,
-    max_log: 3,
-    in_flight: 2,
-    loss: true,
-    unsynced: 1,
-    sealed: 4,
-    campaigners: NodeSet::first(2),
-    proposals: 0,
-    crashes: 0,
-    duplicates: 0,
-    intervals: 0,
-    reads: 0,
-    operations: 0,
-};
+pub const LEADER_CHANGE: Bounds = Bounds { in_flight: 2, sealed: 4, ..Setup::tiny().bounds };
 
 /// The same with a command and a crash: 21 million states.
 pub const WITH_CRASH: Bounds = Bounds { max_log: 4, proposals: 1, crashes: 1, ..LEADER_CHANGE };
@@ -257,28 +205,7 @@ pub const WITH_CRASH: Bounds = Bounds { max_log: 4, proposals: 1, crashes: 1, ..
 /// The shortest way to break a property of Raft's figure 3. They hold for Multi-Paxos, too.
 pub fn explore(bounds: Bounds, fault: Option<Fault>) -> Result<u64, String> {
     let start = |id, stored: &LogSummary| {
-        let members = Members::new([1, 2, 3].map(NodeId::new)).map_err(|error| error.to_string())?;
-        let config = Config {
-            pre_vote: false,
-            check_quorum: false,
-            seed: 0,
-            max_messages_in_flight: 1,
-            ..Config::new(id)
-        };
-        MultiPaxos::new(config, Static::new(members), stored).map_err(|error| error.to_string())
+        MultiPaxos::new(explored_config(id), fixed(3)?, stored).map_err(|error| error.to_string())
     };
-    let run = || {
-        let cluster =
-            Cluster::new(bounds, Box::new(start), Figure3::default()).map_err(|error| error.to_string())?;
-        let report = Explorer::new(&cluster)
-            .threads(1)
-            .always(SAFETY, |state| cluster.check(state).map_err(|it| it.to_string()))
-            .run()
-            .map_err(|error| error.to_string())?;
-        match report.broken().and_then(|finding| finding.path.as_ref()) {
-            Some(path) => Err(cluster.describe(path)),
-            None => Ok(report.states),
-        }
-    };
-    fault.map_or_else(run, |fault| fault.during(run))
+    during(fault, || explore_cluster(bounds, Box::new(start), Figure3::default()))
 }

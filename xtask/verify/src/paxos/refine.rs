@@ -20,8 +20,10 @@ use crate::raft::refine::TraceError;
 use synod_sim::SharedBuffer;
 use synod_transport::trace::{groups, read};
 
+use crate::coverage::Counts;
 use crate::paxos::Fault;
-use crate::paxos::log_cluster::{Counts, simulate_traced};
+use crate::paxos::log_cluster::simulate_traced;
+use crate::paxos::run::during;
 
 pub use step::Module;
 pub use trace::{REAL_PROCESS, STEPS, is_multi_paxos};
@@ -41,7 +43,6 @@ pub fn validate_simulation(module: &Module, lines: impl io::BufRead) -> Result<C
 /// When a step is not allowed, or the trace is invalid.
 pub fn simulated(module: &Module, seed: u64, fault: Option<Fault>) -> Result<Counts, TraceError> {
     let trace = SharedBuffer::default();
-    let simulate = || simulate_traced(seed, Box::new(trace.clone()));
-    fault.map_or_else(simulate, |fault| fault.during(simulate)).map_err(TraceError::Write)?;
+    during(fault, || simulate_traced(seed, Box::new(trace.clone()))).map_err(TraceError::Write)?;
     validate_simulation(module, trace.take().as_slice())
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use synod_sim::explorer::{Explorer, Model};
 use synod_transport::ids::{Ballot, NodeId, Tag, Term, WriteId};
 use synod_transport::machine::{Effects, Input, Machine};
 use synod_transport::quorum::{Majority, Members, NodeSet, Static};
@@ -15,6 +14,7 @@ use synod_transport::time::Instant;
 
 use crate::paxos::Fault;
 use crate::paxos::registers::{Change, Command, Kind, Message, Registers, Value};
+use crate::paxos::run::count_states;
 
 /// Nodes 1 to 3 vote, and this one has all ballots.
 const PROPOSER: u64 = 4;
@@ -133,31 +133,10 @@ impl State {
     }
 }
 
-struct Register(Option<Fault>);
-
-impl Model for Register {
-    type State = State;
-    type Action = ();
-
-    fn initial(&self) -> Vec<State> {
-        vec![State::default()]
-    }
-
-    fn steps(&self, state: &State, out: &mut Vec<((), State)>) {
-        match self.0 {
-            Some(fault) => fault.during(|| state.steps(out)),
-            None => state.steps(out),
-        }
-    }
-}
-
 /// Visits all states, and returns their number.
 ///
 /// # Errors
 /// The shortest way to a wrong value.
 pub fn explore(fault: Option<Fault>) -> Result<u64, String> {
-    let model = Register(fault);
-    let explorer = Explorer::new(&model).always("nothing is lost", State::check);
-    let report = explorer.run().map_err(|error| error.to_string())?;
-    report.broken().map_or(Ok(report.states), |finding| Err(format!("{finding:?}")))
+    count_states(State::default(), State::steps, "nothing is lost", State::check, fault)
 }

@@ -1,11 +1,10 @@
-//! Scenarios with Multi-Paxos as text. [`crate::script`] lists the commands, and [`crate::raft::script`] those that change the members.
+//! Scenarios with Multi-Paxos as text. [`crate::script`] lists the commands.
 
-use crate::raft::script::{command, describe_news, start};
-use crate::script::{Scripted, Settings};
-use synod_membership::configuration::{ChangeError, Configuration, History, Request};
+use crate::script::Scripted;
+use synod_membership::configuration::History;
 use synod_transport::ids::{Ballot, Term};
-use synod_transport::replication::{Command, News, ReplicatedLog};
-use synod_transport::store::{HardState, LogSummary};
+use synod_transport::replication::ReplicatedLog;
+use synod_transport::store::HardState;
 
 use crate::paxos::log::MultiPaxos;
 
@@ -16,31 +15,10 @@ pub use crate::script::ScriptError;
 /// # Errors
 /// The first command that fails.
 pub fn record(script: &str) -> Result<String, ScriptError> {
-    crate::script::record::<Paxos>(script)
+    crate::script::record::<MultiPaxos<History>>(script)
 }
 
-/// Multi-Paxos in scripts.
-enum Paxos {}
-
-impl Scripted for Paxos {
-    type Machine = MultiPaxos<History>;
-
-    fn start(settings: Settings, stored: &LogSummary) -> Result<Self::Machine, String> {
-        start(&settings, stored)
-    }
-
-    fn campaign() -> Command<Request> {
-        Command::Campaign
-    }
-
-    fn command(paxos: &Self::Machine, words: &[&str]) -> Option<Command<Request>> {
-        command(paxos, words)
-    }
-
-    fn news(news: &News<Configuration, ChangeError>) -> Option<String> {
-        Some(describe_news(news))
-    }
-
+impl Scripted for MultiPaxos<History> {
     fn hard_state(term: Term) -> HardState {
         HardState::from_array(term.get().to_le_bytes())
     }
@@ -50,9 +28,9 @@ impl Scripted for Paxos {
         format!("promise {:?}", Ballot::from(Term::new(promised)))
     }
 
-    fn status(paxos: &Self::Machine) -> String {
-        let leader = ReplicatedLog::leader(paxos).map_or("nobody".to_owned(), |leader| leader.to_string());
-        let role = ReplicatedLog::role(paxos).name();
-        format!("{role} {:?} leader {leader} commit {}", paxos.promised(), ReplicatedLog::commit(paxos))
+    fn status(&self) -> String {
+        let leader = ReplicatedLog::leader(self).map_or("nobody".to_owned(), |leader| leader.to_string());
+        let role = ReplicatedLog::role(self).name();
+        format!("{role} {:?} leader {leader} commit {}", self.promised(), ReplicatedLog::commit(self))
     }
 }

@@ -17,8 +17,10 @@ use synod_transport::ids::{NodeId, Position};
 use synod_transport::quorum::{ConfigurationHistory, Majority, Members, NodeSet, QuorumSystem, Static};
 use synod_transport::rng::Rng;
 
+use crate::coverage::Counts;
 use crate::paxos::Fault;
 use crate::paxos::registers::{Change, Command, News, Registers, Value};
+use crate::paxos::run::count_events;
 
 /// Three of these nodes found a cluster whose members change. The others wait until they are added.
 const NODES: u64 = 7;
@@ -193,29 +195,22 @@ fn simulate_with<H: ConfigurationHistory<Configuration: Eq> + Clone + Eq + 'stat
 ///
 /// # Errors
 /// The first seed whose clients see something impossible, or whose cluster doesn't recover.
-pub fn simulate_all(
-    seeds: std::ops::Range<u64>,
-    fault: Option<&Fault>,
-) -> Result<BTreeMap<&'static str, u64>, String> {
-    let mut seen = BTreeMap::from([CHANGED, UNDONE, CONTINUED].map(|event| (event, 0)));
+pub fn simulate_all(seeds: std::ops::Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
     let grid = Flexible::grid([[0, 1], [2, 3]]).map_err(|error| error.to_string())?;
-    for seed in seeds {
-        let run = || match seed % 5 {
+    count_events(seeds, fault, &[CHANGED, UNDONE, CONTINUED], |seed| {
+        let (mut outcome, history) = match seed % 5 {
             0 | 1 => simulate(seed, &Options::new(3), Majority::new(NodeSet::first(3))),
             2 => simulate(seed, &Options::new(4), grid.clone()),
             _ => simulate_changing_members(seed),
         };
-        let (outcome, history) = fault.map_or_else(run, |fault| fault.during(run));
         if let Some(violation) = outcome.violation {
-            return Err(format!("seed {seed}: {violation}"));
+            return Err(violation.to_string());
         }
-        linear::check(&history).map_err(|failure| format!("seed {seed}: {failure}"))?;
+        linear::check(&history).map_err(|failure| failure.to_string())?;
         let answered = history.iter().filter(|operation| operation.complete.is_some()).count();
-        for (event, count) in outcome.counts.into_iter().chain([(ANSWERED, answered as u64)]) {
-            *seen.entry(event).or_default() += count;
-        }
-    }
-    Ok(seen)
+        outcome.counts.insert(ANSWERED, answered as u64);
+        Ok(outcome.counts)
+    })
 }
 
 fn operation(

@@ -3,7 +3,6 @@
 //! In a [`managed`] cluster, few requests are changes and most reads go to the leader, so a read hardly ever waits for its quorum
 //! while the voters change twice. Here that is common. Runs are short, and also have crashes and the other usual faults.
 
-use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -20,11 +19,8 @@ use synod_transport::machine::Role;
 use synod_transport::net::Class;
 use synod_transport::rng::Rng;
 
-use crate::raft::managed::{self, Manageable, Managed, Operators};
-use crate::raft::node;
-use crate::raft::plant::Plant;
+use crate::raft::managed::{self, Manageable, Operators};
 use crate::raft::read_index::ReadIndex;
-use crate::raft::setup::{faults, watched};
 
 /// Stands for such a cluster where [`simulate`](crate::raft::simulate()) expects the number of nodes.
 pub const CHURN: u64 = u64::MAX;
@@ -47,17 +43,13 @@ fn nodes(seed: u64) -> u64 {
     4 + seed / 2 % 2
 }
 
-/// The members when a node starts for the first time: three voters, and learners.
-///
-/// # Errors
-/// Never; the configuration is valid.
-pub fn history(seed: u64, id: NodeId) -> Result<History, String> {
-    managed::history_of(3, nodes(seed), id)
-}
-
-/// As in a managed cluster, but elections are always quick.
-pub fn config(seed: u64, id: NodeId, own_seed: u64) -> Config {
-    Config { election_timeout: Duration::from_millis(300), ..managed::config(seed, id, own_seed) }
+/// As in a managed cluster, but elections are always quick. It begins with three voters, and learners.
+pub(crate) fn settings(seed: u64) -> impl Fn(NodeId, u64) -> (Config, Result<History, String>) {
+    let election_timeout = Duration::from_millis(300);
+    move |id, own_seed| {
+        let config = Config { election_timeout, ..managed::config(seed, id, own_seed) };
+        (config, managed::history_of(3, nodes(seed), id))
+    }
 }
 
 /// Creates such a cluster for any protocol. Run it with [`run`].
@@ -173,32 +165,4 @@ pub fn quarters_of_seeds(script: &str, protocol: &str) -> Option<[Range<u64>; 4]
     let (_, rest) = script.split_once(&format!("cargo xtask sim {protocol} --seeds "))?;
     let seeds: u64 = rest.lines().next()?.parse().ok()?;
     Some([0, 1, 2, 3].map(|part| part * seeds / 4..(part + 1) * seeds / 4))
-}
-
-/// Simulates Raft. The seed determines everything that happens.
-pub(crate) fn simulate(seed: u64, plant: Option<Plant>) -> (Outcome, Coverage) {
-    let coverage = Coverage::default();
-    (run(&mut simulation(seed, plant, &coverage), watched(&coverage), &coverage), coverage)
-}
-
-pub(crate) fn simulate_traced(
-    seed: u64,
-    plant: Option<Plant>,
-    out: Box<dyn io::Write + Send>,
-) -> io::Result<(Outcome, Coverage)> {
-    let coverage = Coverage::default();
-    let mut simulation = simulation(seed, plant, &coverage);
-    simulation.trace_to(out);
-    let outcome = run(&mut simulation, watched(&coverage), &coverage);
-    simulation.finish_trace()?;
-    Ok((outcome, coverage))
-}
-
-fn simulation(seed: u64, plant: Option<Plant>, coverage: &Coverage) -> Simulation<Managed> {
-    let (fault, driver_fault) = faults(plant);
-    let factory: Factory<Managed> = Box::new(move |id, _incarnation, own_seed, stored| {
-        let config = config(seed, id, own_seed);
-        node::start(config, history(seed, id)?, stored, fault).map_err(|error| error.to_string())
-    });
-    simulation_of(seed, factory, driver_fault, coverage)
 }

@@ -9,9 +9,12 @@ use synod_raft::Ballot;
 use synod_sim::invariant::{Broken, Invariant};
 use synod_sim::simulation::Simulation;
 use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position, Term};
-use synod_transport::machine::{Machine, Role};
+use synod_transport::machine::Role;
+use synod_transport::quorum::ConfigurationHistory;
 
-use crate::raft::node::RaftState;
+use crate::on_either;
+use crate::raft::node::{LogState, Node};
+use crate::raft::setup::invariants;
 
 /// Another node became leader in a later term.
 const LEADER_CHANGE: &str = "leader change";
@@ -46,7 +49,7 @@ pub const EVENTS: &[&str] = &[
 
 /// Records the events of a simulation. As an invariant, it is called after every step.
 #[derive(Default)]
-pub(crate) struct Watcher {
+struct Watcher {
     coverage: Coverage,
     /// Each node after its last step.
     nodes: BTreeMap<NodeId, Snapshot>,
@@ -61,15 +64,21 @@ struct Snapshot {
     incarnation: Incarnation,
     role: Role,
     ballot: Ballot,
+    leader: Option<NodeId>,
     last: Position,
     commit: LogIndex,
 }
 
-impl Watcher {
-    pub(crate) fn new(coverage: Coverage) -> Self {
-        Self { coverage, ..Self::default() }
-    }
+/// All invariants, and a watcher that records events.
+pub(crate) fn watched<H: ConfigurationHistory + 'static>(
+    coverage: &Coverage,
+) -> Vec<Box<dyn Invariant<Node<H>>>> {
+    let mut all = invariants();
+    all.push(Box::new(Watcher { coverage: coverage.clone(), ..Watcher::default() }));
+    all
+}
 
+impl Watcher {
     fn note_elections(&mut self, node: NodeId, now: &Snapshot) {
         let term = now.ballot.term;
         match now.role {
@@ -97,7 +106,7 @@ impl Watcher {
         }
     }
 
-    fn note_changes(&self, before: &Snapshot, now: &Snapshot, raft: &impl RaftState) {
+    fn note_changes(&self, before: &Snapshot, now: &Snapshot, raft: &impl LogState) {
         let note_if = |event, occurred: bool| {
             if occurred {
                 self.coverage.note(event);
@@ -113,24 +122,25 @@ impl Watcher {
         note_if(LOG_TRUNCATED, raft.log().term_at(before.last.index) != Some(before.last.term));
         let gave_up = before.role == Role::PreCandidate && now.role == Role::Follower;
         let is_same_term = before.ballot.term == now.ballot.term;
-        note_if(PRE_VOTE_REFUSED, gave_up && is_same_term && raft.leader().is_none());
+        note_if(PRE_VOTE_REFUSED, gave_up && is_same_term && now.leader.is_none());
         let first = raft.log().term_at(before.commit.next());
         let is_old = first.is_some_and(|term| term < now.ballot.term);
         note_if(OLD_TERM_COMMITTED, now.role == Role::Leader && now.commit > before.commit && is_old);
     }
 }
 
-impl<M: Machine + RaftState> Invariant<M> for Watcher {
+impl<H: ConfigurationHistory> Invariant<Node<H>> for Watcher {
     fn name(&self) -> &'static str {
         "coverage"
     }
 
-    fn check(&mut self, simulation: &Simulation<M>, touched: NodeId) -> Result<(), Broken> {
+    fn check(&mut self, simulation: &Simulation<Node<H>>, touched: NodeId) -> Result<(), Broken> {
         let Some(raft) = simulation.machine(touched) else { return Ok(()) };
         let now = Snapshot {
             incarnation: simulation.incarnation(touched),
             role: raft.role(),
-            ballot: raft.ballot(),
+            ballot: on_either!(raft, raft => raft.ballot()),
+            leader: on_either!(raft, raft => raft.leader()),
             last: raft.log().last(),
             commit: raft.commit(),
         };

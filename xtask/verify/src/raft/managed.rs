@@ -5,7 +5,6 @@
 //! cluster answers reads from leases.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -15,7 +14,6 @@ use synod_membership::configuration::{
     StoreId,
 };
 use synod_raft::{Command, Config, News};
-use synod_sim::Outcome;
 use synod_sim::history::Request;
 use synod_sim::load::{Load, LogLoad};
 use synod_sim::options::{DriverFault, Options};
@@ -24,10 +22,8 @@ use synod_transport::ids::{NodeId, Position};
 use synod_transport::machine::{Machine, Role};
 use synod_transport::rng::Rng;
 
-use crate::raft::fault::Fault;
-use crate::raft::node::{self, LogState, Node};
-use crate::raft::plant::Plant;
-use crate::raft::setup::{self, faults, watched};
+use crate::raft::node::{LogState, Node};
+use crate::raft::setup;
 
 /// Stands for such a cluster where [`simulate`](crate::raft::simulate()) expects the number of nodes.
 pub const MANAGED: u64 = 0;
@@ -65,31 +61,7 @@ pub const SNAPSHOT_RECEIVED: &str = "snapshot received";
 /// The events that only occur if members can change.
 pub const EVENTS: &[&str] = &[CHANGED, REFUSED, UNDONE, JOINT, TRANSFERRED, SNAPSHOT_RECEIVED];
 
-/// Simulates a cluster whose members change. The seed determines everything that happens.
-pub(crate) fn simulate(seed: u64, plant: Option<Plant>) -> (Outcome, Coverage) {
-    let coverage = Coverage::default();
-    (run(&mut simulation(seed, plant, &coverage), &coverage), coverage)
-}
-
-pub(crate) fn simulate_traced(
-    seed: u64,
-    plant: Option<Plant>,
-    out: Box<dyn io::Write + Send>,
-) -> io::Result<(Outcome, Coverage)> {
-    let coverage = Coverage::default();
-    let mut simulation = simulation(seed, plant, &coverage);
-    simulation.trace_to(out);
-    let outcome = run(&mut simulation, &coverage);
-    simulation.finish_trace()?;
-    Ok((outcome, coverage))
-}
-
-fn simulation(seed: u64, plant: Option<Plant>, coverage: &Coverage) -> Simulation<Managed> {
-    let (fault, driver_fault) = faults(plant);
-    simulation_of(seed, factory(seed, fault), driver_fault, coverage)
-}
-
-/// Creates such a cluster for another protocol.
+/// Creates such a cluster for any protocol.
 pub fn simulation_of<M: Manageable>(
     seed: u64,
     factory: Factory<M>,
@@ -113,32 +85,13 @@ pub fn simulation_of<M: Manageable>(
     Simulation::with_load(seed, &options, factory, Box::new(operators))
 }
 
-fn run(simulation: &mut Simulation<Managed>, coverage: &Coverage) -> Outcome {
-    let outcome = synod_sim::run(simulation, &mut watched(coverage));
-    coverage.note_counts(&outcome.counts);
-    if outcome.counts.contains_key("snapshots-received") {
-        coverage.note(SNAPSHOT_RECEIVED);
-    }
-    outcome
-}
-
-fn factory(seed: u64, fault: Option<Fault>) -> Factory<Managed> {
-    Box::new(move |id, _incarnation, own_seed, stored| {
-        let (config, history) = (config(seed, id, own_seed), history(seed, id)?);
-        node::start(config, history, stored, fault).map_err(|error| error.to_string())
-    })
-}
-
-/// The members when a node starts for the first time.
-///
-/// # Errors
-/// Never; the configuration is valid.
-pub fn history(seed: u64, id: NodeId) -> Result<History, String> {
+/// The settings of a node, and the members when it starts for the first time.
+pub(crate) fn settings(seed: u64) -> impl Fn(NodeId, u64) -> (Config, Result<History, String>) {
     let (voters, all) = if seed % 4 == 0 { (1, 1) } else { (3, 5) };
-    history_of(voters, all, id)
+    move |id, own_seed| (config(seed, id, own_seed), history_of(voters, all, id))
 }
 
-/// The same for a cluster that begins with `all` members, of which the first ones vote.
+/// The first members of a cluster that begins with `all` members, of which the first ones vote.
 pub(crate) fn history_of(voters: u64, all: u64, id: NodeId) -> Result<History, String> {
     let first = first_configuration(voters, all).map_err(|error| error.to_string())?;
     Ok(match first.get(id) {

@@ -2,7 +2,7 @@
 
 use crate::{UnderTest, on_either};
 use synod_membership::configuration::{Configuration, History};
-use synod_raft::{Ballot, Config, Raft, RestoreError, TermLog};
+use synod_raft::{Config, Raft, RestoreError, TermLog};
 use synod_transport::ids::{LogIndex, NodeId, Position, Term};
 use synod_transport::machine::{Fatal, Role};
 use synod_transport::quorum::{ConfigurationHistory, Members, NodeSet, Phase, QuorumSystem, Static, Verdict};
@@ -27,19 +27,11 @@ pub fn start<H: ConfigurationHistory>(
 ) -> Result<Node<H>, RestoreError> {
     match fault {
         None => Raft::new(config, history, stored).map(Node::Product),
-        Some(_) => start_copy(config, history, stored, fault),
+        Some(fault) => {
+            let machine = planted::Raft::new(config, history, stored)?;
+            Ok(Node::Copy { machine, fault: Some(fault as u32) })
+        }
     }
-}
-
-/// Creates a node of the copy, even without a fault.
-pub(crate) fn start_copy<H: ConfigurationHistory>(
-    config: Config,
-    history: H,
-    stored: &LogSummary,
-    fault: Option<Fault>,
-) -> Result<Node<H>, RestoreError> {
-    let machine = planted::Raft::new(config, history, stored)?;
-    Ok(Node::Copy { machine, fault: fault.map(|fault| fault as u32) })
 }
 
 /// What the checkers read from a node of any protocol that replicates a log.
@@ -118,33 +110,6 @@ impl<H: ConfigurationHistory> LogState for Node<H> {
 
     fn check_invariants(&self) -> Result<(), Fatal> {
         on_either!(self, raft => raft.check_invariants())
-    }
-}
-
-/// What the checkers of Raft read besides. The methods are those of [`Raft`].
-#[allow(missing_docs, reason = "documented in Raft")]
-pub trait RaftState: LogState {
-    fn ballot(&self) -> Ballot;
-    fn leader(&self) -> Option<NodeId>;
-    fn persisted(&self) -> LogIndex;
-    fn matched(&self) -> Option<&[LogIndex]>;
-}
-
-impl<H: ConfigurationHistory> RaftState for Node<H> {
-    fn ballot(&self) -> Ballot {
-        on_either!(self, raft => raft.ballot())
-    }
-
-    fn leader(&self) -> Option<NodeId> {
-        on_either!(self, raft => raft.leader())
-    }
-
-    fn persisted(&self) -> LogIndex {
-        on_either!(self, raft => raft.persisted())
-    }
-
-    fn matched(&self) -> Option<&[LogIndex]> {
-        on_either!(self, raft => raft.matched())
     }
 }
 

@@ -17,6 +17,7 @@ mod window;
 
 pub use cfg::{expected_states, setup_of};
 pub use edges::{EdgesError, Refined, edges};
+pub(crate) use error::unfit;
 pub use error::{RunError, TraceError};
 pub use spec::{Module, Refusal};
 pub use trace::{simulated, validate_processes, validate_simulation};

@@ -3,11 +3,12 @@
 use crate::registry::{self, Checker};
 use synod_sim::options::DriverFault;
 
+use crate::raft::churn::CHURN;
 use crate::raft::fault::Fault;
+use crate::raft::managed::MANAGED;
 use crate::raft::refine::{Module, RunError, TraceError, simulated};
-use crate::raft::small_cluster::{self, Failure, Found};
 
-pub use crate::raft::plant::Plant;
+pub use crate::raft::setup::Plant;
 
 /// What a planted fault breaks, and who must find it.
 pub type Entry = registry::Entry<Fault>;
@@ -17,25 +18,12 @@ pub fn entry(plant: Plant) -> Option<&'static Entry> {
     ENTRIES.iter().find(|entry| entry.plant == plant)
 }
 
-/// Explores a small cluster with this fault until something breaks. `None` if nothing breaks, or if the fault is not in the
-/// protocol.
-///
-/// # Errors
-/// When the exploration cannot run.
-pub fn explore(plant: Plant, threads: usize) -> Result<Option<Found>, Failure> {
-    match plant {
-        Plant::Core(fault) => small_cluster::find(fault, threads),
-        Plant::Driver(_) => Ok(None),
-    }
-}
-
 /// Simulates a cluster with this fault and compares its trace with the specification. Returns the reason if a step is not
-/// allowed. The specification doesn't describe drivers, so their faults are never found.
+/// allowed.
 ///
 /// # Errors
 /// When the trace or the specification cannot be read.
-pub fn rejected(module: &Module, plant: Plant, seed: u64) -> Result<Option<String>, TraceError> {
-    let Plant::Core(fault) = plant else { return Ok(None) };
+pub fn rejected(module: &Module, fault: Fault, seed: u64) -> Result<Option<String>, TraceError> {
     match simulated(module, seed, if seed % 2 == 0 { 3 } else { 5 }, Some(fault)) {
         Ok(_) => Ok(None),
         Err(TraceError::Run(error)) if !matches!(error, RunError::Spec(_)) => Ok(Some(error.to_string())),
@@ -43,10 +31,12 @@ pub fn rejected(module: &Module, plant: Plant, seed: u64) -> Result<Option<Strin
     }
 }
 
-const SIM: &[Checker] = &[Checker::Simulation { seeds: 3_000 }];
-const SIM_AND_EXPLORATION: &[Checker] = &[Checker::Simulation { seeds: 3_000 }, Checker::Exploration];
+const FIXED: Checker = Checker::Simulation { seeds: 3_000, clusters: &[5, 3] };
+const WITH_CHURN: Checker = Checker::Simulation { seeds: 100, clusters: &[CHURN] };
+const SIM: &[Checker] = &[FIXED];
+const SIM_AND_EXPLORATION: &[Checker] = &[FIXED, Checker::Exploration];
 const TRACES: Checker = Checker::Traces { seeds: 40 };
-const ALL: &[Checker] = &[Checker::Simulation { seeds: 3_000 }, Checker::Exploration, TRACES];
+const ALL: &[Checker] = &[FIXED, Checker::Exploration, TRACES];
 /// Simulations hardly ever reach the situation in which this fault does harm.
 const RARE: &[Checker] = &[Checker::Exploration, TRACES];
 
@@ -65,7 +55,7 @@ const fn core(
 
 /// Only matters if members change, or if nodes purge their logs.
 const fn managed(fault: Fault, scenario: &'static str, seed: u64) -> Entry {
-    let checkers = &[Checker::Managed { seeds: 3_000 }];
+    let checkers = &[Checker::Simulation { seeds: 3_000, clusters: &[MANAGED] }];
     let or = &["machine", "store", "garbled", "liveness", "endless", "state machine safety"];
     Entry { seed, ..core(fault, scenario, or, FOLLOWS, checkers) }
 }
@@ -122,7 +112,7 @@ pub const ENTRIES: &[Entry] = &[
     managed(Fault::ReuseQuestion, "raft_s27", 5),
     managed(Fault::JoinRunningRound, "raft_s27", 15),
     managed(Fault::LeaseBeforeOwnCommit, "raft_s29", 9),
-    core(Fault::LearnerKeepsLeading, "4.2.2", &[], "", &[Checker::Churn { seeds: 100 }]),
+    core(Fault::LearnerKeepsLeading, "4.2.2", &[], "", &[WITH_CHURN]),
     lease(Fault::LeaseDuringTransfer, "raft_s28"),
     lease(Fault::LeaseIgnoresDrift, "6.4.1"),
     lease(Fault::VoteDuringLease, "6.4.1"),

@@ -1,22 +1,24 @@
-//! What all simulated Raft clusters have in common: settings, invariants and planted faults.
+//! What all clusters with a replicated log have in common: settings, invariants and planted faults.
 
 use std::time::Duration;
 
-use crate::coverage::Coverage;
-use synod_raft::Config;
+use synod_raft::{Config, RestoreError};
 use synod_sim::invariant::Invariant;
-use synod_sim::options::DriverFault;
+use synod_sim::simulation::Factory;
 use synod_transport::ids::NodeId;
 use synod_transport::machine::Machine;
+use synod_transport::quorum::{Members, Static};
+use synod_transport::store::LogSummary;
 
-use crate::raft::coverage::Watcher;
 use crate::raft::fault::Fault;
-use crate::raft::node::{LogState, RaftState};
-use crate::raft::plant::Plant;
+use crate::raft::node::LogState;
 use crate::raft::simulation_invariants;
 
+/// A planted fault: one of Raft, or one of the simulated driver.
+pub type Plant = crate::registry::Plant<Fault>;
+
 /// All invariants: those of every replicated log, and those of Raft's figure 3, which also hold for Multi-Paxos.
-pub fn invariants<M: Machine + LogState>() -> Vec<Box<dyn Invariant<M>>> {
+pub fn invariants<M: Machine + LogState + 'static>() -> Vec<Box<dyn Invariant<M>>> {
     let mut all = simulation_invariants::all();
     all.extend(synod_sim::invariants::all::<M>());
     all
@@ -39,18 +41,23 @@ pub fn config(seed: u64, id: NodeId, own_seed: u64) -> Config {
     config
 }
 
-/// The fault that belongs into the protocol, and the one that belongs into the driver.
-pub(crate) const fn faults(plant: Option<Plant>) -> (Option<Fault>, Option<DriverFault>) {
-    match plant {
-        Some(Plant::Core(fault)) => (Some(fault), None),
-        Some(Plant::Driver(fault)) => (None, Some(fault)),
-        None => (None, None),
-    }
+/// The settings of a node in an exploration. Check-quorum only prevents steps. Without it, nodes may vote at any time.
+pub(crate) fn explored_config(id: NodeId) -> Config {
+    Config { pre_vote: false, check_quorum: false, seed: 0, max_messages_in_flight: 1, ..Config::new(id) }
 }
 
-/// All invariants, and a watcher that records events.
-pub(crate) fn watched<M: Machine + RaftState>(coverage: &Coverage) -> Vec<Box<dyn Invariant<M>>> {
-    let mut invariants = invariants();
-    invariants.push(Box::new(Watcher::new(coverage.clone())));
-    invariants
+/// Nodes 1, 2, … as members that never change.
+pub(crate) fn fixed(nodes: u64) -> Result<Static, String> {
+    Members::new((1..=nodes).map(NodeId::new)).map(Static::new).map_err(|error| error.to_string())
+}
+
+/// Creates the nodes of a simulation, for any protocol. `settings` gets the id and the seed of a node.
+pub(crate) fn factory_of<H, M>(
+    start: impl Fn(Config, H, &LogSummary) -> Result<M, RestoreError> + 'static,
+    settings: impl Fn(NodeId, u64) -> (Config, Result<H, String>) + 'static,
+) -> Factory<M> {
+    Box::new(move |id, _incarnation, own_seed, stored| {
+        let (config, history) = settings(id, own_seed);
+        start(config, history?, stored).map_err(|error| error.to_string())
+    })
 }

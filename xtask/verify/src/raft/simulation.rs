@@ -3,35 +3,27 @@
 use std::io;
 
 use crate::coverage::Coverage;
-use synod_raft::Message;
+use synod_raft::{Config, Message};
 use synod_sim::Outcome;
 use synod_sim::options::Options;
-use synod_sim::simulation::Factory;
+use synod_sim::simulation::{Factory, Simulation};
 use synod_transport::ids::NodeId;
-use synod_transport::quorum::{Members, Static};
+use synod_transport::machine::Machine;
+use synod_transport::quorum::ConfigurationHistory;
 
 use crate::raft::churn::{self, CHURN};
+use crate::raft::coverage::watched;
 use crate::raft::fault::Fault;
 use crate::raft::managed::{self, MANAGED};
 use crate::raft::node::{self, Node};
-use crate::raft::plant::Plant;
-use crate::raft::setup::{config, faults, invariants, watched};
+use crate::raft::setup::{Plant, config, factory_of, fixed, invariants};
 use crate::raft::unreliable::{self, Scenario, Times};
 
 /// Simulates a cluster with this many nodes, or one whose members change if that is [`MANAGED`] or [`CHURN`]. The seed
 /// determines everything that happens. Returns the result and the events that occurred.
 pub fn simulate(seed: u64, nodes: u64, plant: Option<Plant>) -> (Outcome, Coverage) {
-    if nodes == MANAGED {
-        return managed::simulate(seed, plant);
-    }
-    if nodes == CHURN {
-        return churn::simulate(seed, plant);
-    }
-    let (options, factory) = setup(seed, nodes, plant);
-    let coverage = Coverage::default();
-    let outcome = synod_sim::run_seed(seed, &options, factory, &mut watched(&coverage));
-    coverage.note_counts(&outcome.counts);
-    (outcome, coverage)
+    // Only writing a trace can fail.
+    run(seed, nodes, plant, None).0
 }
 
 /// Like [`simulate`], but also writes a trace of everything that happens to `out`, as JSON lines.
@@ -44,17 +36,50 @@ pub fn simulate_traced(
     plant: Option<Plant>,
     out: Box<dyn io::Write + Send>,
 ) -> io::Result<(Outcome, Coverage)> {
-    if nodes == MANAGED {
-        return managed::simulate_traced(seed, plant, out);
-    }
-    if nodes == CHURN {
-        return churn::simulate_traced(seed, plant, out);
-    }
-    let (options, factory) = setup(seed, nodes, plant);
+    let (result, written) = run(seed, nodes, plant, Some(out));
+    written.map(|()| result)
+}
+
+type Trace = Option<Box<dyn io::Write + Send>>;
+
+fn run(seed: u64, nodes: u64, plant: Option<Plant>, out: Trace) -> ((Outcome, Coverage), io::Result<()>) {
+    let (fault, driver_fault) = match plant {
+        Some(Plant::Core(fault)) => (Some(fault), None),
+        Some(Plant::Driver(fault)) => (None, Some(fault)),
+        None => (None, None),
+    };
     let coverage = Coverage::default();
-    let outcome = synod_sim::run_traced(seed, &options, factory, &mut watched(&coverage), out)?;
-    coverage.note_counts(&outcome.counts);
-    Ok((outcome, coverage))
+    let (outcome, written) = if nodes == CHURN {
+        let simulation =
+            churn::simulation_of(seed, nodes_with(fault, churn::settings(seed)), driver_fault, &coverage);
+        traced(simulation, out, |it| churn::run(it, watched(&coverage), &coverage))
+    } else if nodes == MANAGED {
+        let simulation =
+            managed::simulation_of(seed, nodes_with(fault, managed::settings(seed)), driver_fault, &coverage);
+        traced(simulation, out, |it| synod_sim::run(it, &mut watched(&coverage)))
+    } else {
+        let options = Options { driver_fault, ..Options::new(nodes) };
+        let simulation = Simulation::new(seed, &options, factory(seed, nodes, fault));
+        traced(simulation, out, |it| synod_sim::run(it, &mut watched(&coverage)))
+    };
+    if nodes != CHURN {
+        coverage.note_counts(&outcome.counts);
+    }
+    if nodes == MANAGED && outcome.counts.contains_key("snapshots-received") {
+        coverage.note(managed::SNAPSHOT_RECEIVED);
+    }
+    ((outcome, coverage), written)
+}
+
+fn traced<M: Machine>(
+    mut simulation: Simulation<M>,
+    out: Trace,
+    run: impl FnOnce(&mut Simulation<M>) -> Outcome,
+) -> (Outcome, io::Result<()>) {
+    if let Some(out) = out {
+        simulation.trace_to(out);
+    }
+    (run(&mut simulation), simulation.finish_trace())
 }
 
 /// Measures a cluster on an [`unreliable`] network.
@@ -62,12 +87,7 @@ pub fn simulate_traced(
 /// # Errors
 /// The first violation of an invariant. Use [`Times::check`] for the bounds.
 pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, String> {
-    let start: Factory<Node> = Box::new(move |id, _, own_seed, stored| {
-        let members =
-            Members::new((1..=scenario.nodes()).map(NodeId::new)).map_err(|error| error.to_string())?;
-        node::start(unreliable::config(id, own_seed), Static::new(members), stored, None)
-            .map_err(|error| error.to_string())
-    });
+    let start = nodes_with(None, move |id, seed| (unreliable::config(id, seed), fixed(scenario.nodes())));
     let is_answer = |message: &Message| {
         matches!(
             message,
@@ -86,14 +106,12 @@ pub fn simulate_unreliable(scenario: Scenario, seed: u64) -> Result<Times, Strin
 
 /// Creates the nodes of a simulation.
 pub fn factory(seed: u64, nodes: u64, fault: Option<Fault>) -> Factory<Node> {
-    Box::new(move |id, _incarnation, own_seed, stored| {
-        let members = Members::new((1..=nodes).map(NodeId::new)).map_err(|error| error.to_string())?;
-        node::start(config(seed, id, own_seed), Static::new(members), stored, fault)
-            .map_err(|error| error.to_string())
-    })
+    nodes_with(fault, move |id, own_seed| (config(seed, id, own_seed), fixed(nodes)))
 }
 
-fn setup(seed: u64, nodes: u64, plant: Option<Plant>) -> (Options, Factory<Node>) {
-    let (fault, driver_fault) = faults(plant);
-    (Options { driver_fault, ..Options::new(nodes) }, factory(seed, nodes, fault))
+fn nodes_with<H: ConfigurationHistory + 'static>(
+    fault: Option<Fault>,
+    settings: impl Fn(NodeId, u64) -> (Config, Result<H, String>) + 'static,
+) -> Factory<Node<H>> {
+    factory_of(move |config, history, stored| node::start(config, history, stored, fault), settings)
 }

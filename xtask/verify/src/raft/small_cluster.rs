@@ -10,7 +10,7 @@
 //! let found = explore(&Setup::tiny(), 1, |_| {})?;
 //! assert!(found.report.holds());
 //! assert_eq!(found.report.states, 6879);
-//! # Ok::<(), crate::raft::small_cluster::Failure>(())
+//! # Ok::<(), synod_verify::raft::small_cluster::Failure>(())
 //! ```
 
 mod exploration;

@@ -9,8 +9,9 @@ use synod_sim::history::Request;
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Entry, EntryKind};
-use synod_transport::machine::{Event, Machine};
+use synod_transport::machine::Event;
 use synod_transport::quorum::Members;
+use synod_transport::replication::{self, Config};
 use synod_transport::store::LogStore;
 use synod_transport::time::Instant;
 use synod_transport::trace::{Fields, Value, named};
@@ -20,13 +21,11 @@ use super::command::{Command, Link};
 use super::disk::{Disk, Snapshot};
 use super::journal::Journal;
 use super::problem::Problem;
-use super::protocol::{Features, Scripted, Settings};
+use super::protocol::{Features, Scripted, command, describe_news, first_members};
 use super::show;
 
 /// A script that delivers more messages than this counts as endless.
 const MOST_DELIVERED: u64 = 100_000;
-
-type MessageOf<P> = <<P as Scripted>::Machine as Machine>::Message;
 
 /// The nodes, and the undelivered frames of each link.
 pub(super) struct Cluster<P: Scripted> {
@@ -55,7 +54,7 @@ pub(super) struct Node<P: Scripted> {
 }
 
 pub(super) struct Process<P: Scripted> {
-    pub(super) host: Box<Host<P::Machine, Disk>>,
+    pub(super) host: Box<Host<P, Disk>>,
     /// All entries that the service has applied. The first has index 1.
     pub(super) applied: Vec<Position>,
 }
@@ -163,24 +162,24 @@ impl<P: Scripted> Cluster<P> {
         let members = |ids: &mut dyn Iterator<Item = u64>| {
             Members::new(ids.map(NodeId::new)).map_err(|_| Problem::Nobody(id))
         };
-        let (all, voters) =
-            (members(&mut self.nodes.keys().copied())?, members(&mut self.voters.iter().copied())?);
+        // All nodes must fit into one cluster.
+        members(&mut self.nodes.keys().copied())?;
+        let voters = members(&mut self.voters.iter().copied())?;
         let node = self.nodes.get_mut(&id).ok_or(Problem::Nobody(id))?;
         if node.process.is_some() {
             return Err(Problem::Up(id));
         }
         self.starts += 1;
-        let settings = Settings {
-            id: NodeId::new(id),
-            members: all,
-            voters,
-            features: self.features,
-            max_batch: self.max_batch,
-            seed: self.starts,
-        };
+        let mut config = Config { seed: self.starts, keep_entries: 0, ..Config::new(NodeId::new(id)) };
+        config.pre_vote = self.features != Features::Plain;
+        config.check_quorum = config.pre_vote;
+        config.lease_drift_ppm = (self.features == Features::Lease).then_some(100);
+        config.max_batch = self.max_batch.unwrap_or(config.max_batch);
         let snapshot = node.snapshot.clone();
         let stored = node.disk.summary().with_snapshot(snapshot.as_ref().map(|snapshot| &snapshot.meta));
-        let machine = P::start(settings, &stored).map_err(|error| Problem::Start { node: id, error })?;
+        let machine = first_members(voters.ids(), NodeId::new(id))
+            .and_then(|history| P::restore(config, history, &stored).map_err(|error| error.to_string()))
+            .map_err(|error| Problem::Start { node: id, error })?;
         node.incarnation += 1;
         self.journal.advance(self.now);
         self.journal.note(id, "Start", named([("incarnation", node.incarnation.into())]));
@@ -206,7 +205,7 @@ impl<P: Scripted> Cluster<P> {
     pub(super) fn step(
         &mut self,
         id: u64,
-        action: impl FnOnce(&mut Host<P::Machine, Disk>, Instant) -> Result<(), HostError>,
+        action: impl FnOnce(&mut Host<P, Disk>, Instant) -> Result<(), HostError>,
     ) -> Result<(), Problem> {
         self.journal.advance(self.now);
         self.act(id, action)?;
@@ -217,7 +216,7 @@ impl<P: Scripted> Cluster<P> {
     pub(super) fn send(&mut self, from: u64, to: u64, frame: Bytes) {
         let link = (from, to);
         if self.cut.contains(&link) {
-            self.journal.lost::<MessageOf<P>>(link, &frame, "message-cut-off");
+            self.journal.lost::<P::Message>(link, &frame, "message-cut-off");
         } else {
             self.links.entry(link).or_default().push_back(frame);
         }
@@ -227,7 +226,7 @@ impl<P: Scripted> Cluster<P> {
     fn act(
         &mut self,
         id: u64,
-        action: impl FnOnce(&mut Host<P::Machine, Disk>, Instant) -> Result<(), HostError>,
+        action: impl FnOnce(&mut Host<P, Disk>, Instant) -> Result<(), HostError>,
     ) -> Result<(), Problem> {
         let (journal, mut frames) = (&self.journal, Vec::new());
         let node = self.nodes.get_mut(&id).ok_or(Problem::Nobody(id))?;
@@ -247,7 +246,7 @@ impl<P: Scripted> Cluster<P> {
             self.clients.on_event(event, journal);
             if let Event::News { news, .. } = event {
                 // What a node reports when it starts is known.
-                let news = P::news(news).filter(|_| !self.starting);
+                let news = (!self.starting).then(|| describe_news(news));
                 news.into_iter().for_each(|news| journal.print(format!("  {id} reports {news}")));
             }
         }
@@ -278,12 +277,12 @@ impl<P: Scripted> Cluster<P> {
     }
 
     fn campaign(&mut self, id: u64) -> Result<(), Problem> {
-        self.step(id, |host, now| host.command(now, Tag::ZERO, P::campaign()))
+        self.step(id, |host, now| host.command(now, Tag::ZERO, replication::Command::Campaign))
     }
 
     fn ask(&mut self, id: u64, words: &[String]) -> Result<(), Problem> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let command = P::command(self.running(id)?.host.machine(), &words)
+        let command = command(self.running(id)?.host.machine(), &words)
             .ok_or_else(|| Problem::Unknown(words.join(" ")))?;
         self.step(id, |host, now| host.command(now, Tag::ZERO, command))
     }
@@ -337,7 +336,7 @@ impl<P: Scripted> Cluster<P> {
                 self.step(to, |host, now| host.receive(now, NodeId::new(from), frame))?;
             } else {
                 self.journal.advance(self.now);
-                self.journal.lost::<MessageOf<P>>(link, &frame, "message-to-crashed-node");
+                self.journal.lost::<P::Message>(link, &frame, "message-to-crashed-node");
             }
         }
         Ok(())
@@ -380,8 +379,8 @@ impl<P: Scripted> Cluster<P> {
         self.node(link.1)?;
         for frame in self.links.remove(&link).unwrap_or_default() {
             self.journal.advance(self.now);
-            self.journal.lost::<MessageOf<P>>(link, &frame, "loss");
-            self.journal.print(format!("  lost: {}", show::frame::<MessageOf<P>>(link, frame)));
+            self.journal.lost::<P::Message>(link, &frame, "loss");
+            self.journal.print(format!("  lost: {}", show::frame::<P::Message>(link, frame)));
         }
         Ok(())
     }
@@ -484,7 +483,7 @@ impl<P: Scripted> Cluster<P> {
     fn print_queue(&self) {
         for (link, frames) in &self.links {
             for frame in frames {
-                self.journal.print(format!("  {}", show::frame::<MessageOf<P>>(*link, frame.clone())));
+                self.journal.print(format!("  {}", show::frame::<P::Message>(*link, frame.clone())));
             }
         }
     }

@@ -1,30 +1,19 @@
-//! The part of the harness that each protocol provides.
+//! What scripts do with any protocol that replicates a log, and the part that each protocol provides.
 
-use synod_transport::ids::{NodeId, Term};
-use synod_transport::machine::Machine;
-use synod_transport::quorum::Members;
-use synod_transport::store::{HardState, LogSummary};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use synod_membership::configuration::{
+    Change, ChangeError, Configuration, History, Member, Request, StoreId,
+};
+use synod_transport::ids::{NodeId, Position, Term};
+use synod_transport::replication::{Command, News, ReplicatedLog};
+use synod_transport::store::HardState;
+
+/// Nobody connects to these nodes.
+pub(crate) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
 /// What scripts need to know about a protocol.
-pub trait Scripted {
-    /// The state machine of a node.
-    type Machine: Machine;
-
-    /// Creates a node.
-    ///
-    /// # Errors
-    /// When it cannot start from its store.
-    fn start(settings: Settings, stored: &LogSummary) -> Result<Self::Machine, String>;
-
-    /// The command that starts an election.
-    fn campaign() -> <Self::Machine as Machine>::Command;
-
-    /// The command that `ask` describes. `None` if there is none like it.
-    fn command(machine: &Self::Machine, words: &[&str]) -> Option<<Self::Machine as Machine>::Command>;
-
-    /// Describes what a node reports. `None` if that is not worth a line.
-    fn news(news: &<Self::Machine as Machine>::News) -> Option<String>;
-
+pub trait Scripted: ReplicatedLog<History> {
     /// The hard state of a node in this term.
     fn hard_state(term: Term) -> HardState;
 
@@ -32,29 +21,51 @@ pub trait Scripted {
     fn describe(state: &HardState) -> String;
 
     /// The state of a node in one line.
-    fn status(machine: &Self::Machine) -> String;
+    fn status(&self) -> String;
 }
 
-/// The settings of a node in a script.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// The node.
-    pub id: NodeId,
-    /// All nodes.
-    pub members: Members,
-    /// Those that belong to the cluster at first.
-    pub voters: Members,
-    /// Optional features of the protocol.
-    pub features: Features,
-    /// The most entries in a message, if the script limits them.
-    pub max_batch: Option<u32>,
-    /// The random seed.
-    pub seed: u64,
+/// The members that a node knows when it starts for the first time. If it isn't one of the voters, it waits to be added.
+pub(crate) fn first_members(voters: &[NodeId], id: NodeId) -> Result<History, String> {
+    if !voters.contains(&id) {
+        return Ok(History::joining(id, Member::learner(StoreId(id.get()), ADDRESS)));
+    }
+    let voters = voters.iter().map(|id| (*id, Member::voter(StoreId(id.get()), ADDRESS)));
+    Ok(History::new(Position::ZERO, Configuration::new(voters).map_err(|error| error.to_string())?))
+}
+
+/// The command that `ask` describes.
+pub(super) fn command(node: &impl ReplicatedLog<History>, words: &[&str]) -> Option<Command<Request>> {
+    let id = |word: &str| word.parse().ok().map(NodeId::new);
+    let change = match words {
+        ["transfer", to] => return Some(Command::Transfer(Some(id(to)?))),
+        ["add", name] => {
+            let id = id(name)?;
+            Change::AddLearner { id, store: StoreId(id.get()), address: ADDRESS }
+        }
+        ["remove", name] => Change::RemoveLearner(id(name)?),
+        ["promote", name] => Change::Promote(id(name)?),
+        ["demote", name] => Change::Demote(id(name)?),
+        ["voters", ids] => {
+            Change::SetVoters { voters: ids.split(',').map(id).collect::<Option<_>>()?, leaves_itself: true }
+        }
+        _ => return None,
+    };
+    Some(Command::Change(Request { based_on: node.history().latest().0, change }))
+}
+
+/// Describes what a node reports.
+pub(super) fn describe_news(news: &News<Configuration, ChangeError>) -> String {
+    match news {
+        News::Members { configuration, .. } => configuration.to_string(),
+        News::Changed => "that the change is done".to_owned(),
+        News::Transferred => "that it has handed over".to_owned(),
+        News::Refused(reason) => format!("a refusal: {reason}"),
+    }
 }
 
 /// Which optional features of a protocol are on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Features {
+pub(super) enum Features {
     /// Those that are on by default.
     #[default]
     Usual,

@@ -1,7 +1,6 @@
 //! Snapshots in scripts. The service is the list of entries that it has applied, and so is its snapshot.
 
 use synod_transport::host::encode_chunk;
-use synod_transport::machine::Machine as _;
 use synod_transport::store::snapshot::{SnapshotMeta, crc32c};
 use synod_transport::wire::Writer;
 

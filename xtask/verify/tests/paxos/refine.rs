@@ -1,8 +1,9 @@
 //! `Log.tla` allows every step of simulated runs, and rejects those of planted faults.
 
 use synod_sim::SharedBuffer;
+use synod_verify::coverage::Counts;
 use synod_verify::paxos::Fault;
-use synod_verify::paxos::log_cluster::{Counts, simulate_traced};
+use synod_verify::paxos::log_cluster::simulate_traced;
 use synod_verify::paxos::refine::{Module, simulated, validate_simulation};
 use synod_verify::raft::refine::{RunError, TraceError};
 

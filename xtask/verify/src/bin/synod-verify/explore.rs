@@ -1,11 +1,11 @@
 //! `cargo xtask explore`: visits every state that a small cluster can reach, with the real protocol code.
 
-use std::io::{BufWriter, IsTerminal as _};
+use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use synod_picture::{Look, checked_story, page, read_file};
 use synod_sim::explorer::cluster::Bounds;
 use synod_sim::explorer::{End, Progress};
@@ -17,9 +17,10 @@ use synod_verify::raft::small_cluster::{
 
 use xtask::{Verdict, write_file};
 
-use crate::explore_paxos;
+use crate::report::{fault_named, progress, verdict};
+use crate::{cores, explore_paxos};
 
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Parser, Clone, Debug)]
 pub(crate) struct Args {
     /// The protocol. `membership` explores configuration changes, and its only option is `--plant`. `paxos` has only `--bounds ci`.
     #[arg(value_parser = ["raft", "membership", "paxos"])]
@@ -92,7 +93,7 @@ pub(crate) struct Args {
 
 impl Args {
     fn threads(&self) -> usize {
-        self.threads.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from))
+        self.threads.unwrap_or_else(cores::count)
     }
 
     /// The requested model.
@@ -171,12 +172,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     let faults = match args.plant.as_deref() {
         None => Vec::new(),
         Some("all") => Fault::ALL.to_vec(),
-        Some(name) => {
-            let names = || Fault::ALL.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(", ");
-            let fault = Fault::from_name(name)
-                .with_context(|| format!("no fault is called {name}; there are: {}", names()))?;
-            vec![fault]
-        }
+        Some(name) => vec![fault_named(name)?],
     };
     match faults.as_slice() {
         faults if args.bounds.as_deref() == Some("members") => changing_members(args, faults),
@@ -200,7 +196,7 @@ fn changing_members(args: &Args, faults: &[Fault]) -> Result<Verdict> {
         [fault] => Some(*fault),
         _ => bail!("most faults have nothing to do with members; choose one"),
     };
-    let bar = progress();
+    let bar = spinner()?;
     let explored = explore_members(bounds, fault, args.threads(), |progress| show(&bar, progress));
     bar.finish_and_clear();
     let (report, broken) = explored?;
@@ -209,17 +205,12 @@ fn changing_members(args: &Args, faults: &[Fault]) -> Result<Verdict> {
         Some(steps) => println!("\n{steps}"),
         None => println!("All properties hold. To repeat the exploration: {}", args.command(fault)),
     }
-    Ok(if broken.is_some() == fault.is_some() { Verdict::Holds } else { Verdict::Broken })
+    Ok(verdict(broken.is_some() == fault.is_some()))
 }
 
 /// Explores configuration changes, which need no other options.
 fn membership(plant: Option<&str>) -> Result<Verdict> {
-    let names = || MembershipFault::ALL.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(", ");
-    let fault = plant.map(|name| {
-        MembershipFault::from_name(name)
-            .with_context(|| format!("no fault is called {name}; there are: {}", names()))
-    });
-    let fault = fault.transpose()?;
+    let fault = plant.map(fault_named::<MembershipFault>).transpose()?;
     let explore = || {
         if let Some(text) = membership::outage() {
             return Some(text);
@@ -239,7 +230,7 @@ fn membership(plant: Option<&str>) -> Result<Verdict> {
         Some(text) => println!("\n{text}"),
         None => println!("No data is lost, and the cluster is never stuck."),
     }
-    Ok(if found.is_some() == fault.is_some() { Verdict::Holds } else { Verdict::Broken })
+    Ok(verdict(found.is_some() == fault.is_some()))
 }
 
 /// Explores the correct protocol. All properties must hold, and all important events must have happened.
@@ -248,7 +239,7 @@ fn without_fault(args: &Args) -> Result<Verdict> {
     let threads = args.threads();
     println!("{}", describe(&setup, threads));
     let before = cpu_time();
-    let bar = progress();
+    let bar = spinner()?;
     let explored = explore(&setup, threads, |progress| show(&bar, progress));
     bar.finish_and_clear();
     let explored = explored?;
@@ -307,7 +298,7 @@ fn plant(args: &Args, faults: &[Fault]) -> Result<Verdict> {
         }
     }
     println!("{} of {} planted faults found", faults.len() - missed, faults.len());
-    Ok(if missed == 0 { Verdict::Holds } else { Verdict::Broken })
+    Ok(verdict(missed == 0))
 }
 
 /// Prints the counterexample and saves it.
@@ -405,15 +396,8 @@ fn peak_memory_kib() -> Option<u64> {
 }
 
 /// A spinner on a terminal, because the number of states is unknown.
-fn progress() -> ProgressBar {
-    if !std::io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let bar = ProgressBar::new_spinner();
-    if let Ok(style) = ProgressStyle::with_template("{spinner} {elapsed} {msg}") {
-        bar.set_style(style);
-    }
-    bar
+fn spinner() -> Result<ProgressBar> {
+    progress(ProgressBar::new_spinner(), "{spinner} {elapsed} {msg}")
 }
 
 fn show(bar: &ProgressBar, progress: &Progress) {
@@ -432,14 +416,8 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: Args,
-    }
-
     fn args(line: &str) -> Result<Args, clap::Error> {
-        Line::try_parse_from(std::iter::once("explore").chain(line.split(' '))).map(|it| it.args)
+        Args::try_parse_from(std::iter::once("explore").chain(line.split(' ')))
     }
 
     #[test]

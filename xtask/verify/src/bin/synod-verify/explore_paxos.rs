@@ -8,6 +8,8 @@ use synod_verify::paxos::explore::{System, explore};
 use synod_verify::paxos::{claims, explore_log, log_cluster, register_states};
 use xtask::Verdict;
 
+use crate::report::verdict;
+
 /// Explores the real code. Returns the number of states, or the way to a violation.
 type Explore = fn() -> Result<u64, String>;
 
@@ -23,44 +25,30 @@ const MODELS: &[(&str, bool, Explore)] = &[
 ];
 
 pub(crate) fn run(few: bool) -> Verdict {
-    for (model, _, explore) in MODELS.iter().filter(|(_, in_ci, _)| *in_ci || !few) {
-        let begun = Instant::now();
-        match compare(model, *explore) {
-            Ok(states) => {
-                let seconds = begun.elapsed().as_secs_f64();
-                println!("{model}: {states} states as in the specification, {seconds:.1} s, no violation");
-            }
-            Err(error) => {
-                println!("{model}: {error:#}");
-                return Verdict::Broken;
-            }
-        }
+    let bounds = if few { log_cluster::LEADER_CHANGE } else { log_cluster::WITH_CRASH };
+    let log =
+        || log_cluster::explore(bounds, None).map_err(|path| anyhow!("nodes disagree about the log\n{path}"));
+    let claims =
+        || claims::explore(1, None).map_err(|path| anyhow!("two nodes claim the same register\n{path}"));
+    let models_hold = MODELS.iter().filter(|(_, in_ci, _)| *in_ci || !few).all(|(model, _, explore)| {
+        let compare = || compare(model, *explore).context(*model);
+        holds(compare, model, "states as in the specification", "no violation")
+    });
+    verdict(
+        models_hold
+            && holds(log, "a log whose leader changes", "states", "all nodes have the same decisions")
+            && holds(claims, "a register, with a crash", "states", "at most one node claims it"),
+    )
+}
+
+/// Runs an exploration and prints its result.
+fn holds(explore: impl Fn() -> Result<u64>, name: &str, unit: &str, property: &str) -> bool {
+    let (begun, result) = (Instant::now(), explore());
+    match &result {
+        Ok(states) => println!("{name}: {states} {unit}, {:.1} s, {property}", begun.elapsed().as_secs_f64()),
+        Err(error) => println!("{error:#}"),
     }
-    let begun = Instant::now();
-    match log_cluster::explore(if few { log_cluster::LEADER_CHANGE } else { log_cluster::WITH_CRASH }, None) {
-        Ok(states) => {
-            let seconds = begun.elapsed().as_secs_f64();
-            println!(
-                "a log whose leader changes: {states} states, {seconds:.1} s, all nodes have the same decisions"
-            );
-        }
-        Err(path) => {
-            println!("nodes disagree about the log\n{path}");
-            return Verdict::Broken;
-        }
-    }
-    let begun = Instant::now();
-    match claims::explore(1, None) {
-        Ok(states) => {
-            let seconds = begun.elapsed().as_secs_f64();
-            println!("a register, with a crash: {states} states, {seconds:.1} s, at most one node claims it");
-            Verdict::Holds
-        }
-        Err(path) => {
-            println!("two nodes claim the same register\n{path}");
-            Verdict::Broken
-        }
-    }
+    result.is_ok()
 }
 
 /// Returns the number of states if the code and the specification agree on it.
@@ -75,8 +63,7 @@ fn compare(model: &str, explore: Explore) -> Result<u64> {
 fn expected_states(model: &str) -> Result<u64> {
     let path = xtask::workspace_root()?.join(format!("paxos/spec/{model}.cfg"));
     let cfg = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let states = cfg.lines().find_map(|line| line.strip_prefix("\\* expect: states "));
-    Ok(states.context("the model expects no number of states")?.trim().parse()?)
+    synod_verify::raft::refine::expected_states(&cfg).context("the model expects no number of states")
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use anyhow::{Context as _, Result, ensure};
 use synod_picture::{Kind, Look, Run, page, read_lines, svg};
 use synod_sim::SharedBuffer;
 use synod_transport::trace::read;
-use synod_verify::raft::{registry::Plant, simulate_traced};
 
 use xtask::{Verdict, page_path, workspace_root, write_file};
 
@@ -89,23 +88,16 @@ fn draw(entry: &Entry) -> Result<Run> {
                 fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
             let kept = SharedBuffer::default();
             synod_verify::raft::script::trace(&text, Box::new(kept.clone()))?;
-            recorded(&kept, name)
+            Ok(read_lines(read(&*kept.take()).collect::<Result<_, _>>()?, name)?)
         }
         Source::Simulation(seed, nodes, plant) => {
-            let find = |name| Plant::from_name(name).with_context(|| format!("no fault is called {name}"));
-            let kept = SharedBuffer::default();
-            simulate_traced(seed, nodes, plant.map(find).transpose()?, Box::new(kept.clone()))?;
-            recorded(&kept, entry.name)
+            crate::pages::Simulation { seed, nodes, plant }.run(entry.name)
         }
         Source::Uploader(stage, property) => {
             let run = read_lines(uploader::trace(stage, property)?, entry.name)?;
             Ok(Run { kind: Kind::Explored, ..run })
         }
     }
-}
-
-fn recorded(trace: &SharedBuffer, name: &str) -> Result<Run> {
-    Ok(read_lines(read(&*trace.take()).collect::<Result<_, _>>()?, name)?)
 }
 
 fn look(entry: &Entry, run: &Run) -> Look {

@@ -8,11 +8,11 @@ mod explore_paxos;
 mod gallery;
 mod pages;
 mod plant;
+mod report;
 mod sim;
 mod sim_seeds;
 mod sim_unreliable;
 mod validate;
-mod validate_paxos;
 
 use std::process::ExitCode;
 

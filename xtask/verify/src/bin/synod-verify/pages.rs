@@ -1,4 +1,4 @@
-//! Pages of simulated runs.
+//! A simulated run of Raft: its page, and the command that repeats it.
 
 use std::path::Path;
 
@@ -10,12 +10,15 @@ use synod_verify::raft::registry::Plant;
 use synod_verify::raft::{CHURN, MANAGED};
 use xtask::write_file;
 
+/// The option that hints suggest for [`Simulation::command`].
+pub(crate) const TRACE: &str = "--trace run.ndjson";
+
 /// What to write after `--nodes` to get this cluster.
 pub(crate) fn nodes_option(nodes: u64) -> String {
     if nodes == CHURN { "churn".to_owned() } else { nodes.to_string() }
 }
 
-/// A simulation to draw.
+/// A simulation to run or to draw.
 pub(crate) struct Simulation<'a> {
     pub(crate) seed: u64,
     pub(crate) nodes: u64,
@@ -23,45 +26,50 @@ pub(crate) struct Simulation<'a> {
 }
 
 impl Simulation<'_> {
+    /// The command that repeats the run, with an option that says where to save it.
+    pub(crate) fn command(&self, option: &str) -> String {
+        let plant = self.plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
+        format!(
+            "cargo xtask sim raft --seed {} --nodes {}{plant} {option}",
+            self.seed,
+            nodes_option(self.nodes)
+        )
+    }
+
     /// The name of its page.
-    pub(crate) fn name(&self) -> String {
+    fn name(&self) -> String {
         let plant = self.plant.map(|name| format!("-{name}")).unwrap_or_default();
         format!("raft-{}-nodes-seed-{}{plant}", nodes_option(self.nodes), self.seed)
     }
 
-    fn plant(&self) -> Result<Option<Plant>> {
+    pub(crate) fn plant(&self) -> Result<Option<Plant>> {
         let find = |name: &str| Plant::from_name(name).with_context(|| format!("no fault is called {name}"));
         self.plant.map(find).transpose()
     }
 
     /// Runs the simulation and reads its trace.
-    fn run(&self) -> Result<Run> {
+    pub(crate) fn run(&self, name: &str) -> Result<Run> {
         let kept = SharedBuffer::default();
         synod_verify::raft::simulate_traced(self.seed, self.nodes, self.plant()?, Box::new(kept.clone()))?;
         let bytes = kept.take();
         let lines = read(&*bytes).collect::<Result<_, _>>()?;
-        Ok(read_lines(lines, &self.name())?)
+        Ok(read_lines(lines, name)?)
     }
 
-    /// Runs the simulation and writes its page.
-    pub(crate) fn draw(&self, out: &Path) -> Result<()> {
-        let run = self.run()?;
-        let plant = self.plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
+    /// Runs the simulation and writes its page to this file, or to the default place.
+    pub(crate) fn draw(&self, html: Option<&Path>) -> Result<()> {
+        let out = html.map_or_else(|| xtask::page_path(&self.name()), |path| Ok(path.to_owned()))?;
+        let run = self.run(&self.name())?;
         let look = Look {
             title: match self.plant {
                 None => format!("Seed {}: {}", self.seed, self.cluster()),
                 Some(name) => format!("{name}: {}, seed {}", self.cluster(), self.seed),
             },
             story: checked_story(&run, &self.scene(), self.plant()?.map(|it| (it.name(), it.about()))),
-            command: format!(
-                "cargo xtask sim raft --seed {} --nodes {}{plant} --html {}",
-                self.seed,
-                nodes_option(self.nodes),
-                out.display()
-            ),
+            command: self.command(&format!("--html {}", out.display())),
             ..Look::default()
         };
-        write_file(out, &page(&run, &look))
+        write_file(&out, &page(&run, &look))
     }
 
     fn scene(&self) -> String {

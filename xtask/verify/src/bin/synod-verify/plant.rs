@@ -2,21 +2,21 @@
 
 use std::ops::Range;
 use std::process::Command;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use synod_verify::membership::{Fault, find};
 use synod_verify::raft::leases::stale_read;
 use synod_verify::raft::refine::Module;
-use synod_verify::raft::registry::{ENTRIES, Entry, Plant, entry, explore, rejected};
-use synod_verify::raft::{CHURN, MANAGED};
+use synod_verify::raft::registry::{ENTRIES, Entry, Plant, entry, rejected};
+use synod_verify::raft::small_cluster;
 use synod_verify::registry::{Checker, REJECTED, is_same};
 
 use xtask::Verdict;
 
-use crate::pages::nodes_option;
+use crate::cores;
+use crate::pages::{Simulation, TRACE};
+use crate::report::verdict;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
@@ -43,9 +43,6 @@ pub(crate) struct Args {
 /// The kind of checker that finds the faults of `synod-membership`: a function that returns a counterexample.
 const RULE: &str = "rule";
 
-/// The cluster sizes to simulate, in this order for each seed.
-const SIZES: [u64; 2] = [5, 3];
-
 /// A violation that a checker found.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Finding {
@@ -69,19 +66,13 @@ impl Row {
         self.found.as_ref().is_some_and(|found| self.entry.expects(&found.invariant))
     }
 
-    fn kind(&self) -> &'static str {
-        kind(self.checker)
-    }
-
     /// The command that repeats the check.
     fn again(&self) -> String {
         let name = self.entry.plant.name();
         match (self.checker, &self.found) {
-            (Checker::Simulation { .. } | Checker::Managed { .. } | Checker::Churn { .. }, Some(found)) => {
-                let (seed, nodes) = (found.effort.saturating_sub(1), nodes_option(found.nodes));
-                format!(
-                    "cargo xtask sim raft --seed {seed} --nodes {nodes} --plant {name} --trace run.ndjson"
-                )
+            (Checker::Simulation { .. }, Some(found)) => {
+                let seed = found.effort.saturating_sub(1);
+                Simulation { seed, nodes: found.nodes, plant: Some(name) }.command(TRACE)
             }
             (Checker::Exploration, Some(_)) => format!("cargo xtask explore raft --plant {name}"),
             (Checker::Traces { .. }, Some(_)) => format!("cargo xtask validate --plant {name}"),
@@ -93,7 +84,7 @@ impl Row {
 
 fn kind(checker: Checker) -> &'static str {
     match checker {
-        Checker::Simulation { .. } | Checker::Managed { .. } | Checker::Churn { .. } => "simulation",
+        Checker::Simulation { .. } => "simulation",
         Checker::Leases { .. } => "leases",
         Checker::Exploration => "exploration",
         Checker::Traces { .. } => "traces",
@@ -131,7 +122,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     println!(
         "Faults of stores, networks and clocks are tested by: cargo xtask check storage transport clock"
     );
-    Ok(if bad == 0 { Verdict::Holds } else { Verdict::Broken })
+    Ok(verdict(bad == 0))
 }
 
 /// The faults to test: those of Raft, and those of `synod-membership`. The latter are quick to find, so a sample has all of them.
@@ -167,22 +158,31 @@ fn has_changed(commit: &str) -> Result<bool> {
 fn check(entry: &'static Entry, checker: Checker, most: Option<u64>) -> Result<Row> {
     let begun = Instant::now();
     let at_most = |seeds: u64| most.map_or(seeds, |most| most.min(seeds));
-    let found = match checker {
-        Checker::Simulation { seeds } => simulate(entry.plant, 0..at_most(seeds), &SIZES)?,
-        // Some faults are so rare that only the recorded seed shows them in a reasonable time.
-        Checker::Managed { seeds } if entry.seed >= seeds => {
-            simulate(entry.plant, entry.seed..entry.seed + 1, &[MANAGED])?
+    let found = match (checker, entry.plant) {
+        (Checker::Simulation { seeds, clusters }, plant) => {
+            // Some faults are so rare that only the recorded seed shows them in a reasonable time.
+            let seeds = if entry.seed >= seeds { entry.seed..entry.seed + 1 } else { 0..at_most(seeds) };
+            simulate(plant, seeds, clusters)?
         }
-        Checker::Managed { seeds } => simulate(entry.plant, 0..at_most(seeds), &[MANAGED])?,
-        Checker::Churn { seeds } => simulate(entry.plant, 0..at_most(seeds), &[CHURN])?,
-        Checker::Leases { seeds } => read_stale(entry, at_most(seeds))?,
-        Checker::Exploration => explore(entry.plant, threads())?.map(|found| Finding {
-            effort: found.states,
-            nodes: 0,
-            invariant: found.invariant.to_owned(),
-            text: format!("{} steps: {}", found.length, found.text),
-        }),
-        Checker::Traces { seeds } => trace(entry.plant, at_most(seeds))?,
+        // Only simulations have a driver.
+        (_, Plant::Driver(_)) => None,
+        (Checker::Leases { seeds }, Plant::Core(fault)) => {
+            first_seed(at_most(seeds), entry.breaks, |seed| {
+                stale_read(seed, Some(fault)).map_err(anyhow::Error::msg)
+            })?
+        }
+        (Checker::Exploration, Plant::Core(fault)) => {
+            small_cluster::find(fault, cores::count())?.map(|found| Finding {
+                effort: found.states,
+                nodes: 0,
+                invariant: found.invariant.to_owned(),
+                text: format!("{} steps: {}", found.length, found.text),
+            })
+        }
+        (Checker::Traces { seeds }, Plant::Core(fault)) => {
+            let module = Module::read()?;
+            first_seed(at_most(seeds), REJECTED, |seed| Ok(rejected(&module, fault, seed)?))?
+        }
     };
     Ok(Row { entry, checker, found, seconds: begun.elapsed().as_secs_f64() })
 }
@@ -203,7 +203,7 @@ fn print_line(name: &str, scenario: &str, kind: &str, effort: &str, seconds: f64
 
 fn print(row: &Row) {
     let Row { entry, found, seconds, .. } = row;
-    let (name, scenario, kind) = (entry.plant.name(), entry.scenario, row.kind());
+    let (name, scenario, kind) = (entry.plant.name(), entry.scenario, kind(row.checker));
     let effort = found.as_ref().map_or_else(|| "-".to_owned(), |found| found.effort.to_string());
     let verdict = match found {
         None => format!("NOT FOUND ({})", entry.breaks),
@@ -218,28 +218,15 @@ fn print(row: &Row) {
     }
 }
 
-/// Finds the first seed with which a lease lasts too long.
-fn read_stale(entry: &Entry, seeds: u64) -> Result<Option<Finding>> {
-    let Plant::Core(fault) = entry.plant else { return Ok(None) };
+/// Finds the first seed for which `check` says how it breaks this invariant.
+fn first_seed(
+    seeds: u64,
+    invariant: &str,
+    check: impl Fn(u64) -> Result<Option<String>>,
+) -> Result<Option<Finding>> {
     for seed in 0..seeds {
-        if let Some(text) = stale_read(seed, Some(fault)).map_err(anyhow::Error::msg)? {
-            return Ok(Some(Finding {
-                effort: seed + 1,
-                nodes: 3,
-                invariant: entry.breaks.to_owned(),
-                text,
-            }));
-        }
-    }
-    Ok(None)
-}
-
-/// Finds the first seed whose trace violates the specification.
-fn trace(plant: Plant, seeds: u64) -> Result<Option<Finding>> {
-    let module = Module::read()?;
-    for seed in 0..seeds {
-        if let Some(text) = rejected(&module, plant, seed)? {
-            return Ok(Some(Finding { effort: seed + 1, nodes: 0, invariant: REJECTED.to_owned(), text }));
+        if let Some(text) = check(seed)? {
+            return Ok(Some(Finding { effort: seed + 1, nodes: 0, invariant: invariant.to_owned(), text }));
         }
     }
     Ok(None)
@@ -247,43 +234,23 @@ fn trace(plant: Plant, seeds: u64) -> Result<Option<Finding>> {
 
 /// Finds the lowest seed that violates an invariant, regardless of the order in which threads finish.
 fn simulate(plant: Plant, seeds: Range<u64>, clusters: &[u64]) -> Result<Option<Finding>> {
-    let next = AtomicU64::new(seeds.start);
-    let best: Mutex<Option<Finding>> = Mutex::new(None);
-    let work = || -> Result<()> {
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                return Ok(());
-            }
-            let broken = clusters.iter().find_map(|nodes| {
-                Some((*nodes, synod_verify::raft::simulate(seed, *nodes, Some(plant)).0.violation?))
-            });
-            let Some((nodes, violation)) = broken else { continue };
-            next.store(seeds.end, Ordering::Relaxed);
-            let found = Finding {
+    let run = |seed| {
+        Ok(clusters.iter().find_map(|&nodes| {
+            let broken = synod_verify::raft::simulate(seed, nodes, Some(plant)).0.violation?;
+            Some(Finding {
                 effort: seed + 1,
                 nodes,
-                invariant: violation.invariant.to_owned(),
-                text: violation.text,
-            };
-            let mut best = best.lock().ok().context("another thread has panicked")?;
-            if best.as_ref().is_none_or(|known| found.effort < known.effort) {
-                *best = Some(found);
-            }
-        }
+                invariant: broken.invariant.to_owned(),
+                text: broken.text,
+            })
+        }))
     };
-    std::thread::scope(|scope| {
-        let handles: Vec<_> = (0..threads()).map(|_| scope.spawn(work)).collect();
-        handles.into_iter().try_for_each(|handle| match handle.join() {
-            Ok(result) => result,
-            Err(_) => bail!("a simulation panicked"),
-        })
+    let mut found = Vec::new();
+    cores::run_seeds(seeds, run, |_, finding| {
+        found.extend(finding);
+        found.is_empty()
     })?;
-    best.into_inner().ok().context("a thread has panicked")
-}
-
-fn threads() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
+    Ok(found.into_iter().min())
 }
 
 #[cfg(test)]
@@ -298,7 +265,7 @@ mod tests {
             invariant: invariant.to_owned(),
             text: String::new(),
         });
-        Row { entry, checker: Checker::Simulation { seeds: 10 }, found, seconds: 0.0 }
+        Row { entry, checker: Checker::Simulation { seeds: 10, clusters: &[3] }, found, seconds: 0.0 }
     }
 
     #[test]
@@ -312,8 +279,8 @@ mod tests {
     #[test]
     fn the_lowest_seed_is_reported() {
         let plant = Plant::from_name("skips-entries").expect("there");
-        let found = simulate(plant, 0..20, &SIZES).expect("it runs").expect("found");
-        let again = simulate(plant, 0..found.effort, &SIZES).expect("it runs").expect("found");
+        let found = simulate(plant, 0..20, &[5, 3]).expect("it runs").expect("found");
+        let again = simulate(plant, 0..found.effort, &[5, 3]).expect("it runs").expect("found");
         assert_eq!(again, found);
         assert_eq!(found.invariant, "applied-in-order");
     }

@@ -1,25 +1,23 @@
 //! `cargo xtask sim`: simulates a protocol with many seeds, and checks its invariants after every step.
 
-use std::collections::BTreeMap;
-use std::io::IsTerminal as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
+use synod_verify::coverage::{Counts, add_counts};
 use synod_verify::raft::coverage::EVENTS;
 use synod_verify::raft::registry::Plant;
 use synod_verify::raft::{CHURN, churn, managed};
 
 use xtask::Verdict;
 
-use crate::pages::nodes_option;
-use crate::{cores, pages, sim_seeds, sim_unreliable};
+use crate::pages::{Simulation, TRACE, nodes_option};
+use crate::report::{print_counts, progress, verdict};
+use crate::{cores, sim_seeds, sim_unreliable};
 
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Parser, Clone, Debug)]
 pub(crate) struct Args {
     /// The protocol.
     #[arg(value_parser = ["raft", "lease", "paxos"])]
@@ -74,34 +72,8 @@ impl Args {
     }
 }
 
-/// A simulation to run.
-#[derive(Clone, Debug)]
-struct Simulation {
-    seed: u64,
-    nodes: u64,
-    plant: Option<String>,
-    trace: Option<PathBuf>,
-}
-
-impl Simulation {
-    /// The command that repeats the run.
-    fn command(&self) -> String {
-        let plant = self.plant.as_ref().map(|name| format!(" --plant {name}")).unwrap_or_default();
-        let trace = self.trace.as_deref().unwrap_or_else(|| Path::new("run.ndjson")).display();
-        let nodes = nodes_option(self.nodes);
-        format!("cargo xtask sim raft --seed {} --nodes {nodes}{plant} --trace {trace}", self.seed)
-    }
-
-    /// Writes the page of the run to this file, or to the default place.
-    fn draw(&self, html: Option<&Path>) -> Result<()> {
-        let simulation =
-            pages::Simulation { seed: self.seed, nodes: self.nodes, plant: self.plant.as_deref() };
-        match html {
-            Some(path) => simulation.draw(path),
-            None => simulation.draw(&xtask::page_path(&simulation.name())?),
-        }
-    }
-}
+/// Runs a simulation, and perhaps saves its trace.
+type Runner = fn(&Simulation<'_>, Option<&Path>) -> Result<Report>;
 
 /// The result of a simulation.
 #[derive(Clone, Debug, Default)]
@@ -109,7 +81,7 @@ struct Report {
     /// Number of protocol steps.
     steps: u64,
     /// Faults injected, by kind.
-    faults: BTreeMap<String, u64>,
+    faults: Counts,
     /// The violated invariant, with details.
     violation: Option<String>,
     /// Important events that happened.
@@ -117,12 +89,9 @@ struct Report {
 }
 
 /// Simulates Raft.
-fn raft(simulation: &Simulation) -> Result<Report> {
-    let plant = match &simulation.plant {
-        None => None,
-        Some(name) => Some(Plant::from_name(name).with_context(|| format!("no fault is called {name}"))?),
-    };
-    let (outcome, coverage) = match &simulation.trace {
+fn raft(simulation: &Simulation<'_>, trace: Option<&Path>) -> Result<Report> {
+    let plant = simulation.plant()?;
+    let (outcome, coverage) = match trace {
         None => synod_verify::raft::simulate(simulation.seed, simulation.nodes, plant),
         Some(path) => {
             let file =
@@ -133,15 +102,10 @@ fn raft(simulation: &Simulation) -> Result<Report> {
     };
     Ok(Report {
         steps: outcome.steps,
-        faults: outcome.counts.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect(),
+        faults: outcome.counts,
         violation: outcome.violation.map(|violation| violation.to_string()),
         seen: coverage.all(),
     })
-}
-
-/// The names of all faults that can be planted.
-fn raft_plants() -> Vec<String> {
-    Plant::all().map(|plant| plant.name().to_owned()).collect()
 }
 
 /// The sum over many simulations.
@@ -149,25 +113,21 @@ fn raft_plants() -> Vec<String> {
 struct Sum {
     simulations: u64,
     steps: u64,
-    faults: BTreeMap<String, u64>,
+    faults: Counts,
     /// The number of simulations in which each important event happened.
-    seen: BTreeMap<&'static str, u64>,
+    seen: Counts,
     /// The violation with the lowest seed, regardless of the order in which threads finish.
     found: Option<(u64, u64, String)>,
 }
 
 impl Sum {
-    fn add(&mut self, simulation: &Simulation, report: Report) {
+    fn add(&mut self, seed: u64, nodes: u64, report: Report) {
         self.simulations += 1;
         self.steps += report.steps;
-        for (kind, count) in report.faults {
-            *self.faults.entry(kind).or_default() += count;
-        }
-        for what in report.seen {
-            *self.seen.entry(what).or_default() += 1;
-        }
+        add_counts(&mut self.faults, report.faults);
+        add_counts(&mut self.seen, report.seen.into_iter().map(|event| (event, 1)));
         if let Some(violation) = report.violation {
-            let found = (simulation.seed, simulation.nodes, violation);
+            let found = (seed, nodes, violation);
             if self.found.as_ref().is_none_or(|earlier| found < *earlier) {
                 self.found = Some(found);
             }
@@ -176,6 +136,7 @@ impl Sum {
 }
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
+    ensure!(!args.range().is_empty(), "--seeds must not be zero");
     if args.unreliable {
         return sim_unreliable::run(&args.protocol, args.range(), args.plant.as_deref());
     }
@@ -189,13 +150,13 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         );
         return sim_seeds::run(synod_verify::paxos::simulate_all, args.range(), args.plant.as_deref());
     }
-    ensure!(!args.range().is_empty(), "--seeds must not be zero");
     ensure!(args.trace.is_none() || args.seed.is_some(), "--trace needs --seed");
     if args.html.is_some() {
         let one = args.seed.is_some();
         let planted = args.plant.as_deref().is_some_and(|plant| plant != "all");
         ensure!(one || planted, "--html needs --seed, or --plant with the name of a fault");
     }
+    let plants: Vec<_> = Plant::all().map(Plant::name).collect();
     match args.plant.as_deref() {
         None => {
             let has_changes = args.nodes.contains(&0);
@@ -203,15 +164,10 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
             let changes = changes.chain(churn::EVENTS.iter().filter(|_| args.nodes.contains(&CHURN)));
             without_fault(args, raft, &EVENTS.iter().chain(changes).copied().collect::<Vec<_>>())
         }
-        Some("all") => all_plants(args, &raft_plants(), raft),
+        Some("all") => all_plants(args, &plants, raft),
         Some(name) => {
-            let plants = raft_plants();
-            ensure!(
-                plants.iter().any(|it| it == name),
-                "no fault is called {name}; there are: {}",
-                plants.join(", ")
-            );
-            all_plants(args, &[name.to_owned()], raft)
+            ensure!(plants.contains(&name), "no fault is called {name}; there are: {}", plants.join(", "));
+            all_plants(args, &[name], raft)
         }
     }
 }
@@ -220,11 +176,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 const ENOUGH: u64 = 200;
 
 /// Runs the correct protocol. No seed may violate an invariant, and all important events must have happened.
-fn without_fault(
-    args: &Args,
-    runner: fn(&Simulation) -> Result<Report>,
-    important: &[&'static str],
-) -> Result<Verdict> {
+fn without_fault(args: &Args, runner: Runner, important: &[&'static str]) -> Result<Verdict> {
     let begun = Instant::now();
     let sum = simulate(args, None, runner)?;
     let seconds = begun.elapsed().as_secs_f64();
@@ -234,14 +186,12 @@ fn without_fault(
         "{} simulations, {} steps, {seconds:.1} s, {rate:.0} simulations per second",
         sum.simulations, sum.steps
     );
-    for (kind, count) in &sum.faults {
-        println!("{count:>12}  {kind}");
-    }
+    print_counts(&sum.faults);
     let unseen = coverage(&sum, important);
     let Some((seed, nodes, violation)) = sum.found else {
         println!("no violation");
         if let (Some(seed), Some(nodes), Some(html)) = (args.seed, args.sizes().first(), &args.html) {
-            Simulation { seed, nodes: *nodes, plant: None, trace: None }.draw(Some(html))?;
+            Simulation { seed, nodes: *nodes, plant: None }.draw(Some(html))?;
         }
         if sum.simulations >= ENOUGH && !unseen.is_empty() {
             println!(
@@ -252,11 +202,11 @@ fn without_fault(
         }
         return Ok(Verdict::Holds);
     };
-    let simulation = Simulation { seed, nodes, plant: None, trace: None };
+    let simulation = Simulation { seed, nodes, plant: None };
     println!(
         "Violation at seed {seed} with {} nodes: {violation}. To repeat it: {}",
         nodes_option(nodes),
-        simulation.command()
+        simulation.command(TRACE)
     );
     simulation.draw(args.html.as_deref())?;
     Ok(Verdict::Broken)
@@ -275,18 +225,18 @@ fn coverage(sum: &Sum, important: &[&'static str]) -> Vec<&'static str> {
 }
 
 /// Plants each fault, which must be found.
-fn all_plants(args: &Args, names: &[String], runner: fn(&Simulation) -> Result<Report>) -> Result<Verdict> {
+fn all_plants(args: &Args, names: &[&str], runner: Runner) -> Result<Verdict> {
     ensure!(!names.is_empty(), "there is no fault to plant");
     let mut missed = 0usize;
     for name in names {
         missed += usize::from(!plant(args, name, runner)?);
     }
     println!("{} of {} planted faults found", names.len() - missed, names.len());
-    Ok(if missed == 0 { Verdict::Holds } else { Verdict::Broken })
+    Ok(verdict(missed == 0))
 }
 
 /// Whether a seed finds the fault.
-fn plant(args: &Args, name: &str, runner: fn(&Simulation) -> Result<Report>) -> Result<bool> {
+fn plant(args: &Args, name: &str, runner: Runner) -> Result<bool> {
     let sum = simulate(args, Some(name), runner)?;
     let Some((seed, nodes, violation)) = sum.found else {
         println!(
@@ -295,12 +245,12 @@ fn plant(args: &Args, name: &str, runner: fn(&Simulation) -> Result<Report>) -> 
         );
         return Ok(false);
     };
-    let simulation = Simulation { seed, nodes, plant: Some(name.to_owned()), trace: None };
+    let simulation = Simulation { seed, nodes, plant: Some(name) };
     let seeds = seed - args.range().start + 1;
     println!(
         "{name}: found after {seeds} seeds, {} nodes: {violation}. To repeat it: {}",
         nodes_option(nodes),
-        simulation.command()
+        simulation.command(TRACE)
     );
     if args.html.is_some() {
         simulation.draw(args.html.as_deref())?;
@@ -308,52 +258,25 @@ fn plant(args: &Args, name: &str, runner: fn(&Simulation) -> Result<Report>) -> 
     Ok(true)
 }
 
-/// Runs simulations on all cores. With a planted fault, it starts no new ones after the fault was found. Other threads still
-/// finish their lower seeds, so the result is always the lowest seed that finds it.
-fn simulate(args: &Args, plant: Option<&str>, runner: fn(&Simulation) -> Result<Report>) -> Result<Sum> {
+/// Runs simulations on all cores. With a planted fault, it stops after the lowest seed that finds it.
+fn simulate(args: &Args, plant: Option<&str>, runner: Runner) -> Result<Sum> {
     let range = args.range();
-    let next = AtomicU64::new(range.start);
-    let sum = Mutex::new(Sum::default());
-    let bar = progress(range.end - range.start);
-    let work = || -> Result<()> {
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= range.end {
-                return Ok(());
-            }
-            for nodes in args.sizes() {
-                let simulation = Simulation {
-                    seed,
-                    nodes: *nodes,
-                    plant: plant.map(str::to_owned),
-                    trace: args.trace.clone(),
-                };
-                let report =
-                    runner(&simulation).with_context(|| format!("cannot run: {}", simulation.command()))?;
-                let mut sum = sum.lock().ok().context("another thread has panicked")?;
-                sum.add(&simulation, report);
-                if plant.is_some() && sum.found.is_some() {
-                    next.store(range.end, Ordering::Relaxed);
-                }
-            }
-            bar.inc(1);
-        }
+    let bar = progress(ProgressBar::new(range.end - range.start), "{wide_bar} {pos}/{len} seeds {eta}")?;
+    let trace = args.trace.as_deref();
+    let option = trace.map_or(TRACE.to_owned(), |path| format!("--trace {}", path.display()));
+    let run = |seed, nodes| {
+        let simulation = Simulation { seed, nodes, plant };
+        runner(&simulation, trace).with_context(|| format!("cannot run: {}", simulation.command(&option)))
     };
-    cores::use_all(work)?;
+    let run_sizes = |seed| args.sizes().iter().map(|nodes| run(seed, *nodes)).collect();
+    let mut sum = Sum::default();
+    cores::run_seeds(range, run_sizes, |seed, reports: Vec<Report>| {
+        args.sizes().iter().zip(reports).for_each(|(nodes, report)| sum.add(seed, *nodes, report));
+        bar.inc(1);
+        plant.is_none() || sum.found.is_none()
+    })?;
     bar.finish_and_clear();
-    sum.into_inner().ok().context("a thread has panicked")
-}
-
-/// A progress bar, only on a terminal.
-fn progress(seeds: u64) -> ProgressBar {
-    if !std::io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let bar = ProgressBar::new(seeds);
-    if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos}/{len} seeds {eta}") {
-        bar.set_style(style);
-    }
-    bar
+    Ok(sum)
 }
 
 #[cfg(test)]
@@ -361,21 +284,15 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: Args,
-    }
-
     fn args(line: &str) -> Result<Args, clap::Error> {
-        Line::try_parse_from(std::iter::once("sim").chain(line.split(' '))).map(|it| it.args)
+        Args::try_parse_from(std::iter::once("sim").chain(line.split(' ')))
     }
 
-    fn toy(simulation: &Simulation) -> Result<Report> {
+    fn toy(simulation: &Simulation<'_>, _: Option<&Path>) -> Result<Report> {
         let broken = simulation.plant.is_some() && simulation.seed >= 7;
         let violation = broken.then(|| format!("broken at {}", simulation.seed));
         let seen = if simulation.seed == 3 { vec!["rare"] } else { Vec::new() };
-        Ok(Report { steps: 10, faults: BTreeMap::from([("lost".to_owned(), 2)]), violation, seen })
+        Ok(Report { steps: 10, faults: Counts::from([("lost", 2)]), violation, seen })
     }
 
     #[test]
@@ -400,8 +317,8 @@ mod tests {
         let sum = simulate(&args, Some("toy"), toy).expect("it runs");
         assert_eq!(sum.found, Some((7, 3, "broken at 7".to_owned())));
         assert!(sum.simulations < 2000);
-        let simulation = Simulation { seed: 7, nodes: 3, plant: Some("toy".to_owned()), trace: None };
-        let again = simulation.command();
+        let simulation = Simulation { seed: 7, nodes: 3, plant: Some("toy") };
+        let again = simulation.command(TRACE);
         let again = args_of(again.strip_prefix("cargo xtask sim ").expect("a command"));
         assert_eq!((again.seed, again.nodes, again.plant.as_deref()), (Some(7), vec![3], Some("toy")));
     }
@@ -413,9 +330,9 @@ mod tests {
     #[test]
     fn a_fault_that_no_seed_finds_is_a_failure() {
         let few = args("raft --seeds 5").expect("good");
-        assert_eq!(all_plants(&few, &["toy".to_owned()], toy).expect("it runs"), Verdict::Broken);
+        assert_eq!(all_plants(&few, &["toy"], toy).expect("it runs"), Verdict::Broken);
         let many = args("raft --seeds 50").expect("good");
-        assert_eq!(all_plants(&many, &["toy".to_owned()], toy).expect("it runs"), Verdict::Holds);
+        assert_eq!(all_plants(&many, &["toy"], toy).expect("it runs"), Verdict::Holds);
     }
 
     #[test]

@@ -1,16 +1,15 @@
 //! `cargo xtask sim lease` and `cargo xtask sim paxos`: many seeds, and how often everything happened.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use synod_plant::PlantedFault;
+use synod_verify::coverage::{Counts, add_counts};
 use xtask::Verdict;
 
 use crate::cores;
+use crate::report::print_counts;
 
 /// How many seeds a thread simulates before it asks for more.
 const CHUNK: u64 = 20;
@@ -19,14 +18,13 @@ const ENOUGH: u64 = 60;
 
 /// Simulates seeds, perhaps with a fault. Returns how often everything happened, or a violation.
 type Simulate<F> = fn(Range<u64>, Option<&F>) -> Outcome;
-type Outcome = Result<BTreeMap<&'static str, u64>, String>;
+type Outcome = Result<Counts, String>;
 
 pub(super) fn run<F: PlantedFault>(
     simulate: Simulate<F>,
     seeds: Range<u64>,
     plant: Option<&str>,
 ) -> Result<Verdict> {
-    ensure!(!seeds.is_empty(), "--seeds must not be zero");
     let Some(name) = plant else { return without_fault(simulate, seeds) };
     let faults: Vec<&F> = F::ALL.iter().filter(|it| name == "all" || it.name() == name).collect();
     ensure!(!faults.is_empty(), "no fault is called {name}; `--plant all` lists them");
@@ -52,7 +50,7 @@ fn without_fault<F: PlantedFault>(simulate: Simulate<F>, seeds: Range<u64>) -> R
     match simulate_all(simulate, seeds, None)? {
         Ok(seen) => {
             println!("{count} simulations in {:.0} s, without a violation", begun.elapsed().as_secs_f64());
-            seen.iter().for_each(|(event, count)| println!("{count:>12}  {event}"));
+            print_counts(&seen);
             let never: Vec<_> =
                 seen.iter().filter(|(_, count)| **count == 0).map(|(event, _)| *event).collect();
             if count >= ENOUGH && !never.is_empty() {
@@ -74,30 +72,15 @@ fn simulate_all<F: PlantedFault>(
     seeds: Range<u64>,
     fault: Option<&F>,
 ) -> Result<Outcome> {
-    let next = AtomicU64::new(seeds.start);
-    let sum = Mutex::new(Ok(BTreeMap::new()));
-    let work = || -> Result<()> {
-        loop {
-            let first = next.fetch_add(CHUNK, Ordering::Relaxed);
-            if first >= seeds.end {
-                return Ok(());
-            }
-            let outcome = simulate(first..seeds.end.min(first + CHUNK), fault);
-            let mut sum = sum.lock().ok().context("another thread has panicked")?;
-            match (&mut *sum, outcome) {
-                (Ok(sum), Ok(seen)) => {
-                    for (event, count) in seen {
-                        *sum.entry(event).or_default() += count;
-                    }
-                }
-                (_, Err(violation)) => {
-                    *sum = Err(violation);
-                    next.store(seeds.end, Ordering::Relaxed);
-                }
-                (Err(_), Ok(_)) => {}
-            }
+    let (end, mut sum) = (seeds.end, Ok(Counts::new()));
+    let run = |first| Ok(simulate(first..end.min(first + CHUNK), fault));
+    cores::run_seeds(seeds.step_by(CHUNK.try_into()?), run, |_, outcome| {
+        match (&mut sum, outcome) {
+            (Ok(sum), Ok(seen)) => add_counts(sum, seen),
+            (_, Err(violation)) => sum = Err(violation),
+            (Err(_), Ok(_)) => {}
         }
-    };
-    cores::use_all(work)?;
-    sum.into_inner().ok().context("a thread has panicked")
+        sum.is_ok()
+    })?;
+    Ok(sum)
 }

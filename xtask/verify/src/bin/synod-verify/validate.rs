@@ -2,23 +2,22 @@
 //! `paxos/spec/Log.tla`.
 
 use std::fs::{self, File};
-use std::io::BufReader;
+use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use synod_transport::trace::read;
-use synod_verify::paxos::refine as paxos;
-use synod_verify::raft::Fault;
-use synod_verify::raft::MANAGED;
+use synod_verify::coverage::{Counts, add_counts};
+use synod_verify::paxos::{Fault as PaxosFault, log_cluster::simulate_traced, refine as paxos};
 use synod_verify::raft::refine::{
-    Module, TraceError, simulated as check_simulation, validate_processes, validate_simulation,
+    Module, RunError, TraceError, simulated, validate_processes, validate_simulation,
 };
-use synod_verify::raft::registry::{Plant, rejected};
+use synod_verify::raft::{Fault, MANAGED, registry::rejected};
 
 use xtask::Verdict;
 
-use crate::validate_paxos;
+use crate::report::print_counts;
 
 /// Checks traces against the specification. Without traces, it runs simulations and checks those.
 #[derive(clap::Args, Clone, Debug)]
@@ -48,17 +47,23 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
             args.protocol == "paxos",
             "--record needs `--protocol paxos`; for Raft, use `sim raft --trace`"
         );
-        return validate_paxos::record(args.from, path);
+        return record(args.from, path);
     }
-    if args.protocol == "paxos" && args.traces.is_empty() {
-        return validate_paxos::run(args.from..args.from.saturating_add(args.seeds), args.plant.as_deref());
+    if !args.traces.is_empty() {
+        return recorded(&Module::read()?, &args.traces);
     }
-    let module = Module::read()?;
-    match (&args.plant, args.traces.as_slice()) {
-        (Some(name), _) => planted(&module, args, name),
-        (None, []) => simulated(&module, args),
-        (None, traces) => recorded(&module, traces),
-    }
+    ensure!(args.seeds > 0, "--seeds must not be zero");
+    if args.protocol == "paxos" { simulate_paxos(args) } else { simulate_raft(args) }
+}
+
+/// Saves the trace of the run with this seed.
+fn record(seed: u64, path: &Path) -> Result<Verdict> {
+    let outcome = File::create(path).and_then(|file| simulate_traced(seed, Box::new(BufWriter::new(file))));
+    let outcome = outcome.with_context(|| format!("cannot write {}", path.display()))?;
+    println!("the trace of seed {seed} is in {}", path.display());
+    let Some(violation) = outcome.violation else { return Ok(Verdict::Holds) };
+    println!("seed {seed}: {violation}");
+    Ok(Verdict::Broken)
 }
 
 /// Checks recorded traces.
@@ -149,41 +154,77 @@ fn open(path: &Path) -> Result<BufReader<File>> {
     File::open(path).map(BufReader::new).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// Runs simulations, which must all conform to the specification.
-fn simulated(module: &Module, args: &Args) -> Result<Verdict> {
-    ensure!(args.seeds > 0, "--seeds must not be zero");
-    let (begun, mut steps) = (Instant::now(), 0);
-    for seed in args.from..args.from.saturating_add(args.seeds) {
-        let nodes = match seed % 3 {
-            0 => 3,
-            1 => 5,
-            _ => MANAGED,
-        };
-        match check_simulation(module, seed, nodes, None) {
-            Ok(more) => steps += more,
-            Err(error) => {
-                println!("seed {seed}: {error}");
-                println!("to repeat: cargo xtask validate --from {seed} --seeds 1");
-                return Ok(Verdict::Broken);
-            }
-        }
+fn simulate_raft(args: &Args) -> Result<Verdict> {
+    const COMMAND: &str = "cargo xtask validate";
+    let module = Module::read()?;
+    if let Some(name) = &args.plant {
+        let Some(fault) = Fault::from_name(name) else { bail!("no fault is called {name}") };
+        return planted(args, COMMAND, name, |seed| Ok(rejected(&module, fault, seed)?));
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let nodes = |seed| match seed % 3 {
+        0 => 3,
+        1 => 5,
+        _ => MANAGED,
+    };
+    let mut steps = 0;
+    let check = |seed| simulated(&module, seed, nodes(seed), None).map(|more| steps += more);
+    let Some(seconds) = conform(args, COMMAND, check) else { return Ok(Verdict::Broken) };
     println!("{} simulations conform to the specification, {steps} steps, {seconds:.1} s", args.seeds);
     Ok(Verdict::Holds)
 }
 
-/// Plants a fault, and expects that the specification rejects a run.
-fn planted(module: &Module, args: &Args, name: &str) -> Result<Verdict> {
-    let Some(fault) = Fault::from_name(name) else { bail!("no fault is called {name}") };
+fn simulate_paxos(args: &Args) -> Result<Verdict> {
+    const COMMAND: &str = "cargo xtask validate --protocol paxos";
+    let module = paxos::Module::read()?;
+    if let Some(name) = &args.plant {
+        let Some(fault) = PaxosFault::from_name(name) else { bail!("no fault of Paxos is called {name}") };
+        return planted(args, COMMAND, name, |seed| match paxos::simulated(&module, seed, Some(fault)) {
+            Ok(_) => Ok(None),
+            Err(TraceError::Run(why @ RunError::Refused { .. })) => Ok(Some(why.to_string())),
+            // A run that fails for another reason doesn't count.
+            Err(TraceError::Run(why @ RunError::Unfit { .. })) => {
+                println!("{name}: seed {seed} fails before the specification rejects a step: {why}");
+                Ok(None)
+            }
+            Err(error) => Err(error.into()),
+        });
+    }
+    let mut seen = Counts::new();
+    let check = |seed| paxos::simulated(&module, seed, None).map(|counts| add_counts(&mut seen, counts));
+    let Some(seconds) = conform(args, COMMAND, check) else { return Ok(Verdict::Broken) };
+    println!("{} simulations conform to the specification, {seconds:.1} s", args.seeds);
+    print_counts(&seen);
+    Ok(Verdict::Holds)
+}
+
+/// Runs simulations. If all conform to the specification, returns how many seconds that took.
+fn conform(args: &Args, command: &str, mut check: impl FnMut(u64) -> Result<(), TraceError>) -> Option<f64> {
+    let begun = Instant::now();
     for seed in args.from..args.from.saturating_add(args.seeds) {
-        if let Some(why) = rejected(module, Plant::Core(fault), seed)? {
-            println!("{name}: rejected at seed {seed}: {why}");
-            println!("to repeat: cargo xtask validate --plant {name} --from {seed} --seeds 1");
+        if let Err(error) = check(seed) {
+            println!("seed {seed}: {error}\nto repeat: {command} --from {seed} --seeds 1");
+            return None;
+        }
+    }
+    Some(begun.elapsed().as_secs_f64())
+}
+
+/// Expects that the specification rejects a run with a planted fault.
+fn planted(
+    args: &Args,
+    command: &str,
+    name: &str,
+    rejected: impl Fn(u64) -> Result<Option<String>>,
+) -> Result<Verdict> {
+    let Args { from, seeds, .. } = *args;
+    let again = format!("to repeat: {command} --plant {name}");
+    for seed in from..from.saturating_add(seeds) {
+        if let Some(why) = rejected(seed)? {
+            println!("{name}: rejected at seed {seed}: {why}\n{again} --from {seed} --seeds 1");
             return Ok(Verdict::Holds);
         }
     }
-    println!("{name}: NOT REJECTED in {} runs; to repeat: cargo xtask validate --plant {name}", args.seeds);
+    println!("{name}: NOT REJECTED in {seeds} runs; {again} --from {from} --seeds {seeds}");
     Ok(Verdict::Broken)
 }
 
@@ -211,7 +252,7 @@ mod tests {
     fn multi_paxos_is_detected_and_only_its_simulations_are_checked() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("node-1.life-1.ndjson");
-        assert_eq!(validate_paxos::record(1, &path).expect("a trace"), Verdict::Holds);
+        assert_eq!(record(1, &path).expect("a trace"), Verdict::Holds);
         let module = Module::read().expect("the module");
         assert_eq!(recorded(&module, &[path]).expect("it can be read"), Verdict::Holds);
         let refused = recorded(&module, &[folder.path().to_owned()]).expect_err("a folder of processes");

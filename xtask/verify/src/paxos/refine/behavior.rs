@@ -10,7 +10,7 @@ use synod_transport::replication::TermLog;
 
 use super::log::{ballot_at, len, prefix, shared};
 use super::step::{Hint, State, StepChecker};
-use crate::paxos::log_cluster::Counts;
+use crate::coverage::Counts;
 
 /// The state of the specification, and the steps that led to it.
 #[derive(Debug)]

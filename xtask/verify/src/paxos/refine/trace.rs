@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::raft::refine::RunError;
+use crate::raft::refine::{RunError, unfit};
 use synod_transport::ids::{LogIndex, Position, Term};
 use synod_transport::replication::TermLog;
 use synod_transport::trace::{Line, LineGroup, Value};
@@ -14,7 +14,7 @@ use synod_transport::trace::{Line, LineGroup, Value};
 use super::behavior::Behavior;
 use super::log::len;
 use super::step::{Module, StepChecker};
-use crate::paxos::log_cluster::Counts;
+use crate::coverage::Counts;
 
 /// The name under which the steps of the code are counted.
 pub const STEPS: &str = "steps of the code";
@@ -371,8 +371,4 @@ fn position(value: &Value) -> Option<Position> {
 
 fn runs(value: &Value) -> Option<Vec<(Term, u64)>> {
     value.as_list()?.iter().map(|run| position(run).map(|run| (run.term, run.index.get()))).collect()
-}
-
-fn unfit(line: &Line, text: &str) -> RunError {
-    RunError::Unfit { at: line.at, node: line.node, text: text.to_owned() }
 }

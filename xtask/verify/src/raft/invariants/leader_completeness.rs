@@ -60,11 +60,6 @@ impl LeaderCompleteness {
             Err(format!("{node:?} leads term {term} without the committed entry {newest:?}"))
         }
     }
-
-    /// The committed entries, oldest first.
-    pub fn committed(&self) -> &[Position] {
-        &self.committed
-    }
 }
 
 fn as_offset(index: LogIndex) -> usize {

@@ -52,6 +52,6 @@ pub enum TraceError {
 }
 
 /// An error about lines that contradict each other.
-pub(super) fn unfit(line: &Line, text: &str) -> RunError {
+pub(crate) fn unfit(line: &Line, text: &str) -> RunError {
     RunError::Unfit { at: line.at, node: line.node, text: text.to_owned() }
 }

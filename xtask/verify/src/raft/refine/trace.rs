@@ -18,7 +18,7 @@ use super::spec::{Constants, Module, StepChecker};
 use super::state::{Hint, Image, Memory, Server, State, Step, base};
 use super::window::narrowed;
 use crate::raft::fault::Fault;
-use crate::raft::plant::Plant;
+use crate::raft::setup::Plant;
 use crate::raft::simulation::simulate_traced;
 
 /// Follows one run: the trace of a simulation, or the traces of one process after another.

@@ -4,12 +4,12 @@ use synod_raft::Config;
 use synod_sim::explorer::cluster::{self, Action, BoundsError, State, Tables, Violation};
 use synod_sim::explorer::{ExploreError, Explorer, Path, Progress, Report};
 use synod_transport::ids::NodeId;
-use synod_transport::quorum::{Members, Static};
 use synod_transport::store::LogSummary;
 
 use super::figure3::Figure3;
 use super::setup::Setup;
 use crate::raft::node::{self, Node};
+use crate::raft::setup::{explored_config, fixed};
 
 /// A small cluster of Raft nodes, as a model to explore.
 pub type Cluster = cluster::Cluster<Node, Figure3>;
@@ -91,14 +91,7 @@ pub fn cluster(setup: &Setup) -> Result<Cluster, BoundsError> {
 }
 
 fn start(setup: &Setup, id: NodeId, stored: &LogSummary) -> Result<Node, String> {
-    let ids = (1..=setup.bounds.nodes as u64).map(NodeId::new);
-    let members = Members::new(ids).map_err(|error| error.to_string())?;
-    let mut config = Config::new(id);
-    config.pre_vote = setup.pre_vote;
-    // Check-quorum only prevents steps. Without it, nodes may vote at any time.
-    config.check_quorum = false;
-    config.max_batch = setup.max_batch;
-    config.max_messages_in_flight = setup.window;
-    config.seed = 0;
-    node::start(config, Static::new(members), stored, setup.fault).map_err(|error| error.to_string())
+    let Setup { pre_vote, max_batch, window, bounds, fault, .. } = *setup;
+    let config = Config { pre_vote, max_batch, max_messages_in_flight: window, ..explored_config(id) };
+    node::start(config, fixed(bounds.nodes as u64)?, stored, fault).map_err(|error| error.to_string())
 }

@@ -4,14 +4,12 @@ use synod_sim::explorer::cluster::Bounds;
 use synod_transport::quorum::NodeSet;
 
 use super::exploration::{Explored, Failure, explore};
-use super::setup::Setup;
+use super::setup::{SMALL, Setup};
 use crate::raft::fault::Fault;
 
 /// A planted fault that was found.
 #[derive(Debug)]
 pub struct Found {
-    /// The fault.
-    pub fault: Fault,
     /// The number of steps of the shortest counterexample.
     pub length: usize,
     /// The number of states visited before it was found.
@@ -44,7 +42,6 @@ pub fn find_in(setup: &Setup, fault: Fault, threads: usize) -> Result<Option<Fou
     let length = explored.counterexample().map_or(0, |path| path.steps.len());
     let (states, seconds) = (explored.report.states, explored.report.seconds);
     Ok(Some(Found {
-        fault,
         length,
         states,
         seconds,
@@ -55,22 +52,7 @@ pub fn find_in(setup: &Setup, fault: Fault, threads: usize) -> Result<Option<Fou
 }
 
 /// The smallest bounds in which most faults are found: two terms, and one message at a time.
-const LEAST: Bounds = Bounds {
-    nodes: 3,
-    max_term: 2,
-    max_log: 4,
-    in_flight: 1,
-    loss: true,
-    unsynced: 1,
-    sealed: 2,
-    campaigners: NodeSet::first(3),
-    proposals: 0,
-    crashes: 0,
-    duplicates: 0,
-    intervals: 0,
-    reads: 0,
-    operations: 0,
-};
+const LEAST: Bounds = Bounds { max_log: 4, proposals: 0, crashes: 0, ..SMALL };
 
 /// A setup that is just large enough to find this fault.
 pub const fn setup_for(fault: Fault) -> Setup {

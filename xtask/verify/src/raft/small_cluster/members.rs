@@ -1,12 +1,10 @@
 //! A small cluster whose members change while everything else happens.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-
-use synod_membership::configuration::{Change, Configuration, History, Member, Request, StoreId};
-use synod_raft::{Command, Config};
+use synod_membership::configuration::{Change, Request, StoreId};
+use synod_raft::Command;
 use synod_sim::explorer::cluster::{Action, Bounds, Cluster, State};
 use synod_sim::explorer::{Explorer, Progress, Report};
-use synod_transport::ids::{NodeId, Position};
+use synod_transport::ids::NodeId;
 use synod_transport::machine::Machine as _;
 
 use super::exploration::{Failure, SAFETY};
@@ -14,8 +12,8 @@ use super::figure3::Figure3;
 use crate::raft::fault::Fault;
 use crate::raft::managed::Managed;
 use crate::raft::node;
-
-const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+use crate::raft::setup::explored_config;
+use crate::script::{ADDRESS, first_members};
 
 /// Two voters and a node that may join them: 1 258 856 states.
 pub const fn bounds() -> Bounds {
@@ -33,20 +31,8 @@ pub fn explore_members(
     progress: impl Fn(&Progress) + Sync,
 ) -> Result<(Report<State, Action>, Option<String>), Failure> {
     let start = move |id: NodeId, stored: &_| {
-        let voters =
-            Configuration::new([1, 2].map(|id| (NodeId::new(id), Member::voter(StoreId(id), ADDRESS))));
-        let history = match id.get() {
-            3.. => History::joining(id, Member::learner(StoreId(id.get()), ADDRESS)),
-            _ => History::new(Position::ZERO, voters.map_err(|error| error.to_string())?),
-        };
-        let config = Config {
-            pre_vote: false,
-            check_quorum: false,
-            max_messages_in_flight: 1,
-            seed: 0,
-            ..Config::new(id)
-        };
-        node::start(config, history, stored, fault).map_err(|error| error.to_string())
+        let history = first_members(&[1, 2].map(NodeId::new), id)?;
+        node::start(explored_config(id), history, stored, fault).map_err(|error| error.to_string())
     };
     let cluster = Cluster::new(bounds, Box::new(start), Figure3 { members_change: true })?
         .with_operations(Box::new(operations));

@@ -3,7 +3,7 @@
 use synod_verify::raft::coverage::EVENTS;
 use synod_verify::raft::leases::stale_read;
 use synod_verify::raft::registry::{ENTRIES, Entry, Plant};
-use synod_verify::raft::{CHURN, MANAGED, simulate};
+use synod_verify::raft::simulate;
 use synod_verify::registry::Checker;
 
 /// The first invariant that breaks in simulations of these clusters with this fault. Begins with the recorded seed.
@@ -24,9 +24,7 @@ fn simulations_find_the_faults_as_the_registry_says() {
     for entry in ENTRIES {
         for checker in entry.checkers {
             let found = match (*checker, entry.plant) {
-                (Checker::Simulation { seeds }, _) => first_broken(entry, seeds, &[5, 3]),
-                (Checker::Managed { seeds }, _) => first_broken(entry, seeds, &[MANAGED]),
-                (Checker::Churn { seeds }, _) => first_broken(entry, seeds, &[CHURN]),
+                (Checker::Simulation { seeds, clusters }, _) => first_broken(entry, seeds, clusters),
                 (Checker::Leases { seeds }, Plant::Core(fault)) => {
                     let is_stale = |seed| stale_read(seed, Some(fault)).unwrap().is_some();
                     (0..seeds).any(is_stale).then_some(entry.breaks)

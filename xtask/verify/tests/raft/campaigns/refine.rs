@@ -3,7 +3,7 @@
 use synod_verify::raft::refine::{Module, RunError, TraceError, edges, expected_states, setup_of, simulated};
 use synod_verify::raft::registry::{self, Plant};
 use synod_verify::raft::small_cluster::{Setup, explore};
-use synod_verify::raft::{Fault, MANAGED};
+use synod_verify::raft::{CHURN, Fault, MANAGED};
 use synod_verify::registry::Checker;
 
 /// The cfgs of `Raft.tla` that describe an exploration, with the number of states that TLC finds.
@@ -93,7 +93,10 @@ fn every_other_planted_fault_has_a_model_that_finds_it() {
     };
     let is_specified = |fault: &Fault| {
         let entry = registry::entry(Plant::Core(*fault)).unwrap();
-        !matches!(entry.checkers, [Checker::Managed { .. } | Checker::Churn { .. } | Checker::Leases { .. }])
+        !matches!(
+            entry.checkers,
+            [Checker::Simulation { clusters: [MANAGED | CHURN], .. } | Checker::Leases { .. }]
+        )
     };
     let without: Vec<_> = Fault::ALL
         .iter()
