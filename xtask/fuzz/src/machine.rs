@@ -10,13 +10,13 @@ use synod_membership::configuration::{
 use synod_raft::{Ballot, Config, News, Raft};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::log::{Runs, Span};
-use synod_transport::machine::{Effects, Fatal, Input, Machine as _, Message as _};
+use synod_transport::machine::{Effects, Fatal, Input, Machine as _};
 use synod_transport::replication::{ReplicatedLog, TermLog};
 use synod_transport::store::snapshot::Chunk;
 use synod_transport::store::{LogSummary, Receipt, SnapshotMeta};
 use synod_transport::time::Instant;
-use synod_transport::wire::Writer;
 
+use crate::messages::encoded;
 use crate::tape::Tape;
 
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
@@ -95,12 +95,6 @@ fn start(tape: &mut Tape<'_>) -> Option<Node> {
 pub(crate) fn voters(count: u64) -> Configuration {
     let members = (1..=count).map(|id| (NodeId::new(id), Member::voter(StoreId(id), ADDRESS)));
     Configuration::new(members).expect("valid members")
-}
-
-fn encoded(configuration: &Configuration) -> Bytes {
-    let mut out = Writer::default();
-    configuration.encode(&mut out);
-    out.take()
 }
 
 /// A node, and what must never decrease.

@@ -11,7 +11,6 @@ use synod_transport::host;
 use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Entry, EntryKind, Runs, Span};
 use synod_transport::machine::{self, Effects, Input, Machine as _, Message as _};
-use synod_transport::net::Frame;
 use synod_transport::store::snapshot::Chunk;
 use synod_transport::store::{HardState, SnapshotMeta};
 use synod_transport::time::Instant;
@@ -149,7 +148,7 @@ pub fn host_frame(data: &[u8]) {
     let Ok(message) = host::decode::<Message>(Bytes::copy_from_slice(data), &mut entries) else { return };
     let mut writer = Writer::default();
     let frame = host::encode(&message, &entries, &mut writer);
-    assert_eq!(joined(&frame), data, "a frame has two encodings");
+    assert_eq!(frame.join(), data, "a frame has two encodings");
     let positions: Vec<Position> = entries.iter().map(|entry| entry.position).collect();
     let Some(span) = message.span().copied() else {
         assert!(
@@ -168,12 +167,6 @@ pub fn host_frame(data: &[u8]) {
     assert_eq!(both, positions, "splitting changed the entries");
 }
 
-pub(crate) fn joined(frame: &Frame) -> Vec<u8> {
-    let mut all = frame.head.to_vec();
-    frame.parts.iter().for_each(|part| all.extend_from_slice(part));
-    all
-}
-
 /// Frames with and without payloads, some of them long.
 pub fn host_frame_seeds() -> Vec<Vec<u8>> {
     let frame = |message: &Message| {
@@ -183,7 +176,7 @@ pub fn host_frame_seeds() -> Vec<Vec<u8>> {
             Entry { position, kind, payload: vec![b'x'; at * 200].into() }
         };
         let entries: Vec<Entry> = positions.into_iter().zip(0..).map(entry).collect();
-        joined(&host::encode(message, &entries, &mut Writer::default()))
+        host::encode(message, &entries, &mut Writer::default()).join().to_vec()
     };
     some_messages().iter().map(frame).collect()
 }

@@ -13,7 +13,7 @@ use synod_transport::store::snapshot::Chunk;
 use synod_transport::wire::{Reader, Writer};
 
 use crate::machine::voters;
-use crate::messages::{encoded, joined};
+use crate::messages::encoded;
 
 pub(crate) type LogMessage = synod_paxos::log::Message<Configuration>;
 
@@ -49,7 +49,7 @@ pub fn paxos_frame(data: &[u8]) {
         return;
     }
     let frame = host::encode(&message, &entries, &mut Writer::default());
-    assert_eq!(joined(&frame), data, "a frame has two encodings");
+    assert_eq!(frame.join(), data, "a frame has two encodings");
     let keep = data.last().copied().unwrap_or(0);
     let (head, rest) = message.split(keep.into());
     let spans = [Some(head), rest].into_iter().flatten().filter_map(|part| part.span().copied());
@@ -74,7 +74,7 @@ pub fn paxos_frame_seeds() -> Vec<Vec<u8>> {
             |position| Entry { position, kind: EntryKind::Command, payload: Bytes::from_static(b"xyz") };
         let entries: Vec<_> =
             message.span().map_or_else(Vec::new, |span| span.positions().map(entry).collect());
-        joined(&host::encode(&message, &entries, &mut Writer::default()))
+        host::encode(&message, &entries, &mut Writer::default()).join().to_vec()
     };
     let numbered = NUMBERED.map(|kind| (kind, Body::Number(5)));
     numbered.into_iter().chain(accepts.map(|body| (Kind::Accept, body))).map(frame).collect()
