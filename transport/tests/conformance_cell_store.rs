@@ -1,7 +1,6 @@
 //! Runs the conformance suite for cell stores on this crate's store, and on stores that are broken on purpose.
 
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, Position, WriteId};
@@ -11,9 +10,9 @@ use synod_transport::store::{
     Batch, Cell, CellStore, HardState, LogStore, LogSummary, MemLogStore, Receipt, StoreError,
 };
 use synod_transport::testing::cell_store::{check, conformance};
-use synod_transport::testing::log_store::{self, Harness};
+use synod_transport::testing::log_store;
 
-use crate::conformance_log_store::Memory;
+use crate::disk::{Disk, Memory, Simulated};
 
 #[test]
 fn the_in_memory_store_passes_with_automatic_and_manual_syncs() {
@@ -102,6 +101,12 @@ impl Broken {
         let (opened, synced) = (batches.len() as u64, batches.len());
         Self { fault, batches, view, durable, opened, synced, failed: false }
     }
+}
+
+impl Simulated for Broken {
+    fn fail(&mut self) {
+        self.failed = true;
+    }
 
     fn sync(&mut self) {
         if !self.failed {
@@ -139,6 +144,11 @@ impl Broken {
         }
         Self::open(self.fault, self.batches)
     }
+}
+
+fn disks(fault: Fault) -> impl FnMut() -> Disk<Broken> {
+    let mut seeds = 0..;
+    move || Disk(Box::new(move || Broken::open(fault, Vec::new())), Rng::new(seeds.next().unwrap()))
 }
 
 impl LogStore for Broken {
@@ -255,42 +265,6 @@ impl CellStore for Broken {
         }
         Ok(())
     }
-}
-
-struct Disk {
-    fault: Fault,
-    rng: Rng,
-}
-
-impl Harness for Disk {
-    type Store = Broken;
-
-    fn create(&mut self) -> Broken {
-        Broken::open(self.fault, Vec::new())
-    }
-
-    fn settle(&mut self, store: &mut Broken) {
-        store.sync();
-    }
-
-    fn crash(&mut self, store: Broken) -> Option<Broken> {
-        Some(store.crash(&mut self.rng))
-    }
-
-    fn fail(&mut self, store: &mut Broken) -> bool {
-        store.failed = true;
-        true
-    }
-
-    fn patience(&self) -> Duration {
-        Duration::ZERO // `settle` does everything
-    }
-}
-
-/// Creates harnesses with different random numbers.
-fn disks(fault: Fault) -> impl FnMut() -> Disk {
-    let mut seeds = 0..;
-    move || Disk { fault, rng: Rng::new(seeds.next().unwrap()) }
 }
 
 #[synod_slow::slow]

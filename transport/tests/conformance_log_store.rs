@@ -1,33 +1,14 @@
 //! Runs the conformance suite for log stores on this crate's store, and on stores that are broken on purpose.
 
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::Entry;
 use synod_transport::rng::Rng;
-use synod_transport::store::{Batch, HardState, LogStore, LogSummary, MemLogStore, Receipt, StoreError};
-use synod_transport::testing::log_store::{Harness, check, conformance};
+use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, StoreError};
+use synod_transport::testing::log_store::{check, conformance};
 
-pub(crate) struct Memory {
-    pub(crate) manual: bool,
-}
-
-impl Harness for Memory {
-    type Store = MemLogStore;
-
-    fn create(&mut self) -> MemLogStore {
-        if self.manual { MemLogStore::with_manual_sync() } else { MemLogStore::new() }
-    }
-
-    fn settle(&mut self, store: &mut MemLogStore) {
-        store.sync();
-    }
-
-    fn crash(&mut self, _: MemLogStore) -> Option<MemLogStore> {
-        None
-    }
-}
+use crate::disk::{Disk, Memory, Simulated};
 
 #[test]
 fn the_in_memory_store_passes_with_automatic_and_manual_syncs() {
@@ -72,7 +53,7 @@ faults! {
     TakesBatchesAfterAFailure,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Owned {
     truncate_from: Option<LogIndex>,
     append: Vec<Entry>,
@@ -119,6 +100,7 @@ impl State {
 }
 
 /// A simulated disk, usually with a fault.
+#[derive(Default)]
 struct Broken {
     fault: Fault,
     state: State,
@@ -134,19 +116,36 @@ struct Broken {
 
 impl Broken {
     fn new(fault: Fault, state: State) -> Self {
-        let durable = state.clone();
-        let unsynced = Vec::new();
-        Self {
-            fault,
-            state,
-            durable,
-            unsynced,
-            submitted: 0,
-            synced: 0,
-            reported: 0,
-            failed: false,
-            waker: None,
+        Self { fault, durable: state.clone(), state, ..Self::default() }
+    }
+
+    fn check(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
+        let fault = self.fault;
+        let base = self.state.base.index.get();
+        let mut last = self.state.last();
+        if batch.id.get() != self.submitted + 1 && fault != Fault::AcceptsAnyId {
+            return Err(StoreError::Misuse("number"));
         }
+        if let Some(from) = batch.truncate_from.map(LogIndex::get) {
+            if from <= base || from > last + 1 {
+                return Err(StoreError::Misuse("truncation"));
+            }
+            last = from - 1;
+        }
+        for entry in batch.append.iter() {
+            let hole = entry.position.index.get() != last + 1;
+            if hole && fault != Fault::AcceptsAGap {
+                return Err(StoreError::Misuse("hole"));
+            }
+            last = entry.position.index.get();
+        }
+        Ok(())
+    }
+}
+
+impl Simulated for Broken {
+    fn fail(&mut self) {
+        self.failed = true;
     }
 
     fn sync(&mut self) {
@@ -172,13 +171,7 @@ impl Broken {
             }
             Fault::KeepsALaterBatchOnly if kept + 1 < batches.len() => {
                 batches.drain(..kept);
-                let left = Owned {
-                    append: Vec::new(),
-                    truncate_from: None,
-                    purge_through: None,
-                    ..batches[1].clone()
-                };
-                batches = vec![left];
+                batches = vec![Owned { hard_state: batches[1].hard_state, ..Owned::default() }];
             }
             Fault::HardStateBeforeItsEntries => {
                 for batch in &mut batches[kept..] {
@@ -200,29 +193,11 @@ impl Broken {
         }
         Self::new(self.fault, self.durable)
     }
+}
 
-    fn check(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        let fault = self.fault;
-        let base = self.state.base.index.get();
-        let mut last = self.state.last();
-        if batch.id.get() != self.submitted + 1 && fault != Fault::AcceptsAnyId {
-            return Err(StoreError::Misuse("number"));
-        }
-        if let Some(from) = batch.truncate_from.map(LogIndex::get) {
-            if from <= base || from > last + 1 {
-                return Err(StoreError::Misuse("truncation"));
-            }
-            last = from - 1;
-        }
-        for entry in batch.append.iter() {
-            let hole = entry.position.index.get() != last + 1;
-            if hole && fault != Fault::AcceptsAGap {
-                return Err(StoreError::Misuse("hole"));
-            }
-            last = entry.position.index.get();
-        }
-        Ok(())
-    }
+fn disks(fault: Fault) -> impl FnMut() -> Disk<Broken> {
+    let mut seeds = 1..;
+    move || Disk(Box::new(move || Broken::new(fault, State::default())), Rng::new(seeds.next().unwrap()))
 }
 
 impl LogStore for Broken {
@@ -324,43 +299,9 @@ impl LogStore for Broken {
     }
 }
 
-struct Disk {
-    fault: Fault,
-    rng: Rng,
-}
-
-impl Harness for Disk {
-    type Store = Broken;
-
-    fn create(&mut self) -> Broken {
-        Broken::new(self.fault, State::default())
-    }
-
-    fn settle(&mut self, store: &mut Broken) {
-        store.sync();
-    }
-
-    fn crash(&mut self, store: Broken) -> Option<Broken> {
-        Some(store.crash(&mut self.rng))
-    }
-
-    fn fail(&mut self, store: &mut Broken) -> bool {
-        store.failed = true;
-        true
-    }
-
-    fn patience(&self) -> Duration {
-        Duration::ZERO // `settle` does everything
-    }
-}
-
 #[test]
 fn a_correct_simulated_disk_passes() {
-    let mut seed = 0;
-    let tally = conformance(|| {
-        seed += 1;
-        Disk { fault: Fault::None, rng: Rng::new(seed) }
-    });
+    let tally = conformance(disks(Fault::None));
     assert!(tally.crashes > 200 && tally.unattested > 200 && tally.failures == 3, "{tally:?}");
     println!("{tally:?}");
 }
@@ -368,12 +309,7 @@ fn a_correct_simulated_disk_passes() {
 #[test]
 fn every_broken_store_fails() {
     for &fault in FAULTS {
-        let mut seed = 0;
-        let make = || {
-            seed += 1;
-            Disk { fault, rng: Rng::new(seed) }
-        };
-        match check(make, 100) {
+        match check(disks(fault), 100) {
             Err(violation) => println!("{fault:?}: {violation}"),
             Ok(tally) => panic!("{fault:?} was not found: {tally:?}"),
         }

@@ -1,87 +1,34 @@
 //! How a host sends messages with entries, and what it does when the disk stalls or fails.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::task::{Context, Poll};
 
-use synod_transport::host::{Host, HostError};
-use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
+use synod_transport::host::{Host, HostError, decode};
+use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Entry, Runs, Span};
-use synod_transport::machine::{Effects, Fatal, Input, Machine, Message};
+use synod_transport::machine::{Effects, Input, Machine, Message};
 use synod_transport::net::Class;
 use synod_transport::store::{
     Append, Batch, Body, LogStore, LogSummary, MemLogStore, Receipt, StoreError, Write,
 };
 use synod_transport::time::Instant;
-use synod_transport::wire::{Reader, WireError, Writer};
 
-/// A message that carries entries, and one more field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Move(Span, u8);
-
-impl Message for Move {
-    fn class(&self) -> Class {
-        Class::Data
-    }
-    fn span(&self) -> Option<&Span> {
-        Some(&self.0)
-    }
-    fn split(self, keep: u32) -> (Self, Option<Self>) {
-        let (head, tail) = self.0.split(keep);
-        (Self(head, self.1), (!tail.is_empty()).then_some(Self(tail, self.1)))
-    }
-    fn encode(&self, out: &mut Writer) {
-        self.0.encode(out);
-        out.u8(self.1);
-    }
-    fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        Ok(Self(Span::decode(from, 1 << 20)?, from.u8()?))
-    }
-}
+use crate::puppet::Note::{self, Move};
+use crate::puppet::{Cue, Log, Puppet};
 
 /// Appends proposed entries and sends the whole log to node 2.
-#[derive(Debug, Default)]
-struct Sender {
-    last: Position,
-    writes: WriteId,
-}
-
-impl Machine for Sender {
-    type Message = Move;
-    type Command = ();
-    type News = Infallible;
-
-    fn id(&self) -> NodeId {
-        NodeId::new(1)
+fn sender(log: &mut Log, input: &Cue<'_>, effects: &mut Effects<Note>) {
+    if let Input::Message { from, message, .. } = input {
+        // The reply must wait until the proposed entries are durable.
+        effects.send_after(log.writes, *from, message.clone());
     }
-
-    fn step(
-        &mut self,
-        _: Instant,
-        input: Input<'_, Move, ()>,
-        effects: &mut Effects<Move>,
-    ) -> Result<(), Fatal> {
-        if let Input::Message { from, message, .. } = &input {
-            // The reply must wait until the proposed entries are durable.
-            effects.send_after(self.writes, *from, *message);
-        }
-        if let Input::Propose { count, .. } = input {
-            let span = Span { after: self.last, runs: Runs::one(Term::new(1), count) };
-            self.last = span.last();
-            self.writes = self.writes.next();
-            effects.write = Some(Write {
-                id: self.writes,
-                truncate_from: None,
-                append: Some(Append { span, body: Body::Proposed }),
-                hard_state: None,
-                purge_through: None,
-            });
-            effects.send(
-                NodeId::new(2),
-                Move(Span { after: Position::ZERO, runs: Runs::one(Term::new(1), count) }, 0),
-            );
-        }
-        Ok(())
+    if let Input::Propose { count, .. } = *input {
+        let span = Span { after: log.last, runs: Runs::one(Term::new(1), count) };
+        log.last = span.last();
+        log.writes = log.writes.next();
+        let append = Some(Append { span, body: Body::Proposed });
+        effects.write = Some(Write { append, ..Write::new(log.writes) });
+        effects.send(NodeId::new(2), Move(Span { after: Position::ZERO, ..span }, 0));
     }
 }
 
@@ -126,21 +73,21 @@ impl LogStore for Watched {
 const ENTRIES: usize = 1000;
 
 /// A host with one message in its outbox: a thousand entries with payloads of this size.
-fn host_with_entries_of(bytes: usize) -> Host<Sender, Watched> {
-    let mut host = Host::new(Sender::default(), Watched::default(), LogIndex::ZERO);
+fn host_with_entries_of(bytes: usize) -> Host<Puppet, Watched> {
+    let mut host = Host::new(<Puppet>::new(sender), Watched::default(), LogIndex::ZERO);
     let mut payloads = vec![vec![7u8; bytes].into(); ENTRIES];
     host.propose(Instant::ZERO, Tag::new(1), &mut payloads).unwrap();
     host
 }
 
 /// Sends everything and returns the length of each frame. Fails unless each entry arrives once and in order.
-fn frame_lengths(host: &mut Host<Sender, Watched>, max_bytes: usize) -> Vec<usize> {
+fn frame_lengths(host: &mut Host<Puppet, Watched>, max_bytes: usize) -> Vec<usize> {
     let (mut received, mut lengths) = (Vec::new(), Vec::new());
     host.drain_frames(max_bytes, |to, class, frame| {
         assert_eq!((to, class), (NodeId::new(2), Class::Data));
         lengths.push(frame.len());
-        let message: Move = synod_transport::host::decode(frame.join(), &mut received).unwrap();
-        assert!(!message.0.is_empty());
+        let message: Note = decode(frame.join(), &mut received).unwrap();
+        assert!(!message.span().unwrap().is_empty());
     });
     let positions: Vec<u64> = received.iter().map(|entry| entry.position.index.get()).collect();
     assert_eq!(positions, (1..=ENTRIES as u64).collect::<Vec<_>>());
@@ -187,7 +134,7 @@ fn only_equal_messages_share_a_frame() {
         host.store().read.set(0);
         host.drain_frames(max_bytes, |to, _, frame| {
             let mut entries = Vec::new();
-            let Move(_, field) = synod_transport::host::decode(frame.join(), &mut entries).unwrap();
+            let Move(_, field) = decode(frame.join(), &mut entries).unwrap() else { panic!("no entries") };
             received.extend(entries.iter().map(|entry| ((to, field), entry.position, entry.payload.len())));
         });
         let expected = peers.iter().flat_map(|peer| span.positions().map(|at| (*peer, at, payload_bytes)));
@@ -210,12 +157,12 @@ fn damage_found_while_sending_stops_the_host() {
 fn replies_do_not_pile_up_while_the_disk_is_stalled() {
     use synod_transport::host::MAX_SEALED;
 
-    let mut host = Host::new(Sender::default(), MemLogStore::default(), LogIndex::ZERO);
+    let mut host = Host::new(<Puppet>::new(sender), MemLogStore::default(), LogIndex::ZERO);
     host.propose(Instant::ZERO, Tag::ZERO, &mut vec![vec![1].into()]).unwrap();
     let question = Move(Span { after: Position::ZERO, runs: Runs::none() }, 0);
     for _ in 0..MAX_SEALED {
         assert!(host.has_room());
-        host.deliver(Instant::ZERO, NodeId::new(2), question, &mut Vec::new()).unwrap();
+        host.deliver(Instant::ZERO, NodeId::new(2), question.clone(), &mut Vec::new()).unwrap();
     }
     assert!(!host.has_room(), "the driver must notice");
     let mut cx = Context::from_waker(std::task::Waker::noop());
@@ -227,7 +174,7 @@ fn replies_do_not_pile_up_while_the_disk_is_stalled() {
 #[synod_slow::slow]
 #[test]
 fn a_machine_that_answers_itself_without_end_is_stopped() {
-    let mut host = Host::new(Sender::default(), MemLogStore::new(), LogIndex::ZERO);
+    let mut host = Host::new(<Puppet>::new(sender), MemLogStore::new(), LogIndex::ZERO);
     let message = Move(Span { after: Position::ZERO, runs: Runs::one(Term::new(1), 1) }, 0);
     let result = host.deliver(Instant::ZERO, host.machine().id(), message, &mut Vec::new());
     assert!(matches!(result, Err(HostError::Machine(_))), "{result:?}");

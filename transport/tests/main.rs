@@ -4,8 +4,9 @@
 /// Declares `Fault`, the ways in which an implementation is broken on purpose, and `FAULTS`, all of them but `None`.
 macro_rules! faults {
     ($($fault:ident,)+) => {
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         enum Fault {
+            #[default]
             None,
             $($fault,)+
         }
@@ -21,6 +22,8 @@ mod compat_api;
 mod conformance_cell_store;
 mod conformance_log_store;
 mod conformance_net;
+mod disk;
 mod host;
+mod puppet;
 mod quorum;
 mod trace;

@@ -1,109 +1,32 @@
 //! Traces of a host: every kind of event, complete steps, and no extra work without a recorder.
 #![cfg(feature = "trace")]
 
-use std::cell::Cell;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::log::{Runs, Span};
-use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message, Refusal, Role};
-use synod_transport::net::Class;
+use synod_transport::machine::{Effects, Event, Input, Refusal, Role};
 use synod_transport::store::{Append, Body, HardState, MemLogStore, Write};
 use synod_transport::time::Instant;
 use synod_transport::trace::{Line, LineGroup, Ndjson, Recorder, TraceEvent, Value, groups, read};
-use synod_transport::wire::{Reader, WireError, Writer};
 
-thread_local! {
-    static LOOKS: Cell<u32> = const { Cell::new(0) };
-}
+use crate::puppet::{Cue, LOOKS, Log, Note, Pull, Puppet};
 
-/// Counts how often a machine or message is asked to describe itself.
-fn look() {
-    LOOKS.set(LOOKS.get() + 1);
-}
-
-/// A message with a number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Note(u64);
-
-impl Message for Note {
-    fn class(&self) -> Class {
-        Class::Control
-    }
-    fn encode(&self, out: &mut Writer) {
-        out.u64(self.0);
-    }
-    fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        from.u64().map(Self)
-    }
-    fn name(&self) -> &'static str {
-        look();
-        "Note"
-    }
-    fn noun(&self) -> &'static str {
-        look();
-        "NoteRequest"
-    }
-    fn observe(&self) -> Value {
-        look();
-        Value::record([("number", self.0.into())])
-    }
-}
-
-/// Returns the effects that a test asks for, and counts its steps.
-#[derive(Default)]
-struct Puppet {
-    steps: u64,
-    broken: bool,
-}
-
-type Pull = fn(&mut Effects<Note>);
-
-impl Machine for Puppet {
-    type Message = Note;
-    type Command = Pull;
-    type News = Infallible;
-
-    fn id(&self) -> NodeId {
-        NodeId::new(1)
-    }
-
-    fn observe(&self) -> Value {
-        look();
-        Value::record([("steps", self.steps.into())])
-    }
-
-    fn observe_command(&self, _: &Pull) -> Value {
-        look();
-        Value::word("pull")
-    }
-
-    fn step(
-        &mut self,
-        _: Instant,
-        input: Input<'_, Note, Pull>,
-        to: &mut Effects<Note>,
-    ) -> Result<(), Fatal> {
-        self.steps += 1;
-        if self.broken {
-            return Err(Fatal("as planted"));
+/// Returns the effects that a test asks for.
+fn obey(_: &mut Log, input: &Cue<'_>, to: &mut Effects<Note>) {
+    match *input {
+        Input::Command { command: pull, .. } => pull(to),
+        Input::Propose { tag, count, .. } => {
+            let first = LogIndex::new(2);
+            to.events.push(Event::Accepted { tag, term: Term::new(1), first, count });
+            let span = Span { after: Position::new(1, 1), runs: Runs::one(Term::new(1), count) };
+            let append = Some(Append { span, body: Body::Proposed });
+            to.write = Some(write(2, append));
         }
-        match input {
-            Input::Command { command: pull, .. } => pull(to),
-            Input::Propose { tag, count, .. } => {
-                let first = LogIndex::new(2);
-                to.events.push(Event::Accepted { tag, term: Term::new(1), first, count });
-                let span = Span { after: Position::new(1, 1), runs: Runs::one(Term::new(1), count) };
-                let append = Some(Append { span, body: Body::Proposed });
-                to.write = Some(write(2, append));
-            }
-            Input::Read { tag } => to.events.push(Event::Refused { tag, reason: Refusal::Busy }),
-            _ => {}
-        }
-        Ok(())
+        Input::Read { tag } => to.events.push(Event::Refused { tag, reason: Refusal::Busy }),
+        _ => {}
     }
 }
 
@@ -119,8 +42,8 @@ fn everything(to: &mut Effects<Note>) {
         hard_state: Some(HardState::from_array([0x0a, 0xff])),
         ..write(1, Some(Append { span, body: Body::Blank }))
     });
-    to.send(NodeId::new(2), Note(1));
-    to.send_after(WriteId::new(1), NodeId::new(3), Note(2));
+    to.send(NodeId::new(2), Note::Number(1));
+    to.send_after(WriteId::new(1), NodeId::new(3), Note::Number(2));
     to.apply_through = LogIndex::new(1);
     to.events.push(Event::Role { role: Role::Leader, term: Term::new(1), leader });
     to.events.push(Event::ReadReady { tag: Tag::new(8), index: LogIndex::new(1) });
@@ -149,7 +72,7 @@ fn all_inputs(host: &mut Host<Puppet, MemLogStore>) {
     assert!(host.poll_durable(at(25), &mut cx).is_pending());
     host.store_mut().sync();
     assert!(host.poll_durable(at(30), &mut cx).is_ready());
-    host.deliver(at(40), NodeId::new(2), Note(7), &mut Vec::new()).unwrap();
+    host.deliver(at(40), NodeId::new(2), Note::Number(7), &mut Vec::new()).unwrap();
     host.receive(at(50), NodeId::new(2), b"short"[..].into()).unwrap_err();
     host.propose(at(60), Tag::new(4), &mut vec!["a".into(), "b".into()]).unwrap();
     host.read(at(70), Tag::new(5)).unwrap();
@@ -158,7 +81,7 @@ fn all_inputs(host: &mut Host<Puppet, MemLogStore>) {
 }
 
 fn host() -> Host<Puppet, MemLogStore> {
-    Host::new(Puppet::default(), MemLogStore::with_manual_sync(), LogIndex::ZERO)
+    Host::new(Puppet::new(obey), MemLogStore::with_manual_sync(), LogIndex::ZERO)
 }
 
 fn recorded(mut host: Host<Puppet, MemLogStore>, act: impl FnOnce(&mut Host<Puppet, MemLogStore>)) -> String {
@@ -227,7 +150,8 @@ fn a_trace_is_read_back_as_complete_steps() {
 
 #[test]
 fn a_failed_step_is_complete_and_the_last() {
-    let broken = Puppet { broken: true, ..Puppet::default() };
+    let mut broken = Puppet::new(obey);
+    broken.broken = true;
     let broken = Host::new(broken, MemLogStore::with_manual_sync(), LogIndex::ZERO);
     let text = recorded(broken, |host| {
         host.wake(Instant::from_nanos(3)).unwrap_err();
@@ -245,7 +169,7 @@ fn nothing_is_sent_if_the_store_rejects_the_write() {
     let text = recorded(host(), |host| {
         let gap: Pull = |to| {
             to.write = Some(write(9, None));
-            to.send(NodeId::new(2), Note(1));
+            to.send(NodeId::new(2), Note::Number(1));
         };
         host.command(Instant::ZERO, Tag::new(5), gap).unwrap_err();
     });
