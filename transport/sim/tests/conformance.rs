@@ -5,21 +5,25 @@ use std::task::{Context, Waker};
 use synod_sim::disk::SimDisk;
 use synod_sim::network::{SimEndpoint, SimNetwork};
 use synod_sim::options::Options;
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{NodeId, Position, WriteId};
+use synod_transport::log::Entry;
 use synod_transport::net::{Class, Frame, Inbound, Transport};
 use synod_transport::rng::Rng;
+use synod_transport::store::{Batch, LogStore};
 use synod_transport::testing::{cell_store, log_store, net};
 
-struct Disks(Rng);
-
-/// Breaks each disk that the suite creates.
-struct Broken(Disks, fn(&mut SimDisk));
+/// The function breaks each disk that the suite creates.
+struct Disks(Rng, Option<fn(&mut SimDisk)>);
 
 impl log_store::Harness for Disks {
     type Store = SimDisk;
 
     fn create(&mut self) -> SimDisk {
-        SimDisk::new(64)
+        let mut disk = SimDisk::new(64);
+        if let Some(fault) = self.1 {
+            fault(&mut disk);
+        }
+        disk
     }
 
     fn settle(&mut self, disk: &mut SimDisk) {
@@ -34,26 +38,8 @@ impl log_store::Harness for Disks {
     }
 
     fn fail(&mut self, disk: &mut SimDisk) -> bool {
-        disk.fail();
-        true
-    }
-}
-
-impl log_store::Harness for Broken {
-    type Store = SimDisk;
-
-    fn create(&mut self) -> SimDisk {
-        let mut disk = self.0.create();
-        self.1(&mut disk);
-        disk
-    }
-
-    fn settle(&mut self, disk: &mut SimDisk) {
-        self.0.settle(disk);
-    }
-
-    fn crash(&mut self, disk: SimDisk) -> Option<SimDisk> {
-        self.0.crash(disk)
+        // A broken disk must be found by its crashes.
+        self.1.is_none().then(|| disk.fail()).is_some()
     }
 }
 
@@ -61,7 +47,7 @@ impl log_store::Harness for Broken {
 #[test]
 fn the_simulated_disk_passes() {
     for suite in [log_store::conformance, cell_store::conformance] {
-        let tally = suite(|| Disks(Rng::new(1)));
+        let tally = suite(|| Disks(Rng::new(1), None));
         println!("{tally:?}");
         assert!(tally.crashes > 100 && tally.unattested > 100, "{tally:?}");
     }
@@ -72,34 +58,24 @@ fn a_disk_that_lies_or_keeps_torn_writes_loses_cells() {
     let faults: [fn(&mut SimDisk); 2] = [|disk| disk.set_lies(true), |disk| disk.set_keeps_torn(true)];
     for fault in faults {
         let mut seeds = 0..;
-        let found = cell_store::check(|| Broken(Disks(Rng::new(seeds.next().unwrap())), fault), 100);
+        let found = cell_store::check(|| Disks(Rng::new(seeds.next().unwrap()), Some(fault)), 100);
         println!("{found:?}");
         assert!(found.is_err(), "{found:?}");
     }
 }
 
+fn submit(disk: &mut SimDisk, id: u64, indexes: &[u64]) {
+    let entry = |index: &u64| Entry { position: Position::new(1, *index), ..Entry::default() };
+    let (id, append) = (WriteId::new(id), &mut indexes.iter().map(entry).collect());
+    disk.submit(Batch { id, truncate_from: None, append, hard_state: None, purge_through: None }).unwrap();
+}
+
 #[test]
 fn a_sync_covers_only_writes_submitted_before_it() {
-    use synod_transport::ids::{Position, WriteId};
-    use synod_transport::log::Entry;
-    use synod_transport::store::{Batch, LogStore};
-
     let mut disk = SimDisk::new(64);
-    let submit = |disk: &mut SimDisk, at: u64| {
-        let mut append = vec![Entry { position: Position::new(1, at), ..Entry::default() }];
-        let id = WriteId::new(at);
-        disk.submit(Batch {
-            id,
-            truncate_from: None,
-            append: &mut append,
-            hard_state: None,
-            purge_through: None,
-        })
-        .unwrap();
-    };
-    submit(&mut disk, 1);
+    submit(&mut disk, 1, &[1]);
     assert!(disk.start_sync());
-    submit(&mut disk, 2);
+    submit(&mut disk, 2, &[2]);
     assert!(!disk.start_sync(), "only one sync runs at a time");
     disk.finish_sync();
     assert_eq!((disk.synced(), disk.durable().last()), (WriteId::new(1), Position::new(1, 1)));
@@ -109,28 +85,13 @@ fn a_sync_covers_only_writes_submitted_before_it() {
 
 #[test]
 fn a_crash_keeps_any_number_of_the_oldest_batches() {
-    use synod_transport::ids::{Position, WriteId};
-    use synod_transport::log::Entry;
-    use synod_transport::store::{Batch, LogStore};
-
     let mut rng = Rng::new(9);
     let mut survivors = [0; 4];
     let mut torn = 0;
     for _ in 0..200 {
         let mut disk = SimDisk::new(64);
         for at in 1..=3u64 {
-            let mut append: Vec<Entry> = [2 * at - 1, 2 * at]
-                .map(|index| Entry { position: Position::new(1, index), ..Entry::default() })
-                .to_vec();
-            let id = WriteId::new(at);
-            disk.submit(Batch {
-                id,
-                truncate_from: None,
-                append: &mut append,
-                hard_state: None,
-                purge_through: None,
-            })
-            .unwrap();
+            submit(&mut disk, at, &[2 * at - 1, 2 * at]);
         }
         let report = disk.crash(&mut rng);
         assert_eq!(disk.summary().last().index.get(), 2 * report.survived as u64);

@@ -2,43 +2,66 @@
 
 mod graph;
 
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::sync::atomic::{AtomicU8, Ordering};
+
 use proptest::prelude::*;
 use synod_sim::explorer::{End, ExploreError, Explorer, Model, Path, Verdict};
 use synod_transport::trace::{Line, Value, read};
 
-/// Several counters that go from 0 to `top`. Their states form a grid.
-struct Grid {
-    counters: usize,
-    top: u8,
+type Steps<S, A> = Box<dyn Fn(&S, &mut Vec<(A, S)>) + Sync>;
+
+/// A model with one initial state, whose steps come from a closure.
+struct Rules<S, A> {
+    initial: S,
+    steps: Steps<S, A>,
+    normalize: fn(&mut S),
 }
 
-impl Model for Grid {
-    type State = Vec<u8>;
-    type Action = usize;
+fn rules<S, A>(initial: S, steps: impl Fn(&S, &mut Vec<(A, S)>) + Sync + 'static) -> Rules<S, A> {
+    Rules { initial, steps: Box::new(steps), normalize: |_| {} }
+}
 
-    fn initial(&self) -> Vec<Vec<u8>> {
-        vec![vec![0; self.counters]]
+impl<S, A> Model for Rules<S, A>
+where
+    S: Clone + Eq + Hash + Debug + Send + Sync,
+    A: Clone + Eq + Hash + Debug + Send + Sync,
+{
+    type State = S;
+    type Action = A;
+
+    fn initial(&self) -> Vec<S> {
+        vec![self.initial.clone()]
     }
 
-    fn steps(&self, state: &Vec<u8>, out: &mut Vec<(usize, Vec<u8>)>) {
-        for counter in 0..self.counters {
-            if state[counter] < self.top {
+    fn steps(&self, state: &S, out: &mut Vec<(A, S)>) {
+        (self.steps)(state, out);
+    }
+
+    fn representative(&self, mut state: S) -> S {
+        (self.normalize)(&mut state);
+        state
+    }
+}
+
+/// Several counters that go from 0 to `top`. Their states form a grid.
+fn grid(counters: usize, top: u8) -> Rules<Vec<u8>, usize> {
+    let rules = rules(vec![0; counters], move |state, out| {
+        for counter in 0..counters {
+            if state[counter] < top {
                 let mut after = state.clone();
                 after[counter] += 1;
                 out.push((counter, after));
             }
         }
-    }
-
-    fn representative(&self, mut state: Vec<u8>) -> Vec<u8> {
-        state.sort_unstable();
-        state
-    }
+    });
+    Rules { normalize: |state| state.sort_unstable(), ..rules }
 }
 
 #[test]
 fn all_states_and_steps_are_counted() {
-    let grid = Grid { counters: 3, top: 9 };
+    let grid = grid(3, 9);
     let report = Explorer::new(&grid).run().unwrap();
     // 10^3 states. Each of the three counters has 9 steps for each of the 100 positions of the others.
     assert_eq!((report.states, report.edges, report.depth, report.terminal), (1000, 2700, 27, 1));
@@ -48,7 +71,7 @@ fn all_states_and_steps_are_counted() {
 
 #[test]
 fn symmetric_states_are_counted_once() {
-    let grid = Grid { counters: 3, top: 9 };
+    let grid = grid(3, 9);
     let report = Explorer::new(&grid).symmetric().run().unwrap();
     // Choose three of ten values with repetition, ignoring their order: 12 over 3.
     assert_eq!((report.states, report.depth, report.terminal), (220, 27, 1));
@@ -57,7 +80,7 @@ fn symmetric_states_are_counted_once() {
 #[synod_slow::slow]
 #[test]
 fn the_counterexample_is_shortest_with_any_number_of_threads() {
-    let grid = Grid { counters: 4, top: 20 };
+    let grid = grid(4, 20);
     let check = |state: &Vec<u8>| {
         if state.iter().map(|it| u32::from(*it)).sum::<u32>() == 30 {
             Err("thirty".to_owned())
@@ -163,40 +186,16 @@ fn incorrect_algorithms_have_the_expected_counterexamples() {
 }
 
 /// The dining philosophers: 0 thinks, 1 has the first fork, 2 eats.
-struct Philosophers {
-    seats: usize,
-    /// The last one takes the right fork first.
-    one_is_left_handed: bool,
-}
-
-impl Philosophers {
-    fn free(state: &[u8], fork: usize, left_handed: bool) -> bool {
-        let seats = state.len();
-        // Fork f is to the left of seat f and to the right of the seat before.
-        let before = (fork + seats - 1) % seats;
-        let handed = |seat: usize| left_handed && seat == seats - 1;
-        let by_left = state[fork] == 2 || (state[fork] == 1 && !handed(fork));
-        let by_right = state[before] == 2 || (state[before] == 1 && handed(before));
-        !by_left && !by_right
-    }
-}
-
-impl Model for Philosophers {
-    type State = Vec<u8>;
-    type Action = usize;
-
-    fn initial(&self) -> Vec<Vec<u8>> {
-        vec![vec![0; self.seats]]
-    }
-
-    fn steps(&self, state: &Vec<u8>, out: &mut Vec<(usize, Vec<u8>)>) {
-        for seat in 0..self.seats {
-            let handed = self.one_is_left_handed && seat == self.seats - 1;
-            let (left, right) = (seat, (seat + 1) % self.seats);
+/// If one is left-handed, the last one takes the right fork first.
+fn philosophers(seats: usize, one_is_left_handed: bool) -> Rules<Vec<u8>, usize> {
+    rules(vec![0; seats], move |state, out| {
+        for seat in 0..seats {
+            let handed = one_is_left_handed && seat == seats - 1;
+            let (left, right) = (seat, (seat + 1) % seats);
             let (first, second) = if handed { (right, left) } else { (left, right) };
             let place = match state[seat] {
-                0 if Self::free(state, first, self.one_is_left_handed) => 1,
-                1 if Self::free(state, second, self.one_is_left_handed) => 2,
+                0 if free(state, first, one_is_left_handed) => 1,
+                1 if free(state, second, one_is_left_handed) => 2,
                 2 => 0,
                 _ => continue,
             };
@@ -204,12 +203,22 @@ impl Model for Philosophers {
             after[seat] = place;
             out.push((seat, after));
         }
-    }
+    })
+}
+
+fn free(state: &[u8], fork: usize, left_handed: bool) -> bool {
+    let seats = state.len();
+    // Fork f is to the left of seat f and to the right of the seat before.
+    let before = (fork + seats - 1) % seats;
+    let handed = |seat: usize| left_handed && seat == seats - 1;
+    let by_left = state[fork] == 2 || (state[fork] == 1 && !handed(fork));
+    let by_right = state[before] == 2 || (state[before] == 1 && handed(before));
+    !by_left && !by_right
 }
 
 #[test]
 fn philosophers_starve_unless_one_takes_the_forks_in_reverse_order() {
-    let table = Philosophers { seats: 5, one_is_left_handed: false };
+    let table = philosophers(5, false);
     let eats = |state: &Vec<u8>| state.contains(&2);
     let explore =
         |table| Explorer::new(table).weakly_fair(|_| true).always_eventually("somebody eats", eats).run();
@@ -219,7 +228,7 @@ fn philosophers_starve_unless_one_takes_the_forks_in_reverse_order() {
     assert_eq!((path.last(), path.steps.len(), path.cycle_from), (&vec![1; 5], 5, Some(5)));
     // The number of circular words over {0, 1, 2} in which each 2 is followed by a 0: the trace of [[1,1,1],[1,1,1],[1,0,0]]^5.
     assert_eq!(report.states, 82);
-    let table = Philosophers { seats: 5, one_is_left_handed: true };
+    let table = philosophers(5, true);
     let report = explore(&table).unwrap();
     assert!(report.holds(), "{report}");
     assert_eq!(report.terminal, 0);
@@ -227,29 +236,20 @@ fn philosophers_starve_unless_one_takes_the_forks_in_reverse_order() {
 
 /// A token moves around a ring. Its holder can work, and can't pass the token on while it does. So weak fairness is not enough
 /// to make it pass the token on.
-struct Ring(u8);
-
-impl Model for Ring {
-    type State = (u8, bool);
-    type Action = &'static str;
-
-    fn initial(&self) -> Vec<(u8, bool)> {
-        vec![(0, false)]
-    }
-
-    fn steps(&self, &(holder, works): &(u8, bool), out: &mut Vec<(&'static str, (u8, bool))>) {
+fn ring(size: u8) -> Rules<(u8, bool), &'static str> {
+    rules((0, false), move |&(holder, works), out| {
         if works {
             out.push(("rest", (holder, false)));
         } else {
             out.push(("work", (holder, true)));
-            out.push(("hand on", ((holder + 1) % self.0, false)));
+            out.push(("hand on", ((holder + 1) % size, false)));
         }
-    }
+    })
 }
 
 #[test]
 fn a_token_reaches_everyone_only_with_strong_fairness() {
-    let ring = Ring(4);
+    let ring = ring(4);
     let explorer = || Explorer::new(&ring).always_eventually("the last has it", |(holder, _)| *holder == 3);
     let weak =
         explorer().weakly_fair(|name| *name == "hand on").weakly_fair(|name| *name == "rest").run().unwrap();
@@ -271,7 +271,7 @@ fn a_token_reaches_everyone_only_with_strong_fairness() {
 
 #[test]
 fn limits_are_respected_and_reported() {
-    let grid = Grid { counters: 2, top: 200 };
+    let grid = grid(2, 200);
     let low = |state: &Vec<u8>| if state[0] < 50 { Ok(()) } else { Err("high".to_owned()) };
     let explorer =
         || Explorer::new(&grid).always("low", low).reachable("corner", |state| state[..] == [200, 200]);
@@ -289,29 +289,18 @@ fn limits_are_respected_and_reported() {
 }
 
 /// State 0 leads to many states, and each group of three hundred leads to the same next state.
-struct Fan(u32);
-
-impl Model for Fan {
-    type State = u32;
-    type Action = ();
-
-    fn initial(&self) -> Vec<u32> {
-        vec![0]
-    }
-
-    fn steps(&self, state: &u32, out: &mut Vec<((), u32)>) {
-        match *state {
-            0 => out.extend((1..=self.0).map(|next| ((), next))),
-            middle if middle <= self.0 => out.push(((), self.0 + 1 + middle / 300)),
-            _ => {}
-        }
-    }
+fn fan(size: u32) -> Rules<u32, ()> {
+    rules(0, move |state, out| match *state {
+        0 => out.extend((1..=size).map(|next| ((), next))),
+        middle if middle <= size => out.push(((), size + 1 + middle / 300)),
+        _ => {}
+    })
 }
 
 #[synod_slow::slow]
 #[test]
 fn large_levels_give_the_same_result_with_any_number_of_threads() {
-    let fan = Fan(30_000);
+    let fan = fan(30_000);
     let not = |bad: u32| move |state: &u32| if *state == bad { Err("met".to_owned()) } else { Ok(()) };
     for threads in [1, 2, 3] {
         let explorer = || Explorer::new(&fan).threads(threads);
@@ -342,7 +331,7 @@ fn large_levels_give_the_same_result_with_any_number_of_threads() {
 
 #[test]
 fn a_violating_step_is_reported_with_its_path() {
-    let grid = Grid { counters: 2, top: 5 };
+    let grid = grid(2, 5);
     let check = |before: &Vec<u8>, counter: &usize, after: &Vec<u8>| {
         if *counter == 1 && before[0] == 3 && after[1] == 2 {
             Err("second to two at three".to_owned())
@@ -365,30 +354,17 @@ fn a_violating_step_is_reported_with_its_path() {
 }
 
 /// Two counters. The lower one always jumps over the higher one.
-struct Leapfrog;
-
-impl Model for Leapfrog {
-    type State = [u8; 2];
-    type Action = ();
-
-    fn initial(&self) -> Vec<[u8; 2]> {
-        vec![[0, 1]]
-    }
-
-    fn steps(&self, &[one, other]: &[u8; 2], out: &mut Vec<((), [u8; 2])>) {
+fn leapfrog() -> Rules<[u8; 2], ()> {
+    let rules = rules([0, 1], move |&[one, other], out| {
         out.push(((), if one < other { [other + 1, other] } else { [one, one + 1] }));
-    }
-
-    fn representative(&self, mut state: [u8; 2]) -> [u8; 2] {
-        state.sort_unstable();
-        state
-    }
+    });
+    Rules { normalize: |state| state.sort_unstable(), ..rules }
 }
 
 #[test]
 fn paths_are_possible_even_with_symmetry() {
     let low = |state: &[u8; 2]| if state.contains(&5) { Err("five".to_owned()) } else { Ok(()) };
-    let report = Explorer::new(&Leapfrog).symmetric().always("low", low).run().unwrap();
+    let report = Explorer::new(&leapfrog()).symmetric().always("low", low).run().unwrap();
     let path = report.broken().unwrap().path.as_ref().unwrap();
     assert!(path.states().eq(&[[0, 1], [2, 1], [2, 3], [4, 3], [4, 5]]));
 }
@@ -396,7 +372,7 @@ fn paths_are_possible_even_with_symmetry() {
 #[test]
 fn callbacks_see_every_state_and_every_step_once() {
     use std::sync::Mutex;
-    let grid = Grid { counters: 3, top: 9 };
+    let grid = grid(3, 9);
     let (states, edges, last) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()), Mutex::new(None));
     let report = Explorer::new(&grid)
         .threads(2)
@@ -418,39 +394,24 @@ fn callbacks_see_every_state_and_every_step_once() {
 
 #[test]
 fn unsupported_properties_are_errors() {
-    let grid = Grid { counters: 2, top: 1 };
+    let grid = grid(2, 1);
     let symmetric = Explorer::new(&grid).symmetric().always_eventually("end", |_| true).run();
     assert_eq!(symmetric.unwrap_err(), ExploreError::SymmetricLiveness);
     let many = (0..33).fold(Explorer::new(&grid), |explorer, _| explorer.weakly_fair(|_| true)).run();
     assert_eq!(many.unwrap_err(), ExploreError::TooMany);
 }
 
-/// A model that returns different steps each time.
-struct Fickle(std::sync::atomic::AtomicU8);
-
-impl Model for Fickle {
-    type State = u8;
-    type Action = ();
-
-    fn initial(&self) -> Vec<u8> {
-        vec![0]
-    }
-
-    fn steps(&self, _: &u8, out: &mut Vec<((), u8)>) {
-        out.push(((), self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed)));
-    }
-}
-
 #[test]
 fn a_model_that_is_not_deterministic_is_an_error() {
-    let fickle = Fickle(1.into());
+    let calls = AtomicU8::new(1);
+    let fickle = rules(0, move |_, out| out.push(((), calls.fetch_add(1, Ordering::Relaxed))));
     let small = |state: &u8| if *state < 5 { Ok(()) } else { Err("five".to_owned()) };
     assert_eq!(Explorer::new(&fickle).always("small", small).run().unwrap_err(), ExploreError::NotPure);
 }
 
 #[test]
 fn a_path_can_be_printed_and_saved() {
-    let ring = Ring(3);
+    let ring = ring(3);
     let report = Explorer::new(&ring)
         .weakly_fair(|name| *name == "rest")
         .always_eventually("last", |it| it.0 == 2)

@@ -6,73 +6,14 @@ use std::time::Duration;
 
 use synod_sim::options::Options;
 use synod_sim::{Outcome, invariants, run_seed};
-use synod_transport::ids::{LogIndex, NodeId, Position, WriteId};
+use synod_transport::ids::{LogIndex, NodeId, WriteId};
 use synod_transport::log::{Runs, Span};
-use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message, Refusal};
-use synod_transport::net::Class;
+use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
 use synod_transport::store::snapshot::{Chunk, SnapshotMeta};
 use synod_transport::store::{Append, Body, LogSummary, Write};
 use synod_transport::time::Instant;
-use synod_transport::wire::{Reader, WireError, Writer};
 
-#[derive(Clone, Debug)]
-enum Say {
-    /// Entries, and up to where they are committed.
-    Entries(Span, LogIndex),
-    /// A part of a snapshot.
-    Part(Chunk),
-    /// The sender's log is durable up to here, and it has stored so much of this snapshot.
-    Have(LogIndex, Chunk),
-}
-
-impl Message for Say {
-    fn class(&self) -> Class {
-        if let Self::Part(_) = self { Class::Bulk } else { Class::Data }
-    }
-
-    fn span(&self) -> Option<&Span> {
-        if let Self::Entries(span, _) = self { Some(span) } else { None }
-    }
-
-    fn split(self, keep: u32) -> (Self, Option<Self>) {
-        let Self::Entries(span, committed) = self else { return (self, None) };
-        let (head, tail) = span.split(keep);
-        let rest = (!tail.is_empty()).then_some(Self::Entries(tail, committed));
-        (Self::Entries(head, committed), rest)
-    }
-
-    fn chunk(&self) -> Option<&Chunk> {
-        if let Self::Part(chunk) = self { Some(chunk) } else { None }
-    }
-
-    fn encode(&self, out: &mut Writer) {
-        match self {
-            Self::Entries(span, committed) => {
-                out.u8(0);
-                span.encode(out);
-                out.u64(committed.get());
-            }
-            Self::Part(chunk) => {
-                out.u8(1);
-                chunk.encode(out);
-            }
-            Self::Have(last, chunk) => {
-                out.u8(2);
-                out.u64(last.get());
-                chunk.encode(out);
-            }
-        }
-    }
-
-    fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        match from.u8()? {
-            0 => Ok(Self::Entries(Span::decode(from, 1 << 16)?, from.index()?)),
-            1 => Chunk::decode(from).map(Self::Part),
-            2 => Ok(Self::Have(from.index()?, Chunk::decode(from)?)),
-            other => Err(WireError::Undefined { field: "say", value: other.into() }),
-        }
-    }
-}
+use crate::toy::{LEADER, Say, TERM, position};
 
 /// Node 1 leads forever. An entry is committed once it is durable on node 1 and on one of the others.
 struct Copier {
@@ -88,12 +29,6 @@ struct Copier {
     next_round: Instant,
     /// A planted fault: the node purges its log as soon as it has a part of a snapshot.
     hasty: bool,
-}
-
-const LEADER: NodeId = NodeId::new(1);
-
-fn position(index: LogIndex) -> Position {
-    Position::new(index.get().min(1), index.get())
 }
 
 impl Copier {
@@ -127,7 +62,7 @@ impl Copier {
     }
 
     fn confirm(&self, stored: u64, effects: &mut Effects<Say>) {
-        let have = Say::Have(self.last, Chunk { snapshot: self.snapshot.clone(), offset: stored });
+        let have = Say::Stored(self.last, Chunk { snapshot: self.snapshot.clone(), offset: stored });
         effects.send_after(self.writes, LEADER, have);
     }
 
@@ -140,7 +75,7 @@ impl Copier {
                 // Only what the leader can't lose in a crash, because there are no terms to tell entries apart.
                 let count = u32::try_from(self.durable.since(last).min(50)).unwrap();
                 let span = Span { after: position(last), runs: Runs::one(position(self.last).term, count) };
-                Say::Entries(span, self.committed)
+                Say::Append { span, decided: self.committed, beat: 0 }
             };
             effects.send(NodeId::new(peer as u64), message);
         }
@@ -148,7 +83,8 @@ impl Copier {
 
     fn receive(&mut self, from: NodeId, message: Say, effects: &mut Effects<Say>) {
         match message {
-            Say::Entries(span, committed) => {
+            Say::Have { .. } => {}
+            Say::Append { span, decided: committed, .. } => {
                 if span.after.index <= self.last && span.last().index > self.last {
                     let known = u32::try_from(self.last.since(span.after.index)).unwrap();
                     self.append(span.split(known).1, Body::Received, effects);
@@ -159,7 +95,7 @@ impl Copier {
             // A snapshot that has nothing new is not needed.
             Say::Part(chunk) if chunk.snapshot.at.index <= self.last => self.confirm(0, effects),
             Say::Part(_) => effects.store_chunk = true,
-            Say::Have(last, chunk) => {
+            Say::Stored(last, chunk) => {
                 let peer = usize::try_from(from.get()).unwrap() - 1;
                 let stored = if chunk.snapshot == self.snapshot { chunk.offset } else { 0 };
                 self.have[peer] = (last, stored);
@@ -191,8 +127,7 @@ impl Machine for Copier {
                 effects.events.push(Event::Refused { tag, reason });
             }
             Input::Propose { tag, count, .. } => {
-                let span =
-                    Span { after: position(self.last), runs: Runs::one(Position::new(1, 1).term, count) };
+                let span = Span { after: position(self.last), runs: Runs::one(TERM, count) };
                 let (term, first) = (span.last().term, span.first());
                 self.append(span, Body::Proposed, effects);
                 effects.events.push(Event::Accepted { tag, term, first, count });

@@ -5,6 +5,7 @@ use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position, Tag, Term, W
 use synod_transport::log::{Runs, Span};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message, Refusal, Role};
 use synod_transport::net::Class;
+use synod_transport::store::snapshot::Chunk;
 use synod_transport::store::{Append, Body, LogSummary, Write};
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
@@ -26,31 +27,34 @@ pub(crate) enum Wrong {
     Breaks,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The messages of this protocol, and of the one that sends snapshots.
+#[derive(Clone, Debug)]
 pub(crate) enum Say {
+    /// Entries, and up to where they are committed.
     Append { span: Span, decided: LogIndex, beat: u64 },
+    /// The sender's log is durable up to here.
     Have { last: LogIndex, beat: u64 },
+    /// A part of a snapshot.
+    Part(Chunk),
+    /// The sender's log is durable up to here, and it has stored so much of this snapshot.
+    Stored(LogIndex, Chunk),
 }
 
 impl Message for Say {
     fn class(&self) -> Class {
-        Class::Data
+        if let Self::Part(_) = self { Class::Bulk } else { Class::Data }
     }
     fn span(&self) -> Option<&Span> {
-        match self {
-            Self::Append { span, .. } => Some(span),
-            Self::Have { .. } => None,
-        }
+        if let Self::Append { span, .. } = self { Some(span) } else { None }
+    }
+    fn chunk(&self) -> Option<&Chunk> {
+        if let Self::Part(chunk) = self { Some(chunk) } else { None }
     }
     fn split(self, keep: u32) -> (Self, Option<Self>) {
-        match self {
-            Self::Append { span, decided, beat } => {
-                let (head, tail) = span.split(keep);
-                let rest = (!tail.is_empty()).then_some(Self::Append { span: tail, decided, beat });
-                (Self::Append { span: head, decided, beat }, rest)
-            }
-            other => (other, None),
-        }
+        let Self::Append { span, decided, beat } = self else { return (self, None) };
+        let (head, tail) = span.split(keep);
+        let rest = (!tail.is_empty()).then_some(Self::Append { span: tail, decided, beat });
+        (Self::Append { span: head, decided, beat }, rest)
     }
     fn encode(&self, out: &mut Writer) {
         match self {
@@ -65,12 +69,23 @@ impl Message for Say {
                 out.u64(last.get());
                 out.u64(*beat);
             }
+            Self::Part(chunk) => {
+                out.u8(3);
+                chunk.encode(out);
+            }
+            Self::Stored(last, chunk) => {
+                out.u8(4);
+                out.u64(last.get());
+                chunk.encode(out);
+            }
         }
     }
     fn name(&self) -> &'static str {
         match self {
             Self::Append { .. } => "Append",
             Self::Have { .. } => "Have",
+            Self::Part(_) => "Part",
+            Self::Stored(..) => "Stored",
         }
     }
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
@@ -81,6 +96,8 @@ impl Message for Say {
                 beat: from.u64()?,
             }),
             2 => Ok(Self::Have { last: from.index()?, beat: from.u64()? }),
+            3 => Chunk::decode(from).map(Self::Part),
+            4 => Ok(Self::Stored(from.index()?, Chunk::decode(from)?)),
             other => Err(WireError::Undefined { field: "say", value: other.into() }),
         }
     }
@@ -107,6 +124,11 @@ pub(crate) struct Toy {
 }
 
 pub(crate) const TERM: Term = Term::new(1);
+pub(crate) const LEADER: NodeId = NodeId::new(1);
+
+pub(crate) fn position(index: LogIndex) -> Position {
+    if index == LogIndex::ZERO { Position::ZERO } else { Position { term: TERM, index } }
+}
 
 impl Toy {
     pub(crate) fn new(
@@ -136,7 +158,7 @@ impl Toy {
     }
 
     fn leads(&self) -> bool {
-        self.id == NodeId::new(1)
+        self.id == LEADER
     }
 
     fn write(&mut self, span: Span, body: Body, effects: &mut Effects<Say>) {
@@ -145,12 +167,7 @@ impl Toy {
         self.last = span.last().index;
         self.writes.push((id, self.last));
         let append = Some(Append { span, body });
-        effects.write =
-            Some(Write { id, truncate_from: None, append, hard_state: None, purge_through: None });
-    }
-
-    fn position(index: LogIndex) -> Position {
-        if index == LogIndex::ZERO { Position::ZERO } else { Position { term: TERM, index } }
+        effects.write = Some(Write { append, ..Write::new(id) });
     }
 
     fn send_appends(&mut self, effects: &mut Effects<Say>) {
@@ -158,7 +175,7 @@ impl Toy {
         for peer in 2..=self.nodes {
             let (have, _) = self.have[usize::try_from(peer - 1).unwrap()];
             let count = u32::try_from(self.stored.since(have).min(64)).unwrap();
-            let span = Span { after: Self::position(have), runs: Runs::one(TERM, count) };
+            let span = Span { after: position(have), runs: Runs::one(TERM, count) };
             effects.send(NodeId::new(peer), Say::Append { span, decided: self.decided, beat: self.beat });
         }
     }
@@ -234,7 +251,7 @@ impl Machine for Toy {
         if !self.announced {
             self.announced = true;
             let role = if self.leads() { Role::Leader } else { Role::Follower };
-            effects.events.push(Event::Role { role, term: TERM, leader: Some(NodeId::new(1)) });
+            effects.events.push(Event::Role { role, term: TERM, leader: Some(LEADER) });
         }
         if self.wrong == Wrong::FallsSilent && self.incarnation > Incarnation::new(2) {
             effects.wake_at = Instant::MAX;
@@ -261,11 +278,11 @@ impl Machine for Toy {
             }
             Input::Propose { tag, count, .. } => {
                 if !self.leads() {
-                    let reason = Refusal::NotLeader { leader: Some(NodeId::new(1)) };
+                    let reason = Refusal::NotLeader { leader: Some(LEADER) };
                     effects.events.push(Event::Refused { tag, reason });
                     return Ok(());
                 }
-                let span = Span { after: Self::position(self.last), runs: Runs::one(TERM, count) };
+                let span = Span { after: position(self.last), runs: Runs::one(TERM, count) };
                 let first = span.first();
                 self.write(span, Body::Proposed, effects);
                 effects.events.push(Event::Accepted { tag, term: TERM, first, count });
@@ -280,7 +297,7 @@ impl Machine for Toy {
                 } else if self.wrong == Wrong::ReadsAnywhere {
                     effects.events.push(Event::ReadReady { tag, index: self.decided });
                 } else {
-                    let reason = Refusal::NotLeader { leader: Some(NodeId::new(1)) };
+                    let reason = Refusal::NotLeader { leader: Some(LEADER) };
                     effects.events.push(Event::Refused { tag, reason });
                 }
             }
