@@ -8,16 +8,18 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_service::{App, ApplyError, Context, Frozen, Note, Replica, State, StoreError, TimerId};
-use synod_transport::ids::{LogIndex, Position};
-use synod_transport::log::{Entry, EntryKind};
+use synod_transport::ids::LogIndex;
+use synod_transport::log::Entry;
 use synod_transport::service::{Service, Stamp};
 
+use crate::formats::support::{call, log, snapshot_of};
+
 #[derive(Clone, Default, PartialEq, Debug)]
-struct Content {
+pub(crate) struct Content {
     applied: u64,
     /// Each is a number, and the second at which it was added.
-    rows: Vec<(u64, u64)>,
-    notes: BTreeMap<u64, Vec<u8>>,
+    pub(crate) rows: Vec<(u64, u64)>,
+    pub(crate) notes: BTreeMap<u64, Vec<u8>>,
 }
 
 #[derive(Default)]
@@ -28,26 +30,27 @@ struct Disk {
     failing: Vec<usize>,
 }
 
+/// A state in a "database": what it has committed survives, and the rest does not.
 #[derive(Default)]
-struct Table {
+pub(crate) struct Table<const TIMED: bool = true> {
     disk: Arc<Mutex<Disk>>,
     rows: Vec<(u64, u64)>,
 }
 
 #[derive(Serialize, Deserialize)]
-enum Command {
+pub(crate) enum Command {
     Add(u64),
     AddAfter(u64, u64),
     Cancel(u64),
     Refuse,
 }
 
-impl Table {
-    fn reopen(&self) -> Self {
+impl<const TIMED: bool> Table<TIMED> {
+    pub(crate) fn reopen(&self) -> Self {
         Self { disk: Arc::clone(&self.disk), rows: self.content().rows }
     }
 
-    fn content(&self) -> Content {
+    pub(crate) fn content(&self) -> Content {
         self.disk.lock().unwrap().content.clone()
     }
 
@@ -82,7 +85,18 @@ impl App for Table {
     }
 }
 
-impl State for Table {
+/// Without time, a command adds a row, and the reply is the sum.
+impl App for Table<false> {
+    type Command = u64;
+    type Reply = u64;
+
+    fn apply(&mut self, number: u64, _index: u64) -> u64 {
+        self.rows.push((number, 0));
+        self.rows.iter().map(|row| row.0).sum()
+    }
+}
+
+impl<const TIMED: bool> State for Table<TIMED> {
     fn freeze(&self) -> Result<Frozen, StoreError> {
         let bytes = postcard::to_stdvec(&self.rows).unwrap();
         Ok(Box::new(move |out| out.write_all(&bytes)))
@@ -135,19 +149,6 @@ fn plain(command: &Command) -> Bytes {
     Replica::<Table>::plain(command).unwrap()
 }
 
-/// A command in the session that entry 1 has opened.
-fn call(number: u64, command: &Command) -> Bytes {
-    [&[1][..], &1u64.to_le_bytes(), &number.to_le_bytes(), &postcard::to_stdvec(command).unwrap()]
-        .concat()
-        .into()
-}
-
-fn log(payloads: impl IntoIterator<Item = Bytes>) -> Vec<Entry> {
-    let entry =
-        |(index, payload)| Entry { position: Position::new(1, index), kind: EntryKind::Command, payload };
-    (1..).zip(payloads).map(entry).collect()
-}
-
 /// Retries as a driver does, and returns the replies.
 fn apply(replica: &mut Replica<Table>, entries: &[Entry]) -> Vec<Bytes> {
     let mut replies = Vec::new();
@@ -175,15 +176,15 @@ fn mixed_log() -> Vec<Entry> {
     log([
         Bytes::from_static(&[0]),
         stamp(0, 0, 100),
-        call(1, &Command::AddAfter(70, 5)),
-        call(2, &Command::AddAfter(80, 5)),
-        call(2, &Command::AddAfter(80, 5)),
-        call(3, &Command::Refuse),
+        call(1, Command::AddAfter(70, 5)),
+        call(2, Command::AddAfter(80, 5)),
+        call(2, Command::AddAfter(80, 5)),
+        call(3, Command::Refuse),
         plain(&Command::AddAfter(90, 9)),
         stamp(2, 5, 105),
-        call(4, &Command::Cancel(2)),
+        call(4, Command::Cancel(2)),
         stamp(8, 1, 106),
-        call(5, &Command::Add(60)),
+        call(5, Command::Add(60)),
         stamp(10, 3, 109),
     ])
 }
@@ -209,8 +210,7 @@ pub(crate) fn timers_survive_a_restart_and_a_snapshot_at_any_entry() {
     for at in 1..mixed_log().len() {
         let (mut original, log) = (replica(&[]), mixed_log());
         log[..at].chunks(1).for_each(|batch| drop(apply(&mut original, batch)));
-        let mut snapshot = Vec::new();
-        original.snapshot().unwrap()(&mut snapshot).unwrap();
+        let snapshot = snapshot_of(&original);
         // This one has timers of its own, and is stalled.
         let mut restored = replica(&[5]);
         apply(

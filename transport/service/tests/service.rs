@@ -1,12 +1,10 @@
 //! Clients, sessions and snapshots together, without a cluster.
 #![allow(clippy::cast_possible_truncation, reason = "tests")]
 
-use std::collections::BTreeMap;
 use std::future::Future;
-use std::io::Read;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,11 +12,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_service::internal::{Extension, extension_request, guarded_request, is_unmet};
 use synod_service::{
-    Answer, App, Ask, CallError, Client, Cluster, Diverged, Frozen, Note, Replica, State, StoreError,
-    WatchError, from_snapshot,
+    Answer, App, Ask, CallError, Client, Cluster, Diverged, Frozen, Replica, StoreError, WatchError,
+    from_snapshot,
 };
-use synod_transport::ids::Position;
-use synod_transport::log::{Entry, EntryKind};
+use synod_transport::log::Entry;
 use synod_transport::service::Service;
 use synod_transport::time::Instant;
 
@@ -49,6 +46,9 @@ enum Fate {
 }
 use Fate::{AnswerLost, Answered, Lost};
 
+use crate::execute::Table;
+use crate::formats::support::{call, entry, log, now, snapshot_of};
+
 struct Fake {
     replica: Replica<Sum>,
     index: u64,
@@ -77,10 +77,6 @@ impl Fake {
     }
 }
 
-fn entry(index: u64, payload: Bytes) -> Entry {
-    Entry { position: Position::new(1, index), kind: EntryKind::Command, payload }
-}
-
 #[async_trait]
 impl Cluster for FakeCluster {
     async fn ask(&self, ask: &Ask) -> Answer {
@@ -103,14 +99,6 @@ impl Cluster for FakeCluster {
     async fn sleep(&self, time: Duration) {
         let mut fake = self.0.lock().expect("no panic");
         fake.now = fake.now.plus(time);
-    }
-}
-
-/// Nothing in these tests ever waits.
-fn now<T>(future: impl Future<Output = T>) -> T {
-    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(value) => value,
-        Poll::Pending => panic!("the future waits"),
     }
 }
 
@@ -152,8 +140,7 @@ fn an_old_command_has_no_effect_after_a_newer_one() {
         cluster.0.lock().unwrap().fates = vec![Lost; 1000];
         now(client.call(&100)).expect_err("no reply");
         cluster.0.lock().unwrap().fates.clear();
-        // Kind, client 1, number 3, and the command.
-        Bytes::from([&[1][..], &1u64.to_le_bytes(), &3u64.to_le_bytes(), &[100]].concat())
+        call(3, 100u64)
     };
     assert_eq!(now(client.call(&5)), Ok(6));
     cluster.0.lock().unwrap().apply(&old);
@@ -196,77 +183,19 @@ fn requests_of_newer_versions_are_noticed() {
     }
 }
 
-/// The last command, the sum, and the notes.
-type Disk = (u64, u64, BTreeMap<u64, Vec<u8>>);
-
-/// A state in a "database": what it has committed survives, and the rest does not.
-#[derive(Clone, Default)]
-struct Stored {
-    disk: Arc<Mutex<Disk>>,
-    sum: u64,
-}
-
-impl State for Stored {
-    fn freeze(&self) -> Result<Frozen, StoreError> {
-        let sum = self.sum;
-        Ok(Box::new(move |out| out.write_all(&sum.to_le_bytes())))
-    }
-
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let mut sum = [0; 8];
-        snapshot.read_exact(&mut sum)?;
-        self.sum = u64::from_le_bytes(sum);
-        Ok(())
-    }
-
-    fn stored(&self) -> Result<Option<(u64, Vec<Note>)>, StoreError> {
-        let disk = self.disk.lock().unwrap();
-        Ok(Some((disk.0, disk.2.iter().map(|(key, value)| (*key, Some(value.clone()))).collect())))
-    }
-
-    fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
-        let mut disk = self.disk.lock().unwrap();
-        (disk.0, disk.1) = (applied, self.sum);
-        for (key, value) in notes {
-            match value {
-                Some(value) => disk.2.insert(*key, value.clone()),
-                None => disk.2.remove(key),
-            };
-        }
-        Ok(())
-    }
-}
-
-impl App for Stored {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, add: u64, _index: u64) -> u64 {
-        self.sum += add;
-        self.sum
-    }
-}
-
-fn call(number: u64, command: u8) -> Bytes {
-    Bytes::from([&[1][..], &1u64.to_le_bytes(), &number.to_le_bytes(), &[command]].concat())
-}
+type Stored = Table<false>;
 
 /// A session that adds 5, asks for it again, and adds 6.
-fn with_retry() -> [Entry; 4] {
-    let payloads = [Bytes::from_static(&[0]), call(1, 5), call(1, 5), call(2, 6)];
-    let mut index = 0;
-    payloads.map(|payload| {
-        index += 1;
-        entry(index, payload)
-    })
+fn with_retry() -> Vec<Entry> {
+    log([Bytes::from_static(&[0]), call(1, 5u64), call(1, 5u64), call(2, 6u64)])
 }
 
 #[test]
 pub(crate) fn a_retry_has_no_effect_after_a_snapshot() {
-    let (log, mut replies, mut snapshot) = (with_retry(), Vec::new(), Vec::new());
+    let (log, mut replies) = (with_retry(), Vec::new());
     let mut replica = Replica::new(Sum(0)).unwrap();
     replica.apply(&log[..2], &mut replies).unwrap();
-    replica.snapshot().unwrap()(&mut snapshot).unwrap();
+    let snapshot = snapshot_of(&replica);
     let mut restored = Replica::new(Sum(0)).unwrap();
     restored.restore(&mut snapshot.as_slice()).unwrap();
     restored.apply(&log[2..], &mut replies).unwrap();
@@ -277,28 +206,26 @@ pub(crate) fn a_retry_has_no_effect_after_a_snapshot() {
 #[test]
 fn a_state_in_a_database_continues_where_it_stopped_with_its_sessions() {
     let state = Stored::default();
-    let mut replica = Replica::new(state.clone()).expect("a replica");
+    let mut replica = Replica::new(state.reopen()).expect("a replica");
     let mut replies = Vec::new();
     let log = with_retry();
     replica.apply(&log[..2], &mut replies).expect("applied");
     // The process restarts.
-    let sum = state.disk.lock().unwrap().1;
-    let mut restarted = Replica::new(Stored { sum, ..state.clone() }).expect("a replica");
+    let mut restarted = Replica::new(state.reopen()).expect("a replica");
     assert_eq!(restarted.applied().get(), 2);
     restarted.apply(&log[2..], &mut replies).expect("applied");
     assert_eq!(replies[1], replies[2], "the retry gets the same reply");
-    assert_eq!(state.disk.lock().unwrap().1, 11);
+    assert_eq!(state.content().rows, [(5, 0), (6, 0)]);
 
-    let mut snapshot = Vec::new();
-    restarted.snapshot().expect("frozen")(&mut snapshot).expect("written");
+    let snapshot = snapshot_of(&restarted);
     let other = Stored::default();
-    let mut behind = Replica::new(other.clone()).expect("a replica");
+    let mut behind = Replica::new(other.reopen()).expect("a replica");
     behind
         .apply(&[entry(1, Bytes::from_static(&[0])), entry(2, Bytes::from_static(&[0]))], &mut replies)
         .unwrap();
     behind.restore(&mut snapshot.as_slice()).expect("restored");
     assert_eq!(behind.applied().get(), 4);
-    assert_eq!(*other.disk.lock().unwrap(), *state.disk.lock().unwrap(), "also without the old sessions");
+    assert_eq!(other.content(), state.content(), "also without the old sessions");
 }
 
 /// Counts the bytes of its commands, and replies with the first one.
@@ -333,7 +260,7 @@ impl Extension for Tally {
 #[test]
 fn a_state_in_a_database_keeps_the_built_in_services_too() {
     let open =
-        |state: &Stored| Replica::new(state.clone()).unwrap().with_extension(Tally::default()).unwrap();
+        |state: &Stored| Replica::new(state.reopen()).unwrap().with_extension(Tally::default()).unwrap();
     let (state, other) = (Stored::default(), Stored::default());
     let command = |index| entry(index, extension_request(vec![0; 5000].into()));
     // It restarts after every command, and the journal is compacted several times.
@@ -341,10 +268,9 @@ fn a_state_in_a_database_keeps_the_built_in_services_too() {
         let mut replica = open(&state);
         assert_eq!(replica.extension::<Tally>().unwrap().0, 5000 * (index - 1));
         replica.apply(&[command(index)], &mut Vec::new()).unwrap();
-        assert!(state.disk.lock().unwrap().2.len() < 16);
+        assert!(state.content().notes.len() < 16);
     }
-    let (mut snapshot, mut behind) = (Vec::new(), open(&other));
-    open(&state).snapshot().unwrap()(&mut snapshot).unwrap();
+    let (snapshot, mut behind) = (snapshot_of(&open(&state)), open(&other));
     behind.apply(&[command(1)], &mut Vec::new()).unwrap();
     behind.restore(&mut snapshot.as_slice()).unwrap();
     assert_eq!(open(&other).extension::<Tally>().unwrap().0, 250_000);
@@ -356,7 +282,8 @@ pub(crate) fn a_command_whose_condition_is_false_has_no_effect_and_can_be_propos
     let mut replica = Replica::new(Sum(0)).unwrap().with_extension(Tally::default()).unwrap();
     replica.apply(&[entry(1, Bytes::from_static(&[0]))], &mut Vec::new()).unwrap();
     let outcomes = [(2, false), (3, true), (4, true)].map(|(index, condition)| {
-        let (request, mut replies) = (guarded_request(&[condition.into()], &call(1, 5)).unwrap(), Vec::new());
+        let (request, mut replies) =
+            (guarded_request(&[condition.into()], &call(1, 5u64)).unwrap(), Vec::new());
         replica.apply(&[entry(index, request)], &mut replies).unwrap();
         (is_unmet(&replies[0]), replica.app().0)
     });
@@ -378,7 +305,7 @@ pub(crate) fn a_reader_sees_each_change_once_and_learns_if_it_is_too_late() {
     assert!(pin!(replica.watch(4).next()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
 
     for index in 5..100_000 {
-        replica.apply(&[entry(index, call(index, 1))], &mut replies).expect("applied");
+        replica.apply(&[entry(index, call(index, 1u64))], &mut replies).expect("applied");
     }
     let Err(WatchError::Missed(through)) = now(watch.next()) else { panic!("too much was kept") };
     assert_eq!(now(replica.watch(through).next()).map(|change| change.index), Ok(through + 1));
@@ -508,8 +435,8 @@ pub(crate) mod versions {
     pub(crate) fn a_new_version_reads_old_commands_and_an_old_one_stops_at_new_commands() {
         let log = [
             entry(1, Bytes::from_static(&[0])),
-            entry(2, request(1, &OldCommand::Add(5))),
-            entry(3, request(2, &Command::Name("a".into()))),
+            entry(2, call(1, OldCommand::Add(5))),
+            entry(3, call(2, Command::Name("a".into()))),
         ];
         let mut new = Replica::new(New::default()).unwrap();
         new.apply(&log, &mut Vec::new()).unwrap();
@@ -518,19 +445,9 @@ pub(crate) mod versions {
         assert!(old.apply(&log, &mut Vec::new()).unwrap_err().to_string().contains("entry 3"));
         assert_eq!(old.app().0, 5);
 
-        let snapshot = |replica: &dyn Service| {
-            let mut bytes = Vec::new();
-            replica.snapshot().unwrap()(&mut bytes).unwrap();
-            bytes
-        };
-        let (of_old, of_new) = (snapshot(&old), snapshot(&new));
+        let (of_old, of_new) = (snapshot_of(&old), snapshot_of(&new));
         new.restore(&mut of_old.as_slice()).unwrap();
         assert_eq!((new.app().sum, new.app().name.as_str()), (5, ""));
         assert!(old.restore(&mut of_new.as_slice()).is_err());
-    }
-
-    fn request(number: u64, command: &impl Serialize) -> Bytes {
-        let command = postcard::to_stdvec(command).unwrap();
-        Bytes::from([&[1][..], &1u64.to_le_bytes(), &number.to_le_bytes(), &command].concat())
     }
 }

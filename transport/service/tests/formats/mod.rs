@@ -11,4 +11,4 @@ mod piping;
 mod renames;
 pub(crate) mod shapes;
 mod streaming;
-mod support;
+pub(crate) mod support;

@@ -65,8 +65,8 @@ impl<A: App> Single<A> {
 
     pub(crate) fn apply(&self, payload: Bytes) -> Result<Bytes, StoreError> {
         let (mut replica, mut replies) = (self.replica(), Vec::new());
-        let position = Position::new(1, replica.last() + 1);
-        replica.apply(&[Entry { position, kind: EntryKind::Command, payload }], &mut replies)?;
+        let index = replica.last() + 1;
+        replica.apply(&[entry(index, payload)], &mut replies)?;
         Ok(replies.remove(0))
     }
 
@@ -114,6 +114,26 @@ pub(crate) fn restore<T: Data, const V: u32>(snapshot: &[u8]) -> Result<Vec<T>, 
     assert!(buffered.is_ok() || !is_streamed, "only the stream was accepted: {buffered:?}");
     buffered.map_err(|error| error.to_string())?;
     Ok(replica.app().0.clone())
+}
+
+pub(crate) fn entry(index: u64, payload: Bytes) -> Entry {
+    Entry { position: Position::new(1, index), kind: EntryKind::Command, payload }
+}
+
+pub(crate) fn log(payloads: impl IntoIterator<Item = Bytes>) -> Vec<Entry> {
+    (1..).zip(payloads).map(|(index, payload)| entry(index, payload)).collect()
+}
+
+pub(crate) fn snapshot_of(replica: &dyn Service) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    replica.snapshot().unwrap()(&mut bytes).unwrap();
+    bytes
+}
+
+/// A command in the session that entry 1 has opened.
+pub(crate) fn call(number: u64, command: impl Serialize) -> Bytes {
+    let command = postcard::to_stdvec(&command).unwrap();
+    [&[1][..], &1u64.to_le_bytes(), &number.to_le_bytes(), &command].concat().into()
 }
 
 /// A call as a client of format version 2 sends it. Its session is the one from entry `client`.
