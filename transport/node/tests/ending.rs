@@ -1,14 +1,13 @@
 //! However a node ends, all callers get an answer.
 
 use crate::common::{
-    Disk, Hub, Journal, Node, Reading, Toy, ToyMessage, alone, bytes, create, frame, id, node, promptly,
-    proposing, reading, settle,
+    Disk, Hub, Journal, Node, Reading, Toy, ToyMessage, bytes, create, entries, frame, id, leader, node,
+    promptly, proposing, reading, settle,
 };
 use proptest::prelude::*;
 use synod_node::{Consistency, NodeError, Options, ProposeError, ReadError};
 use synod_transport::host::HostError;
-use synod_transport::ids::{LogIndex, Position, Term};
-use synod_transport::log::{Entry, EntryKind, Runs, Span};
+use synod_transport::ids::{LogIndex, Term};
 use synod_transport::machine::{Fatal, Role};
 use synod_transport::net::Closed;
 use synod_transport::store::{LogStore, MemLogStore, StoreError};
@@ -17,10 +16,10 @@ use tokio::task::JoinHandle;
 type Proposing = JoinHandle<Result<bytes::Bytes, ProposeError>>;
 
 /// A leader with five proposals and an unconfirmed read. Two proposals are accepted, and three wait for the window.
-async fn crowded(hub: &Hub) -> (Node, Vec<Proposing>, Reading) {
+async fn crowded() -> (Node, Vec<Proposing>, Reading) {
     let options = Options { max_bytes_in_flight: 2 * 65, ..Options::default() };
-    let node = node(hub, 1, 3, MemLogStore::with_manual_sync(), options);
-    let calls = ["a", "b", "c", "d", "e"].map(|text| proposing(&node, text)).into();
+    let node = node(&Hub::default(), 1, 3, MemLogStore::with_manual_sync(), options);
+    let calls = ["a", "b", "c", "d", "e"].map(|text| proposing(&node.handle, text)).into();
     settle().await;
     let read = reading(&node, Consistency::Linearizable);
     settle().await;
@@ -28,7 +27,7 @@ async fn crowded(hub: &Hub) -> (Node, Vec<Proposing>, Reading) {
     (node, calls, read)
 }
 
-async fn all_are_answered(calls: Vec<Proposing>, read: Reading) {
+async fn all_are_answered(node: &Node, calls: Vec<Proposing>, read: Reading) {
     let mut answers = Vec::new();
     for call in calls {
         answers.push(promptly(call).await.unwrap().unwrap_err());
@@ -36,6 +35,7 @@ async fn all_are_answered(calls: Vec<Proposing>, read: Reading) {
     use ProposeError::{Stopped, Unknown};
     assert_eq!(answers, [Unknown, Unknown, Stopped, Stopped, Stopped]);
     assert_eq!(promptly(read).await.unwrap(), Err(ReadError::Stopped));
+    all_later_calls_fail(node).await;
 }
 
 async fn all_later_calls_fail(node: &Node) {
@@ -47,21 +47,18 @@ async fn all_later_calls_fail(node: &Node) {
 
 #[tokio::test(start_paused = true)]
 async fn stopping_answers_all_callers() {
-    let (node, calls, read) = crowded(&Hub::default()).await;
+    let (node, calls, read) = crowded().await;
     promptly(node.handle.stop()).await;
-    all_are_answered(calls, read).await;
-    all_later_calls_fail(&node).await;
+    all_are_answered(&node, calls, read).await;
     assert_eq!(node.handle.status().failed, None);
     assert_eq!(promptly(node.run).await.unwrap(), Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_invariant_stops_the_node() {
-    let hub = Hub::default();
-    let (node, calls, read) = crowded(&hub).await;
-    hub.push(2, 1, frame(&ToyMessage::Break, &[]));
-    all_are_answered(calls, read).await;
-    all_later_calls_fail(&node).await;
+    let (node, calls, read) = crowded().await;
+    node.hub.push(2, 1, frame(&ToyMessage::Break, &[]));
+    all_are_answered(&node, calls, read).await;
     assert_eq!(node.handle.status().failed.as_deref(), Some("invariant broken: the test broke it"));
     let fatal = Fatal("the test broke it");
     assert_eq!(promptly(node.run).await.unwrap(), Err(NodeError::Host(HostError::Machine(fatal))));
@@ -69,10 +66,9 @@ async fn a_broken_invariant_stops_the_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_store_stops_the_node() {
-    let (node, calls, read) = crowded(&Hub::default()).await;
+    let (node, calls, read) = crowded().await;
     node.disk.with(|disk| disk.broken = true);
-    all_are_answered(calls, read).await;
-    all_later_calls_fail(&node).await;
+    all_are_answered(&node, calls, read).await;
     let fatal = StoreError::Fatal("the test broke it".to_owned());
     assert_eq!(node.handle.status().failed, Some(fatal.to_string()));
     assert_eq!(promptly(node.run).await.unwrap(), Err(NodeError::Host(HostError::Store(fatal))));
@@ -80,20 +76,17 @@ async fn a_failed_store_stops_the_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_network_stops_the_node() {
-    let hub = Hub::default();
-    let (node, calls, read) = crowded(&hub).await;
-    hub.close();
-    all_are_answered(calls, read).await;
-    all_later_calls_fail(&node).await;
+    let (node, calls, read) = crowded().await;
+    node.hub.close();
+    all_are_answered(&node, calls, read).await;
     assert_eq!(promptly(node.run).await.unwrap(), Err(NodeError::Network(Closed)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_after_the_driver_was_aborted() {
-    let (node, calls, read) = crowded(&Hub::default()).await;
+    let (node, calls, read) = crowded().await;
     node.run.abort();
-    all_are_answered(calls, read).await;
-    all_later_calls_fail(&node).await;
+    all_are_answered(&node, calls, read).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +108,7 @@ fn a_node_without_a_thread_for_its_service_stops() {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().thread_stack_size(1 << 47).build();
     runtime.unwrap().block_on(async {
-        let node = alone(&Hub::default());
+        let node = leader(1, Options::default());
         assert_eq!(node.handle.propose(bytes("a")).await, Err(ProposeError::Unknown));
         all_later_calls_fail(&node).await;
         assert_eq!(node.run.await.unwrap(), Err(NodeError::NoThread));
@@ -124,7 +117,7 @@ fn a_node_without_a_thread_for_its_service_stops() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_stops_when_its_last_handle_is_dropped() {
-    let Node { handle, run, .. } = alone(&Hub::default());
+    let Node { handle, run, .. } = leader(1, Options::default());
     let other = handle.clone();
     drop(handle);
     settle().await;
@@ -135,12 +128,11 @@ async fn a_node_stops_when_its_last_handle_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn losing_leadership_answers_pending_callers_at_once() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 3, MemLogStore::new(), Options::default());
-    let calls = ["a", "b"].map(|text| proposing(&node, text));
+    let node = leader(3, Options::default());
+    let calls = ["a", "b"].map(|text| proposing(&node.handle, text));
     let read = reading(&node, Consistency::Linearizable);
     settle().await;
-    hub.push(2, 1, frame(&ToyMessage::Lead(Term::new(2), id(2)), &[]));
+    node.hub.push(2, 1, frame(&ToyMessage::Lead(Term::new(2), id(2)), &[]));
     for call in calls {
         assert_eq!(promptly(call).await.unwrap(), Err(ProposeError::Unknown));
     }
@@ -154,15 +146,14 @@ async fn losing_leadership_answers_pending_callers_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_caller_never_gets_the_reply_to_another_leaders_entry() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 3, MemLogStore::new(), Options::default());
-    let lost = proposing(&node, "lost");
+    let node = leader(3, Options::default());
+    let lost = proposing(&node.handle, "lost");
     settle().await;
-    let span = Span { after: Position::ZERO, runs: Runs::one(Term::new(2), 1) };
-    let entry = Entry { position: Position::new(2, 1), kind: EntryKind::Command, payload: bytes("won") };
+    let (span, mut won) = entries(2, 1);
+    won[0].payload = bytes("won");
     // In a single round, an entry of another term takes the place of the lost one and is applied.
-    hub.push(2, 1, frame(&ToyMessage::Append(span), &[entry]));
-    hub.push(2, 1, frame(&ToyMessage::Commit(LogIndex::new(1)), &[]));
+    node.hub.push(2, 1, frame(&ToyMessage::Append(span), &won));
+    node.hub.push(2, 1, frame(&ToyMessage::Commit(LogIndex::new(1)), &[]));
     assert_eq!(promptly(lost).await.unwrap(), Err(ProposeError::Unknown));
     let journal = node.handle.read(Consistency::Stale, |journal| journal.0.clone()).await;
     assert_eq!(journal, Ok(vec![bytes("won")]));
@@ -212,7 +203,6 @@ enum End {
 /// Runs a schedule and ends the node. Returns how many proposals and how many reads still wait, and how many answers are
 /// wrong: `Ok` for a command that isn't in the log, or an error that says that nothing happened for one that is.
 async fn schedule(acts: Vec<Act>, end: End) -> (usize, usize, usize) {
-    let hub = Hub::default();
     let options = Options {
         max_proposals_in_flight: 4,
         queue: 2,
@@ -220,35 +210,35 @@ async fn schedule(acts: Vec<Act>, end: End) -> (usize, usize, usize) {
         max_bytes_in_flight: 500,
         ..Options::default()
     };
-    let node = node(&hub, 1, 3, MemLogStore::with_manual_sync(), options);
+    let node = node(&Hub::default(), 1, 3, MemLogStore::with_manual_sync(), options);
     let (mut proposals, mut reads, mut term): (Vec<Proposing>, Vec<Reading>, u64) = (vec![], vec![], 1);
     for act in acts {
         match act {
-            Act::Propose => proposals.push(proposing(&node, &proposals.len().to_string())),
+            Act::Propose => proposals.push(proposing(&node.handle, &proposals.len().to_string())),
             Act::Read => reads.push(reading(&node, Consistency::Linearizable)),
             Act::Stale => reads.push(reading(&node, Consistency::Stale)),
             Act::Leave(at) => drop(proposals.get(at).map(JoinHandle::abort)),
             Act::Ack(index) => {
                 let known = node.disk.with(|disk| disk.store.last().index);
-                hub.push(2, 1, frame(&ToyMessage::Ack(known.min(LogIndex::new(index))), &[]));
+                node.hub.push(2, 1, frame(&ToyMessage::Ack(known.min(LogIndex::new(index))), &[]));
             }
-            Act::Pong(nonce) => hub.push(2, 1, frame(&ToyMessage::Pong(nonce), &[])),
+            Act::Pong(nonce) => node.hub.push(2, 1, frame(&ToyMessage::Pong(nonce), &[])),
             Act::Lead(leader) => {
                 term += 1;
-                hub.push(2, 1, frame(&ToyMessage::Lead(Term::new(term), id(leader)), &[]));
+                node.hub.push(2, 1, frame(&ToyMessage::Lead(Term::new(term), id(leader)), &[]));
             }
             Act::Sync => node.disk.sync(),
             Act::Full(full) => node.disk.with(|disk| disk.full = full),
-            Act::Garbage => hub.push(3, 1, bytes("\u{7f}garbage")),
+            Act::Garbage => node.hub.push(3, 1, bytes("\u{7f}garbage")),
             Act::Settle => settle().await,
         }
     }
     match end {
         End::Stop => {}
-        End::Break => hub.push(2, 1, frame(&ToyMessage::Break, &[])),
+        End::Break => node.hub.push(2, 1, frame(&ToyMessage::Break, &[])),
         End::Disk => node.disk.with(|disk| disk.broken = true),
         End::Abort => node.run.abort(),
-        End::Close => hub.close(),
+        End::Close => node.hub.close(),
     }
     promptly(node.handle.stop()).await;
     // Callers must learn of the end without time passing. Whoever still waits now would wait forever.

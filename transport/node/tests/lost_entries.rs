@@ -1,6 +1,6 @@
 //! A node stores the verdict that it has lost entries before it stops. Other failures leave no mark.
 
-use crate::common::{Disk, Idle, Journal, Node, create, promptly, settle};
+use crate::common::{Disk, Hub, Idle, Journal, Node, create, promptly, settle};
 use synod_node::Options;
 use synod_transport::machine::Fatal;
 use synod_transport::store::{HardState, LogStore as _, MemLogStore};
@@ -10,7 +10,7 @@ const LOST: Fatal = Fatal("this node has lost entries that it had acknowledged")
 fn start(fatal: Fatal) -> Node {
     let disk = Disk::new(MemLogStore::with_manual_sync());
     let (handle, driver) = create(Idle(Some(fatal)), &disk, Journal::default(), Options::default());
-    Node { handle, disk, run: tokio::spawn(driver.run()) }
+    Node { handle, disk, hub: Hub::default(), run: tokio::spawn(driver.run()) }
 }
 
 #[tokio::test(start_paused = true)]

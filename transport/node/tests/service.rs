@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use crate::common::{
-    Disk, Hub, Running, Toy, ToyMessage, bytes, create, frame, promptly, settle, yield_often,
+    Disk, Hub, Running, Toy, ToyMessage, bytes, create, frame, promptly, proposing, settle, yield_often,
 };
 use bytes::Bytes;
 use synod_node::{Consistency, Handle, NodeError, Options, ProposeError, ReadError, Service};
@@ -12,7 +12,6 @@ use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::Entry;
 use synod_transport::store::{Batch, LogStore, MemLogStore, StoreError};
-use tokio::task::JoinHandle;
 
 #[tokio::test(start_paused = true)]
 async fn a_fast_service_stays_on_the_drivers_thread() {
@@ -75,11 +74,6 @@ fn start(hub: &Hub, of: u64, service_at: u64, host_at: u64) -> (Handle<Obedient>
     let service = Obedient { applied: LogIndex::new(service_at), gate };
     let (handle, driver) = synod_node::start(host, hub.join(1), service, Options::default());
     (handle, tokio::spawn(driver.run()), open)
-}
-
-fn proposing(handle: &Handle<Obedient>, text: &str) -> JoinHandle<Result<Bytes, ProposeError>> {
-    let (handle, command) = (handle.clone(), bytes(text));
-    tokio::spawn(async move { handle.propose(command).await })
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::{
-    Hub, ToyMessage, alone, bytes, entries, frame, id, node, promptly, proposing, reading, settle,
+    Hub, ToyMessage, bytes, entries, frame, id, leader, node, promptly, proposing, reading, settle,
 };
 use synod_node::{Consistency, Options, ProposeError, ReadError};
 use synod_transport::ids::LogIndex;
@@ -14,7 +14,7 @@ use synod_transport::store::MemLogStore;
 
 #[tokio::test(start_paused = true)]
 async fn a_command_is_applied_and_answered() {
-    let node = alone(&Hub::default());
+    let node = leader(1, Options::default());
     assert_eq!(node.handle.propose(bytes("a")).await, Ok(bytes("1")));
     assert_eq!(node.handle.propose(bytes("b")).await, Ok(bytes("2")));
     let journal = node.handle.read(Consistency::Linearizable, |journal| journal.0.clone()).await;
@@ -45,17 +45,16 @@ async fn three_nodes_apply_the_same_commands() {
 
 #[tokio::test(start_paused = true)]
 async fn queued_proposals_share_one_step_one_write_and_one_message() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 3, MemLogStore::new(), Options::default());
+    let node = leader(3, Options::default());
     settle().await;
-    let calls: Vec<_> = (0..500).map(|at| proposing(&node, &at.to_string())).collect();
+    let calls: Vec<_> = (0..500).map(|at| proposing(&node.handle, &at.to_string())).collect();
     settle().await;
     let status = node.handle.status();
     assert_eq!((status.counters.proposals, status.proposals_in_flight), (500, 500));
     assert_eq!(status.counters.proposal_steps, 1);
     assert_eq!(node.disk.with(|disk| disk.writes), 1);
-    assert_eq!(hub.waiting(2), 1);
-    hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(500)), &[]));
+    assert_eq!(node.hub.waiting(2), 1);
+    node.hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(500)), &[]));
     for (call, at) in calls.into_iter().zip(1..) {
         assert_eq!(promptly(call).await.unwrap(), Ok(bytes(&at.to_string())));
     }
@@ -63,30 +62,27 @@ async fn queued_proposals_share_one_step_one_write_and_one_message() {
 
 #[tokio::test(start_paused = true)]
 async fn batches_are_limited_in_number_and_in_bytes() {
-    let hub = Hub::default();
-    let options = Options { max_batch: 10, max_batch_bytes: 1000, ..Options::default() };
-    let node = node(&hub, 1, 3, MemLogStore::new(), options);
+    let node = leader(3, Options { max_batch: 10, max_batch_bytes: 1000, ..Options::default() });
     settle().await;
-    let _calls: Vec<_> = (0..100).map(|_| proposing(&node, "x")).collect();
+    let _calls: Vec<_> = (0..100).map(|_| proposing(&node.handle, "x")).collect();
     settle().await;
     assert_eq!(node.handle.status().counters.proposal_steps, 10);
-    let _calls: Vec<_> = (0..10).map(|_| proposing(&node, &"x".repeat(400))).collect();
+    let _calls: Vec<_> = (0..10).map(|_| proposing(&node.handle, &"x".repeat(400))).collect();
     settle().await;
     assert_eq!(node.handle.status().counters.proposal_steps, 15);
 }
 
 #[tokio::test(start_paused = true)]
 async fn waiting_reads_share_a_confirmation() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 2, MemLogStore::new(), Options::default());
+    let node = leader(2, Options::default());
     settle().await;
     let reads: Vec<_> = (0..100).map(|_| reading(&node, Consistency::Linearizable)).collect();
     settle().await;
-    assert_eq!(hub.take(2), [ToyMessage::Ping(1)]);
+    assert_eq!(node.hub.take(2), [ToyMessage::Ping(1)]);
     assert!(reads.iter().all(|read| !read.is_finished()));
     let counters = node.handle.status().counters;
     assert_eq!((counters.read_steps, counters.linearizable_reads), (1, 100));
-    hub.push(2, 1, frame(&ToyMessage::Pong(1), &[]));
+    node.hub.push(2, 1, frame(&ToyMessage::Pong(1), &[]));
     for read in reads {
         assert_eq!(promptly(read).await.unwrap(), Ok(0));
     }
@@ -94,11 +90,9 @@ async fn waiting_reads_share_a_confirmation() {
 
 #[tokio::test(start_paused = true)]
 async fn many_proposals_stay_within_the_window_and_all_are_answered() {
-    let hub = Hub::default();
-    let options = Options { max_proposals_in_flight: 8, queue: 4, ..Options::default() };
-    let node = node(&hub, 1, 3, MemLogStore::new(), options);
+    let node = leader(3, Options { max_proposals_in_flight: 8, queue: 4, ..Options::default() });
     settle().await;
-    let calls: Vec<_> = (0..200).map(|at| proposing(&node, &at.to_string())).collect();
+    let calls: Vec<_> = (0..200).map(|at| proposing(&node.handle, &at.to_string())).collect();
     let mut acked = 0;
     while acked < 200 {
         settle().await;
@@ -106,7 +100,7 @@ async fn many_proposals_stay_within_the_window_and_all_are_answered() {
         assert_eq!(status.proposals_in_flight, 8, "the window is exactly full");
         acked = status.counters.proposals;
         assert!(acked <= node.handle.status().applied_index.get() + 8);
-        hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(acked)), &[]));
+        node.hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(acked)), &[]));
     }
     for call in calls {
         assert!(promptly(call).await.unwrap().is_ok());
@@ -116,13 +110,11 @@ async fn many_proposals_stay_within_the_window_and_all_are_answered() {
 
 #[tokio::test(start_paused = true)]
 async fn the_window_is_limited_in_bytes_too() {
-    let hub = Hub::default();
-    let options = Options { max_bytes_in_flight: 10_000, ..Options::default() };
-    let node = node(&hub, 1, 3, MemLogStore::new(), options);
-    let calls: Vec<_> = (0..50).map(|_| proposing(&node, &"x".repeat(1000))).collect();
+    let node = leader(3, Options { max_bytes_in_flight: 10_000, ..Options::default() });
+    let calls: Vec<_> = (0..50).map(|_| proposing(&node.handle, &"x".repeat(1000))).collect();
     settle().await;
     assert_eq!(node.handle.status().counters.proposals, 9, "1064 bytes each");
-    hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(9)), &[]));
+    node.hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(9)), &[]));
     settle().await;
     assert_eq!(node.handle.status().counters.proposals, 18);
     let refused = node.handle.propose(bytes(&"x".repeat(9_990))).await;
@@ -132,26 +124,23 @@ async fn the_window_is_limited_in_bytes_too() {
 
 #[tokio::test(start_paused = true)]
 async fn commands_must_fit_into_a_frame_and_frames_stay_within_their_limit() {
-    let hub = Hub::default();
-    let options = Options { max_frame_bytes: 1024, ..Options::default() };
-    let node = node(&hub, 1, 2, MemLogStore::new(), options);
+    let node = leader(2, Options { max_frame_bytes: 1024, ..Options::default() });
     let refused = node.handle.propose(bytes(&"x".repeat(769))).await;
     assert_eq!(refused, Err(ProposeError::TooLarge { len: 769, limit: 768 }));
-    let _calls = [1, 300, 500, 768, 10].map(|len| proposing(&node, &"x".repeat(len)));
+    let _calls = [1, 300, 500, 768, 10].map(|len| proposing(&node.handle, &"x".repeat(len)));
     settle().await;
-    assert!(hub.lengths(2).iter().all(|len| *len <= 1024), "{:?}", hub.lengths(2));
-    assert_eq!(hub.take(2).len(), 2, "three commands fit into the first frame, and two into the second");
+    assert!(node.hub.lengths(2).iter().all(|len| *len <= 1024), "{:?}", node.hub.lengths(2));
+    assert_eq!(node.hub.take(2).len(), 2, "three commands fit into the first frame, and two into the second");
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_stale_reads_are_answered_while_the_store_has_no_room() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 2, MemLogStore::with_manual_sync(), Options::default());
-    let first = proposing(&node, "first");
+    let node = node(&Hub::default(), 1, 2, MemLogStore::with_manual_sync(), Options::default());
+    let first = proposing(&node.handle, "first");
     settle().await;
     node.disk.with(|disk| disk.full = true);
-    let second = proposing(&node, "second");
-    hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(1)), &[]));
+    let second = proposing(&node.handle, "second");
+    node.hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(1)), &[]));
     tokio::time::advance(std::time::Duration::from_secs(1)).await;
     settle().await;
     let counters = node.handle.status().counters;
@@ -167,18 +156,16 @@ async fn only_stale_reads_are_answered_while_the_store_has_no_room() {
 
 #[tokio::test(start_paused = true)]
 async fn linearizable_reads_wait_until_their_entries_are_applied() {
-    let hub = Hub::default();
-    let options = Options { max_batch: 1, ..Options::default() };
-    let node = node(&hub, 1, 2, MemLogStore::new(), options);
-    let calls = ["a", "b", "c"].map(|text| proposing(&node, text));
+    let node = leader(2, Options { max_batch: 1, ..Options::default() });
+    let calls = ["a", "b", "c"].map(|text| proposing(&node.handle, text));
     settle().await;
-    hub.take(2);
-    hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(3)), &[]));
+    node.hub.take(2);
+    node.hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(3)), &[]));
     let linearizable = reading(&node, Consistency::Linearizable);
     assert_eq!(node.handle.read(Consistency::Stale, |journal| journal.0.len()).await, Ok(0));
     settle().await;
     assert!(!linearizable.is_finished(), "not confirmed yet");
-    hub.push(2, 1, frame(&ToyMessage::Pong(1), &[]));
+    node.hub.push(2, 1, frame(&ToyMessage::Pong(1), &[]));
     assert_eq!(promptly(linearizable).await.unwrap(), Ok(3));
     for call in calls {
         assert!(promptly(call).await.unwrap().is_ok());
@@ -187,35 +174,32 @@ async fn linearizable_reads_wait_until_their_entries_are_applied() {
 
 #[tokio::test(start_paused = true)]
 async fn a_recent_read_needs_no_confirmation_soon_after_another_one() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 2, MemLogStore::new(), Options::default());
+    let node = leader(2, Options::default());
     settle().await;
     let second = Duration::from_secs(1);
     let read = || reading(&node, Consistency::Recent(second));
-    let pings =
-        |hub: &Hub| hub.take(2).into_iter().filter(|sent| matches!(sent, ToyMessage::Ping(_))).count();
+    let pings = || node.hub.take(2).into_iter().filter(|sent| matches!(sent, ToyMessage::Ping(_))).count();
     for round in 1..=3 {
         let first = read();
         settle().await;
-        assert!(!first.is_finished() && pings(&hub) == 1, "nothing says how old the state is");
-        hub.push(2, 1, frame(&ToyMessage::Pong(round), &[]));
+        assert!(!first.is_finished() && pings() == 1, "nothing says how old the state is");
+        node.hub.push(2, 1, frame(&ToyMessage::Pong(round), &[]));
         assert_eq!(promptly(first).await.unwrap(), Ok(0));
         tokio::time::advance(second / 2).await;
         assert_eq!(promptly(read()).await.unwrap(), Ok(0));
-        assert_eq!(pings(&hub), 0);
+        assert_eq!(pings(), 0);
         tokio::time::advance(second).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_long_replay_lets_reads_and_frames_through() {
-    let hub = Hub::default();
     let options = Options { max_batch: 10, ..Options::default() };
-    let node = node(&hub, 2, 2, MemLogStore::new(), options);
+    let node = node(&Hub::default(), 2, 2, MemLogStore::new(), options);
     settle().await;
     let (span, entries) = entries(1, 1000);
-    hub.push(1, 2, frame(&ToyMessage::Append(span), &entries));
-    hub.push(1, 2, frame(&ToyMessage::Commit(LogIndex::new(1000)), &[]));
+    node.hub.push(1, 2, frame(&ToyMessage::Append(span), &entries));
+    node.hub.push(1, 2, frame(&ToyMessage::Commit(LogIndex::new(1000)), &[]));
     let seen = node.handle.read(Consistency::Stale, |journal| journal.0.len());
     let mut watch = node.handle.watch();
     let between = watch.wait_for(|status| status.applied_index > LogIndex::ZERO).await.unwrap().applied_index;
@@ -230,23 +214,21 @@ async fn a_long_replay_lets_reads_and_frames_through() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_are_on_time_and_an_idle_node_sleeps() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 2, MemLogStore::new(), Options::default());
+    let node = leader(2, Options::default());
     settle().await;
     tokio::time::timeout(std::time::Duration::from_millis(950), std::future::pending::<()>())
         .await
         .unwrap_err();
-    assert_eq!(hub.take(2), vec![ToyMessage::Commit(LogIndex::ZERO); 9]);
+    assert_eq!(node.hub.take(2), vec![ToyMessage::Commit(LogIndex::ZERO); 9]);
     let rounds = node.handle.status().counters.rounds;
     assert!(rounds <= 20, "{rounds} rounds for 9 heartbeats");
 }
 
 #[tokio::test(start_paused = true)]
 async fn unreadable_frames_are_counted_and_ignored() {
-    let hub = Hub::default();
-    let node = alone(&hub);
+    let node = leader(1, Options::default());
     for garbage in [&b""[..], b"\xff", b"\x00\x01\x02", &[7; 300]] {
-        hub.push(9, 1, bytes::Bytes::copy_from_slice(garbage));
+        node.hub.push(9, 1, bytes::Bytes::copy_from_slice(garbage));
     }
     assert_eq!(node.handle.propose(bytes("a")).await, Ok(bytes("1")));
     settle().await;
@@ -256,26 +238,23 @@ async fn unreadable_frames_are_counted_and_ignored() {
 
 #[tokio::test(start_paused = true)]
 async fn frames_for_a_full_queue_are_counted_and_dropped() {
-    let hub = Hub::default();
-    let node = node(&hub, 1, 3, MemLogStore::new(), Options::default());
+    let node = leader(3, Options::default());
     settle().await;
-    hub.fill(2, true);
-    let call = proposing(&node, "a");
+    node.hub.fill(2, true);
+    let call = proposing(&node.handle, "a");
     settle().await;
     assert_eq!(node.handle.status().counters.frames_dropped_full, 1);
-    hub.push(3, 1, frame(&ToyMessage::Ack(LogIndex::new(1)), &[]));
+    node.hub.push(3, 1, frame(&ToyMessage::Ack(LogIndex::new(1)), &[]));
     assert_eq!(promptly(call).await.unwrap(), Ok(bytes("1")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn callers_that_leave_free_their_part_of_the_window() {
-    let hub = Hub::default();
-    let options = Options { max_bytes_in_flight: 650, ..Options::default() };
-    let node = node(&hub, 1, 2, MemLogStore::new(), options);
+    let node = leader(2, Options { max_bytes_in_flight: 650, ..Options::default() });
     settle().await;
     let done = Arc::new(AtomicUsize::new(0));
     for _ in 0..5 {
-        let calls: Vec<_> = (0..30).map(|_| proposing(&node, "x")).collect();
+        let calls: Vec<_> = (0..30).map(|_| proposing(&node.handle, "x")).collect();
         settle().await;
         assert_eq!(node.handle.status().proposals_in_flight, 10, "65 bytes each");
         for call in &calls {
@@ -283,7 +262,7 @@ async fn callers_that_leave_free_their_part_of_the_window() {
         }
         settle().await;
         let last = node.handle.status().counters.proposals;
-        hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(last)), &[]));
+        node.hub.push(2, 1, frame(&ToyMessage::Ack(LogIndex::new(last)), &[]));
         settle().await;
         assert_eq!(node.handle.status().proposals_in_flight, 0);
         done.fetch_add(1, Ordering::Relaxed);

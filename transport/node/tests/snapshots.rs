@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use crate::common::toy::ToyCommand;
 use crate::common::{
-    Disk, Hub, Idle, Journal, Running, Toy, ToyMessage, bytes, create, entries, promptly, settle, yield_often,
+    Disk, Hub, Idle, Journal, Running, Toy, ToyMessage, bytes, create, entries, frame, promptly, settle,
+    yield_often,
 };
 use bytes::Bytes;
 use synod_node::{Consistency, Control, Handle, NodeError, Options, Service, SnapshotError};
-use synod_transport::host::{Host, encode};
+use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::service::Frozen;
 use synod_transport::store::snapshot::{Chunk, SnapshotMeta, SnapshotStore, crc32c};
 use synod_transport::store::{Batch, LogStore, MemLogStore, MemSnapshotStore, StoreError};
-use synod_transport::wire::Writer;
 
 /// A snapshot store that survives its node.
 #[derive(Clone)]
@@ -301,7 +301,7 @@ async fn only_complete_and_correct_snapshots_are_restored() {
         let message = ToyMessage::Part(Chunk { snapshot: snapshot.clone(), offset: part.start as u64 });
         let payload = Bytes::copy_from_slice(&content[part]);
         let entry = Entry { position: snapshot.at, kind: EntryKind::Blank, payload };
-        hub.push(1, 2, encode(&message, &[entry], &mut Writer::default()).join());
+        hub.push(1, 2, frame(&message, &[entry]));
     };
     for (snapshot, part, offset) in parts {
         push(snapshot.clone(), part);
@@ -321,7 +321,7 @@ async fn only_complete_and_correct_snapshots_are_restored() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_snapshot_is_reported_and_the_node_continues() {
     let hub = Hub::default();
-    let without = crate::common::alone(&hub).handle;
+    let without = crate::common::leader(1, Options::default()).handle;
     let missing = StoreError::Misuse("this node has no snapshot store");
     assert_eq!(promptly(without.snapshot()).await, Err(SnapshotError::Failed(missing)));
     let small = Shared(Arc::new(Mutex::new(MemSnapshotStore::new(3))), false);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use crate::common::{A, B, options, pair, receive, send, text, within};
+use crate::common::{A, B, assert_delivers, bind, options, pair, receive, send, text, within};
 use bytes::Bytes;
 use synod_tcp::{ConnectionError, TcpError, TcpOptions, TcpTransport};
 use synod_transport::ids::{Incarnation, NodeId};
@@ -98,8 +98,7 @@ async fn a_node_notices_when_the_peer_closes_an_idle_connection() {
 #[tokio::test]
 async fn a_node_reconnects_to_a_restarted_peer() {
     let (mut a, mut b) = pair(options(A), options(B)).await;
-    send(&mut a, B, Class::Data, text("before")).await;
-    assert_eq!(&receive(&mut b).await.bytes[..], b"before");
+    assert_delivers(&mut a, &mut b, "before").await;
     let address = b.local_addr();
     b.shutdown().await;
     within("the loss", a.wait_for(|a| !a.is_connected(B, Class::Data))).await;
@@ -111,17 +110,14 @@ async fn a_node_reconnects_to_a_restarted_peer() {
     again.peers.insert(A, a.local_addr());
     let mut b = TcpTransport::bind(again).await.unwrap();
     within("the reconnect", a.wait_for(|a| a.is_connected(B, Class::Data))).await;
-    send(&mut a, B, Class::Data, text("after")).await;
-    assert_eq!(&receive(&mut b).await.bytes[..], b"after");
+    assert_delivers(&mut a, &mut b, "after").await;
     send(&mut b, A, Class::Data, text("back")).await;
     assert_eq!(&receive(&mut a).await.bytes[..], b"back");
 }
 
 #[tokio::test]
 async fn control_frames_for_an_absent_peer_are_replaced_by_newer_ones() {
-    let mut options_of_a = options(A);
-    options_of_a.queue_frames = 4;
-    let mut a = TcpTransport::bind(options_of_a).await.unwrap();
+    let mut a = bind(A, |it| it.queue_frames = 4).await;
     let closed = TcpListener::bind(crate::common::loopback(0)).await.unwrap().local_addr().unwrap();
     a.set_peer(B, closed).unwrap();
     for number in 0..10_u8 {
@@ -131,10 +127,7 @@ async fn control_frames_for_an_absent_peer_are_replaced_by_newer_ones() {
     let data: Vec<_> = (0..6).map(|_| a.try_send(B, Class::Data, Frame::default()).is_ok()).collect();
     assert_eq!(data, [true, true, true, true, false, false]);
 
-    let mut back = options(B);
-    back.listen = closed;
-    back.peers.insert(A, a.local_addr());
-    let mut b = TcpTransport::bind(back).await.unwrap();
+    let mut b = bind(B, |it| (it.listen, it.peers) = (closed, [(A, a.local_addr())].into())).await;
     let mut numbers = Vec::new();
     while numbers.len() < 4 {
         let received = receive(&mut b).await;
@@ -189,8 +182,7 @@ async fn shutdown_ends_all_tasks_and_closes_all_sockets() {
     assert_eq!(alive(), 0);
     let (mut a, mut b) = pair(options(A), options(B)).await;
     let address = b.local_addr();
-    send(&mut a, B, Class::Data, text("x")).await;
-    receive(&mut b).await;
+    assert_delivers(&mut a, &mut b, "x").await;
     let _unfinished = TcpStream::connect(address).await.unwrap(); // never sends its handshake
     assert!(alive() >= 8, "each node has an acceptor and three diallers");
     let peers = b.peers();

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use crate::common::{A, B, Hello, connect, options, pair, receive, send, text, until_closed, wire, within};
+use crate::common::{
+    A, B, Hello, assert_delivers, caller, connect, options, pair, receive, send, until_closed, until_ended,
+    wire, within,
+};
 use synod_tcp::{ConnectionError, Plaintext, Refusal, TcpError, TcpOptions, TcpTransport};
-use synod_transport::ids::{ClusterId, Incarnation, NodeId};
+use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Frame};
 
 /// Node B with peer A, at whose address nobody listens. It refuses others.
@@ -17,12 +20,18 @@ async fn acceptor(change: impl FnOnce(&mut TcpOptions)) -> TcpTransport {
     TcpTransport::bind(options).await.unwrap()
 }
 
-async fn refused(hello: &Hello, refusal: Refusal, code: Option<u8>) {
-    let b = acceptor(|_| ()).await;
-    let mut stream = connect(&b, &hello.bytes()).await;
+/// Sends bytes that must be refused for this reason. Returns the answer.
+async fn refusal_of(b: &TcpTransport, bytes: &[u8], reason: ConnectionError) -> Vec<u8> {
+    let mut stream = connect(b, bytes).await;
     let answer = until_closed(&mut stream).await;
     within("the refusal", b.wait_for(|b| b.stats().refused == 1)).await;
-    assert_eq!(b.last_refused(), Some(ConnectionError::Refused(refusal)));
+    assert_eq!(b.last_refused(), Some(reason));
+    answer
+}
+
+async fn refused(hello: &Hello, refusal: Refusal, code: Option<u8>) {
+    let b = acceptor(|_| ()).await;
+    let answer = refusal_of(&b, &hello.bytes(), ConnectionError::Refused(refusal)).await;
     assert_eq!(b.stats().accepted, 0);
     let due = code.map(|code| [&b"SYNODTCP"[..], &[3, 0, code, 0]].concat()).unwrap_or_default();
     assert_eq!(answer, due, "{refusal:?}");
@@ -45,19 +54,14 @@ async fn each_wrong_field_is_refused_with_its_own_reason() {
 #[tokio::test]
 async fn garbage_is_refused_after_its_first_bytes() {
     let b = acceptor(|_| ()).await;
-    let mut stream = connect(&b, b"0123456789").await; // far fewer bytes than a handshake has
-    assert!(until_closed(&mut stream).await.is_empty());
-    within("the refusal", b.wait_for(|b| b.stats().refused == 1)).await;
-    assert_eq!(b.last_refused(), Some(ConnectionError::Refused(Refusal::Magic)));
+    // Far fewer bytes than a handshake has.
+    assert!(refusal_of(&b, b"0123456789", ConnectionError::Refused(Refusal::Magic)).await.is_empty());
 }
 
 #[tokio::test]
 async fn an_unfinished_handshake_times_out() {
     let b = acceptor(|options| options.handshake_timeout = Duration::from_millis(20)).await;
-    let mut stream = connect(&b, &Hello::good().bytes()[..40]).await;
-    assert!(until_closed(&mut stream).await.is_empty());
-    within("the refusal", b.wait_for(|b| b.stats().refused == 1)).await;
-    assert_eq!(b.last_refused(), Some(ConnectionError::HandshakeTimeout));
+    assert!(refusal_of(&b, &Hello::good().bytes()[..40], ConnectionError::HandshakeTimeout).await.is_empty());
 }
 
 #[tokio::test]
@@ -65,10 +69,7 @@ async fn the_number_of_simultaneous_handshakes_is_limited() {
     let b = acceptor(|options| options.max_handshakes = 2).await;
     let _first = connect(&b, &[]).await;
     let _second = connect(&b, &[]).await;
-    let mut third = connect(&b, &[]).await;
-    assert!(until_closed(&mut third).await.is_empty());
-    within("the refusal", b.wait_for(|b| b.stats().refused == 1)).await;
-    assert_eq!(b.last_refused(), Some(ConnectionError::TooManyHandshakes));
+    assert!(refusal_of(&b, &[], ConnectionError::TooManyHandshakes).await.is_empty());
 }
 
 #[tokio::test]
@@ -159,13 +160,7 @@ async fn ends_with(bytes: &[u8], due: ConnectionError) {
     let mut b = acceptor(|_| ()).await;
     let mut stream = connect(&b, &[&Hello::good().bytes(), &wire(b"good"), bytes].concat()).await;
     assert_eq!(&receive(&mut b).await.bytes[..], b"good");
-    let mut out = Vec::new();
-    let end = std::future::poll_fn(|cx| {
-        use synod_transport::net::Inbound;
-        assert!(b.poll_recv(cx, &mut out, 1).is_pending());
-        if b.stats().ended == 1 { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
-    });
-    within("the end", end).await;
+    until_ended(&mut b).await;
     assert_eq!(b.last_error(A), Some(due));
     assert_eq!(until_closed(&mut stream).await.len(), 12);
 }
@@ -193,12 +188,9 @@ async fn a_refused_node_learns_the_reason_and_connects_once_it_is_fixed() {
     assert_eq!(text_of, "the peer refused us: it says this node belongs to another cluster");
     drop(a);
 
-    let mut right = options(A);
-    right.peers.insert(B, b.local_addr());
-    let mut a = TcpTransport::bind(right).await.unwrap();
+    let mut a = caller(b.local_addr(), 1).await;
     b.set_peer(A, a.local_addr()).unwrap();
-    send(&mut a, B, Class::Data, text("hello")).await;
-    assert_eq!(receive(&mut b).await.from, A);
+    assert_delivers(&mut a, &mut b, "hello").await;
 }
 
 #[tokio::test]
@@ -243,18 +235,13 @@ async fn invalid_options_are_rejected() {
 #[tokio::test]
 async fn a_restarted_node_connects_and_its_older_incarnation_does_not() {
     let (a, mut b) = pair(options(A), options(B)).await;
-    let mut again = options(A);
-    again.incarnation = Incarnation::new(2);
-    again.peers.insert(B, b.local_addr());
     drop(a);
-    let mut a = TcpTransport::bind(again).await.unwrap();
+    let mut a = caller(b.local_addr(), 2).await;
     send(&mut a, B, Class::Control, Frame::default()).await;
     assert!(receive(&mut b).await.bytes.is_empty());
     drop(a);
 
-    let mut stale = options(A);
-    stale.peers.insert(B, b.local_addr());
-    let a = TcpTransport::bind(stale).await.unwrap();
+    let a = caller(b.local_addr(), 1).await;
     within("refusals", a.wait_for(|a| a.stats().failed >= 3)).await;
     assert_eq!(a.last_error(B), Some(ConnectionError::RefusedByPeer(Refusal::Incarnation)));
 }

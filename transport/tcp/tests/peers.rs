@@ -4,12 +4,10 @@ mod copies;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::net::SocketAddr;
-use std::task::Poll;
 
-use crate::common::{A, B, Hello, connect, loopback, options, receive, send, text, within};
+use crate::common::{A, B, Hello, bind, caller, connect, loopback, receive, send, text, until_ended, within};
 use synod_tcp::{ConnectionError, Peers, Plaintext, Refusal, TcpOptions, TcpTransport};
-use synod_transport::ids::{ClusterId, Incarnation, NodeId};
+use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Frame, Inbound, SendError, Transport};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -17,21 +15,6 @@ use tokio::net::{TcpListener, TcpStream};
 const C: NodeId = NodeId::new(3);
 const D: NodeId = NodeId::new(4);
 const E: NodeId = NodeId::new(5);
-
-/// Node A, which knows where B is.
-async fn caller(b: SocketAddr, incarnation: u64) -> TcpTransport {
-    let mut options = options(A);
-    options.incarnation = Incarnation::new(incarnation);
-    options.peers.insert(B, b);
-    TcpTransport::bind(options).await.unwrap()
-}
-
-/// Node B without configured peers.
-async fn stranger(change: impl FnOnce(&mut TcpOptions)) -> TcpTransport {
-    let mut options = options(B);
-    change(&mut options);
-    TcpTransport::bind(options).await.unwrap()
-}
 
 /// Returns every frame to its sender, in a task that owns the transport like a node's driver.
 fn echo(mut transport: TcpTransport) -> Peers {
@@ -61,6 +44,10 @@ async fn call(b: &TcpTransport, hello: Hello) -> Result<TcpStream, u8> {
     if answer[10] == 0 { Ok(stream) } else { Err(answer[10]) }
 }
 
+fn is_refused(a: &TcpTransport) -> bool {
+    a.last_error(B) == Some(ConnectionError::RefusedByPeer(Refusal::Sender))
+}
+
 fn hello(from: NodeId, incarnation: u64, port: u16) -> Hello {
     Hello { from, incarnation, address: loopback(port), ..Hello::good() }
 }
@@ -71,7 +58,7 @@ fn ports(b: &TcpTransport) -> BTreeMap<NodeId, u16> {
 
 #[tokio::test]
 async fn an_unknown_sender_is_accepted_and_answered() {
-    let b = stranger(|_| ()).await;
+    let b = bind(B, |_| ()).await;
     let mut a = caller(b.local_addr(), 1).await;
     let peers = echo(b);
     is_answered(&mut a).await;
@@ -80,15 +67,13 @@ async fn an_unknown_sender_is_accepted_and_answered() {
 
 #[tokio::test]
 async fn a_removed_peer_stays_out_until_it_is_set_again() {
-    let b = stranger(|_| ()).await;
+    let b = bind(B, |_| ()).await;
     let address = b.local_addr();
     let mut a = caller(address, 1).await;
     let peers = echo(b);
     is_answered(&mut a).await;
 
     peers.remove(A);
-    let is_refused =
-        |a: &TcpTransport| a.last_error(B) == Some(ConnectionError::RefusedByPeer(Refusal::Sender));
     within("the refusal", a.wait_for(is_refused)).await;
     let mut a = caller(address, 2).await;
     within("the refusal after a restart", a.wait_for(is_refused)).await;
@@ -100,11 +85,9 @@ async fn a_removed_peer_stays_out_until_it_is_set_again() {
 
 #[tokio::test]
 async fn a_peer_can_be_set_while_a_task_owns_the_transport() {
-    let b = stranger(|options| options.max_learned_peers = 0).await;
+    let b = bind(B, |options| options.max_learned_peers = 0).await;
     let mut a = caller(b.local_addr(), 1).await;
     let peers = echo(b);
-    let is_refused =
-        |a: &TcpTransport| a.last_error(B) == Some(ConnectionError::RefusedByPeer(Refusal::Sender));
     within("the refusal", a.wait_for(is_refused)).await;
     assert_eq!(peers.list(), BTreeMap::new());
 
@@ -116,7 +99,7 @@ async fn a_peer_can_be_set_while_a_task_owns_the_transport() {
 #[tokio::test]
 async fn a_peer_that_restarts_on_another_port_is_reachable_again() {
     for is_configured in [false, true] {
-        let b = stranger(|_| ()).await;
+        let b = bind(B, |_| ()).await;
         let address = b.local_addr();
         let mut old = caller(address, 1).await;
         let peers = echo(b);
@@ -135,7 +118,7 @@ async fn a_peer_that_restarts_on_another_port_is_reachable_again() {
 
 #[tokio::test]
 async fn only_a_newer_incarnation_changes_the_address() {
-    let b = stranger(|_| ()).await;
+    let b = bind(B, |_| ()).await;
     let _first = call(&b, hello(A, 5, 1001)).await.unwrap();
     assert_eq!(ports(&b), [(A, 1001)].into());
     let _same = call(&b, hello(A, 5, 1002)).await.unwrap();
@@ -147,7 +130,7 @@ async fn only_a_newer_incarnation_changes_the_address() {
 
 #[tokio::test]
 async fn a_node_that_refuses_unknown_senders_learns_no_addresses() {
-    let mut b = stranger(|options| {
+    let mut b = bind(B, |options| {
         options.max_learned_peers = 0;
         options.queue_frames = 1;
         options.peers.insert(A, loopback(9));
@@ -161,7 +144,7 @@ async fn a_node_that_refuses_unknown_senders_learns_no_addresses() {
 
 #[tokio::test]
 async fn nothing_is_learned_from_an_invalid_handshake() {
-    let b = stranger(|_| ()).await;
+    let b = bind(B, |_| ()).await;
     let good = Hello::good();
     assert_eq!(call(&b, Hello { cluster: ClusterId(1), ..good.clone() }).await.unwrap_err(), 3);
     assert_eq!(call(&b, Hello { to: C, ..good.clone() }).await.unwrap_err(), 4);
@@ -174,7 +157,7 @@ async fn nothing_is_learned_from_an_invalid_handshake() {
 #[tokio::test]
 async fn a_learned_peer_without_a_connection_makes_room_for_another() {
     // The limit doesn't apply to configured peers, and they never make room.
-    let mut b = stranger(|options| {
+    let mut b = bind(B, |options| {
         options.max_learned_peers = 2;
         options.peers.insert(E, loopback(1005));
     })
@@ -186,11 +169,7 @@ async fn a_learned_peer_without_a_connection_makes_room_for_another() {
     within("an attempt to answer", b.wait_for(|b| b.last_error(C).is_some())).await;
 
     drop(c);
-    let end = poll_fn(|cx| {
-        assert!(b.poll_recv(cx, &mut Vec::new(), 1).is_pending());
-        if b.stats().ended == 1 { Poll::Ready(()) } else { Poll::Pending }
-    });
-    within("the end of the connection", end).await;
+    until_ended(&mut b).await;
     let _d = call(&b, hello(D, 1, 1004)).await.unwrap();
     assert_eq!(ports(&b), [(A, 1001), (D, 1004), (E, 1005)].into());
     assert_eq!(b.try_send(C, Class::Data, Frame::default()), Err(SendError::UnknownPeer(C)));
@@ -204,7 +183,7 @@ async fn a_learned_peer_without_a_connection_makes_room_for_another() {
 
 #[tokio::test]
 async fn after_too_many_removals_unknown_senders_are_refused() {
-    let mut b = stranger(|_| ()).await;
+    let mut b = bind(B, |_| ()).await;
     let _a = call(&b, hello(A, 1, 1001)).await.unwrap();
     for id in 100..1124 {
         b.remove_peer(NodeId::new(id));
@@ -220,7 +199,7 @@ async fn after_too_many_removals_unknown_senders_are_refused() {
 #[tokio::test]
 async fn learned_addresses_follow_the_rules() {
     let accept_risk = |options: &mut TcpOptions| options.plaintext = Plaintext::AcceptTheRisk;
-    let (safe, risky) = (stranger(|_| ()).await, stranger(accept_risk).await);
+    let (safe, risky) = (bind(B, |_| ()).await, bind(B, accept_risk).await);
     let cases = [
         (&safe, "127.0.0.9:7", Ok("127.0.0.9:7")),
         (&safe, "0.0.0.0:7", Ok("127.0.0.1:7")),
@@ -241,7 +220,7 @@ async fn learned_addresses_follow_the_rules() {
 /// A wiped node begins with incarnation 1 again, but the reason must be the lost disk.
 #[tokio::test]
 async fn a_peer_that_has_lost_its_disk_is_refused() {
-    let b = stranger(|_| ()).await;
+    let b = bind(B, |_| ()).await;
     let with = |store, incarnation| Hello { store, ..hello(A, incarnation, 9) };
     let _first = call(&b, with(7, 5)).await.expect("nobody knows its disk yet");
     b.peers().expect_store(A, 7);
@@ -255,10 +234,8 @@ async fn a_peer_that_has_lost_its_disk_is_refused() {
 async fn a_node_says_where_it_can_be_reached() {
     for advertise in [None, Some("[2001:db8::1]:7000".parse().unwrap())] {
         let listener = TcpListener::bind(loopback(0)).await.unwrap();
-        let mut options = options(A);
-        options.peers.insert(B, listener.local_addr().unwrap());
-        options.advertise = advertise;
-        let a = TcpTransport::bind(options).await.unwrap();
+        let peers = [(B, listener.local_addr().unwrap())].into();
+        let a = bind(A, |it| (it.peers, it.advertise) = (peers, advertise)).await;
         let (mut stream, _) = within("a connection", listener.accept()).await.unwrap();
         let mut bytes = [0; 86];
         within("the handshake", stream.read_exact(&mut bytes)).await.unwrap();

@@ -101,6 +101,7 @@ impl LogStore for Disk {
 pub struct Node {
     pub handle: Handle<Journal>,
     pub disk: Disk,
+    pub hub: Hub,
     pub run: Running,
 }
 
@@ -122,12 +123,12 @@ pub fn node(hub: &Hub, id: u64, of: u64, store: MemLogStore, options: Options) -
     let disk = Disk::new(store);
     let host = Host::new(Toy::new(id, of), disk.clone(), LogIndex::ZERO);
     let (handle, driver) = synod_node::start(host, hub.join(id), Journal::default(), options);
-    Node { handle, disk, run: tokio::spawn(driver.run()) }
+    Node { handle, disk, hub: hub.clone(), run: tokio::spawn(driver.run()) }
 }
 
-/// Starts a cluster of one node whose writes are durable at once.
-pub fn alone(hub: &Hub) -> Node {
-    node(hub, 1, 1, MemLogStore::new(), Options::default())
+/// Starts node 1 of `of`, whose writes are durable at once. The test plays the other nodes.
+pub fn leader(of: u64, options: Options) -> Node {
+    node(&Hub::default(), 1, of, MemLogStore::new(), options)
 }
 
 /// Returns when all tasks are waiting. Paused time moves only then.
@@ -150,8 +151,11 @@ pub fn bytes(text: &str) -> Bytes {
 }
 
 /// Proposes in a separate task.
-pub fn proposing(node: &Node, text: &str) -> JoinHandle<Result<Bytes, ProposeError>> {
-    let (handle, command) = (node.handle.clone(), bytes(text));
+pub fn proposing<S: Service + Send + 'static>(
+    handle: &Handle<S>,
+    text: &str,
+) -> JoinHandle<Result<Bytes, ProposeError>> {
+    let (handle, command) = (handle.clone(), bytes(text));
     tokio::spawn(async move { handle.propose(command).await })
 }
 

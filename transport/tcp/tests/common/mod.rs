@@ -1,12 +1,15 @@
+//! Nodes on loopback, and hand-made connections to them.
+
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use synod_tcp::{Listener, Stream, TcpOptions, TcpTransport};
 use synod_transport::ids::{ClusterId, Incarnation, NodeId};
-use synod_transport::net::{Class, Frame, Transport};
+use synod_transport::net::{Class, Frame, Inbound, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -18,6 +21,33 @@ pub(crate) fn options(id: NodeId) -> TcpOptions {
     let mut options = TcpOptions::new(cluster(), id, Incarnation::new(1), loopback(0));
     options.reconnect = (Duration::from_millis(1), Duration::from_millis(20));
     options
+}
+
+/// A node whose options differ from the usual ones.
+pub(crate) async fn bind(id: NodeId, change: impl FnOnce(&mut TcpOptions)) -> TcpTransport {
+    let mut options = options(id);
+    change(&mut options);
+    TcpTransport::bind(options).await.unwrap()
+}
+
+/// Node A, which knows where B is.
+pub(crate) async fn caller(b: SocketAddr, incarnation: u64) -> TcpTransport {
+    bind(A, |it| (it.peers, it.incarnation) = ([(B, b)].into(), Incarnation::new(incarnation))).await
+}
+
+/// Receives nothing until the first connection has ended.
+pub(crate) async fn until_ended(at: &mut TcpTransport) {
+    let end = poll_fn(|cx| {
+        assert!(at.poll_recv(cx, &mut Vec::new(), 1).is_pending());
+        if at.stats().ended == 1 { Poll::Ready(()) } else { Poll::Pending }
+    });
+    within("the end of the connection", end).await;
+}
+
+pub(crate) async fn assert_delivers(a: &mut TcpTransport, b: &mut TcpTransport, words: &'static str) {
+    send(a, B, Class::Data, text(words)).await;
+    let received = receive(b).await;
+    assert_eq!((received.from, received.bytes), (A, words.into()));
 }
 
 /// Two nodes that are peers.

@@ -4,7 +4,7 @@ use synod_tcp::{ConnectionError, Progress, Refusal, Superseded, TcpOptions, TcpT
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::net::Class;
 
-use crate::common::{A, B, Hello, connect, options, pair, receive, send, text, until_closed, within};
+use crate::common::{A, B, Hello, assert_delivers, connect, options, pair, until_closed, within};
 
 fn guarded(id: NodeId) -> TcpOptions {
     let mut options = options(id);
@@ -25,20 +25,15 @@ async fn introduce(nodes: [&TcpTransport; 2]) {
     }
 }
 
-async fn assert_delivers(a: &mut TcpTransport, b: &mut TcpTransport) {
-    send(a, B, Class::Data, text("hello")).await;
-    assert_eq!(receive(b).await.bytes, "hello");
-}
-
 #[tokio::test]
 async fn nodes_with_and_without_a_guard_connect_and_refuse_a_guarded_copy() {
     for (a, b) in [(guarded(A), guarded(B)), (options(A), guarded(B)), (guarded(A), options(B))] {
         let (mut a, mut b) = pair(a, b).await;
         introduce([&a, &b]).await;
-        assert_delivers(&mut a, &mut b).await;
+        assert_delivers(&mut a, &mut b, "hello").await;
         let copy = again(guarded(A), &b, 9).await;
         assert_eq!(copy.peers().introduce(&[a.local_addr()]).await, Err(Superseded::Running(a.local_addr())));
-        assert_delivers(&mut a, &mut b).await;
+        assert_delivers(&mut a, &mut b, "hello").await;
     }
 }
 
@@ -54,12 +49,12 @@ async fn a_peer_refuses_a_copy_with_any_incarnation_even_if_that_asks_nobody() {
     assert_eq!(until_closed(&mut unguarded).await[10], 15);
     within("a refusal", b.wait_for(|b| b.last_refused() == Some(ConnectionError::Refused(Refusal::Copy))))
         .await;
-    assert_delivers(&mut a, &mut b).await;
+    assert_delivers(&mut a, &mut b, "hello").await;
 
     drop(a);
     let mut moved = again(guarded(A), &b, 2).await;
     assert_eq!(moved.peers().introduce(&[]).await, Ok(()));
-    assert_delivers(&mut moved, &mut b).await;
+    assert_delivers(&mut moved, &mut b, "hello").await;
 }
 
 #[tokio::test]
@@ -85,7 +80,7 @@ async fn a_backup_with_less_progress_is_refused_even_if_it_counts_up_later() {
 async fn a_peer_that_is_rolled_back_and_upgraded_again_does_not_make_this_node_look_outdated() {
     let (mut a, mut b) = pair(guarded(A), guarded(B)).await;
     introduce([&a, &b]).await;
-    assert_delivers(&mut a, &mut b).await;
+    assert_delivers(&mut a, &mut b, "hello").await;
     a.peers().report_progress(10).await;
     let (stored, address) = (b.peers().progress(), b.local_addr());
     assert_eq!(stored.peers, [((A, 0), 10)].into());

@@ -64,9 +64,7 @@ async fn pem_files_work_in_any_encoding_and_order() {
 #[test]
 fn a_secret_gives_the_same_ca_in_any_encoding() {
     let pki = Pki::new();
-    let ca = |bytes: &[u8]| {
-        Authority::from_secret_file(pki.write("secret", bytes)).unwrap().certificate_pem().to_owned()
-    };
+    let ca = |bytes: &[u8]| authorities(&pki, bytes).unwrap();
     let other = Authority::new_secret().unwrap();
     let expected = ca(SECRET.as_bytes()) + &ca(other.as_bytes());
     for bytes in variants(&format!("// cluster secret for production, do not share\n{SECRET}\n{other}\n")) {
@@ -75,7 +73,7 @@ fn a_secret_gives_the_same_ca_in_any_encoding() {
 }
 
 /// The CAs of a secret file.
-fn authorities(pki: &Pki, text: &str) -> Result<String, TlsError> {
+fn authorities(pki: &Pki, text: &(impl AsRef<[u8]> + ?Sized)) -> Result<String, TlsError> {
     Authority::from_secret_file(pki.write("secret", text)).map(|it| it.certificate_pem().to_owned())
 }
 

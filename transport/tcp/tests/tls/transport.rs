@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::fixtures::Pki;
 use super::interop::{CA, EC, PEER, certify, foreign, load};
 use super::renewals::{PAST, sign};
-use crate::common::{A, B, Hello, connect, options, pair, receive, send, text, within};
+use crate::common::{A, B, Hello, assert_delivers, connect, options, pair, receive, send, text, within};
 
 fn with(id: NodeId, tls: Option<Tls>) -> TcpOptions {
     let mut options = options(id);
@@ -119,8 +119,7 @@ async fn guests_get_other_protocols_but_not_tls() {
     let mut shared = with(B, Some(tls.clone()));
     shared.guests = Some(sender);
     let (mut a, mut b) = pair(with(A, Some(tls)), shared).await;
-    send(&mut a, B, Class::Data, text("hello")).await;
-    assert_eq!(receive(&mut b).await.from, A);
+    assert_delivers(&mut a, &mut b, "hello").await;
     let _guest = connect(&b, b"GET").await;
     assert_eq!(within("the guest", guests.recv()).await.unwrap().read_u8().await.unwrap(), b'G');
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use synod_transport::rng::Rng;
 
 use super::disk::{Disk, Failure};
-use super::support::{Contents, changes, contents, expected, open, put};
+use super::support::{Contents, changes, contents, expected, new_log, open, options, put};
 use crate::{Change, WalError};
 
 /// Submits these changes until something fails, and reopens the log after half of them. Returns how many changes were
@@ -75,8 +75,7 @@ pub(crate) fn fail_every_operation(failure: fn(u64) -> Failure) -> Result<u64, S
 
 /// A disk with these changes, each acknowledged in its own group.
 pub(crate) fn written(changes: &[Change]) -> Arc<Disk> {
-    let disk = Disk::new(Failure::None);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(&options());
     for change in changes {
         put(&wal, change.clone()).unwrap();
     }

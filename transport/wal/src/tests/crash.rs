@@ -4,7 +4,7 @@ use synod_transport::store::StoreError;
 
 use super::checks::fail_every_operation;
 use super::disk::{Disk, Failure};
-use super::support::{append, entry, open, put};
+use super::support::{append, entry, new_log, open, options, put};
 use crate::{Wal, WalError};
 
 #[synod_slow::slow]
@@ -45,8 +45,7 @@ fn assert_stays_failed(wal: &Wal, disk: &Disk) {
 
 #[test]
 fn transport_10_sync_after_failed_sync_stays_failed() {
-    let disk = Disk::new(Failure::None);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(&options());
     put(&wal, append(vec![entry(1, 1, 100)])).unwrap();
     disk.set_failure(Failure::Once(2)); // the write works, its sync doesn't
     let ticket = wal.submit(append(vec![entry(1, 2, 100)])).unwrap();
@@ -58,8 +57,7 @@ fn transport_10_sync_after_failed_sync_stays_failed() {
 
 #[test]
 fn a_log_stays_failed_after_a_failed_write() {
-    let disk = Disk::new(Failure::None);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(&options());
     disk.set_failure(Failure::Once(1));
     assert!(matches!(put(&wal, append(vec![entry(1, 1, 100)])), Err(StoreError::Fatal(_))));
     assert_stays_failed(&wal, &disk);
@@ -67,8 +65,7 @@ fn a_log_stays_failed_after_a_failed_write() {
 
 #[test]
 fn a_full_disk_fails_the_log_when_it_needs_a_new_segment_and_loses_nothing() {
-    let disk = Disk::new(Failure::None);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(&options());
     disk.set_failure(Failure::Full);
     let mut acknowledged = 0;
     let error = loop {

@@ -6,8 +6,8 @@ use synod_transport::ids::Position;
 use synod_transport::store::HardState;
 
 use super::checks::{flip_every_bit, flip_every_bit_after, reopen, written};
-use super::disk::{Disk, Failure};
-use super::support::{append, changes, contents, entry, expected, open, put};
+use super::disk::Disk;
+use super::support::{append, changes, contents, entry, expected, new_log, open, options, put};
 use crate::format::{Kind, MAX_NUMBER, RECORD_HEAD};
 use crate::recover;
 use crate::{Change, WalError};
@@ -76,8 +76,7 @@ fn a_log_that_was_emptied_opens_without_its_oldest_segments() {
 /// A snapshot can move the log close to the largest index that a segment can describe.
 #[test]
 fn whatever_a_log_accepts_at_its_largest_index_can_be_opened_again() {
-    let disk = Disk::new(Failure::None);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(&options());
     put(&wal, Change { purge_through: Some(Position::new(1, MAX_NUMBER - 2)), ..Change::default() }).unwrap();
     for index in MAX_NUMBER - 1..MAX_NUMBER + 4 {
         let is_accepted = put(&wal, append(vec![entry(1, index, 2000)])).is_ok();

@@ -54,6 +54,7 @@ struct Inner {
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
     contents: Vec<Content>,
+    gate: Arc<Mutex<()>>,
 }
 
 #[derive(Default, Clone)]
@@ -73,6 +74,13 @@ impl Disk {
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Syncs of files block until `work` has returned.
+    pub(crate) fn hold_syncs(&self, work: impl FnOnce()) {
+        let gate = Arc::clone(&self.inner().gate);
+        let _closed = gate.lock().unwrap();
+        work();
     }
 
     /// Whether the failure has happened.
@@ -125,6 +133,11 @@ impl Disk {
     /// The names of all files, sorted.
     pub(crate) fn names(&self) -> Vec<PathBuf> {
         self.inner().names.keys().cloned().collect()
+    }
+
+    /// The lengths of all files, sorted by name.
+    pub(crate) fn lengths(&self) -> Vec<usize> {
+        self.names().iter().map(|name| self.edit(name, |bytes| bytes.len())).collect()
     }
 
     pub(crate) fn remove_name(&self, path: &Path) {
@@ -293,6 +306,8 @@ impl Handle for Open {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        let gate = Arc::clone(&self.disk.inner().gate);
+        drop(gate.lock().unwrap());
         let result = self.disk.operation().map(drop);
         let mut inner = self.disk.inner();
         if inner.failure == Failure::IgnoredSync {

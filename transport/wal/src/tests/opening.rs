@@ -7,14 +7,14 @@ use synod_transport::log::Entry;
 
 use super::disk::{Disk, Failure};
 use super::support::{DIR, append, contents, entry, put};
-use crate::files::{Files, RealFiles};
+use crate::files::{Files as _, RealFiles};
 use crate::format::{CHECKPOINT, SEGMENT_HEAD};
 use crate::read_window::CHUNK;
 use crate::{Options, Wal, WalError};
 
 fn open(disk: &Arc<Disk>) -> Result<Wal, WalError> {
     let options = Options { segment_bytes: 32 * CHUNK, window_bytes: 1 << 20, cache_bytes: 0 };
-    Wal::open_on(Arc::clone(disk) as Arc<dyn Files>, Path::new(DIR), &options).map(|(wal, _)| wal)
+    Wal::open_on(disk.clone(), Path::new(DIR), &options).map(|(wal, _)| wal)
 }
 
 /// A log whose entries have these lengths.
@@ -91,11 +91,8 @@ fn a_bad_sector_is_damage_in_every_kind_of_store() {
     use synod_transport::ids::Position;
     use synod_transport::store::{SnapshotMeta, SnapshotStore as _, StateStore as _};
 
-    use crate::{FileSnapshotStore, FileStateStore};
+    use super::stores::{snapshots, states};
 
-    let files = |disk: &Arc<Disk>| Arc::clone(disk) as Arc<dyn Files>;
-    let snapshots = |disk: &Arc<Disk>| FileSnapshotStore::open_on(files(disk), Path::new(DIR), 100);
-    let states = |disk: &Arc<Disk>| FileStateStore::open_on(files(disk), Path::new(DIR));
     let check = |intact: Arc<Disk>, read: &dyn Fn(&Arc<Disk>) -> Result<(), WalError>| {
         for operation in 1.. {
             let disk = intact.copy();

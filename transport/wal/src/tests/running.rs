@@ -4,29 +4,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use synod_transport::ids::{LogIndex, Position, WriteId};
+use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::Entry;
-use synod_transport::store::{
-    Batch, LogStore as _, SnapshotMeta, SnapshotStore as _, StateStore as _, StoreError,
-};
+use synod_transport::store::{LogStore as _, SnapshotMeta, SnapshotStore as _, StateStore as _, StoreError};
 
 use super::disk::{Disk, Failure};
-use super::support::{DIR, entry, open, options};
-use crate::{FileSnapshotStore, FileStateStore, Scrubber, WalStore};
+use super::support::{DIR, entry, open, open_store, options, submit};
+use crate::{Change, FileSnapshotStore, FileStateStore, Scrubber, WalStore};
 
 /// A log, and the number of its last write.
 struct Log(WalStore, u64);
 
 impl Log {
-    fn open(disk: &Arc<Disk>) -> Self {
-        let spawn = |work| drop(std::thread::spawn(work));
-        Self(WalStore::open_on(disk.clone(), Path::new(DIR), &options(), spawn).unwrap().0, 0)
-    }
-
-    fn submit(&mut self, mut append: Vec<Entry>, purge_through: Option<Position>) {
+    fn submit(&mut self, append: Vec<Entry>, purge_through: Option<Position>) {
         self.1 += 1;
-        let (id, append) = (WriteId::new(self.1), &mut append);
-        self.0.submit(Batch { id, truncate_from: None, append, hard_state: None, purge_through }).unwrap();
+        submit(&mut self.0, self.1, Change { append, purge_through, ..Change::default() }).unwrap();
     }
 
     fn is_durable(&mut self) -> bool {
@@ -54,7 +46,7 @@ fn scrub(scrubber: &Scrubber, step: usize) -> u64 {
 
 fn two_segments() -> (Arc<Disk>, Log) {
     let disk = Disk::new(Failure::None);
-    let mut log = Log::open(&disk);
+    let mut log = Log(open_store(&disk, &options()).0, 0);
     (1..=4).for_each(|index| log.put(vec![entry(1, index, 1000)], None));
     assert_eq!(disk.names().len(), 2);
     (disk, log)

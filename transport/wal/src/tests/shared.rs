@@ -12,8 +12,8 @@ use synod_transport::store::{HardState, LogStore, StoreError};
 use synod_transport::testing::log_store::{Harness, conformance};
 
 use super::disk::{Disk, Failure};
-use super::shared_checks::{Manual, SMALL, contents, crash_many_groups, submit};
-use super::support::{Contents, DIR, append, entry, open, put};
+use super::shared_checks::{Manual, SMALL, crash_many_groups};
+use super::support::{Contents, DIR, append, entry, open, put, stored, submit};
 use crate::engine::Engine;
 use crate::format::SHARED_MAGIC;
 use crate::{Change, GroupLog, Options, SharedLog, WalError};
@@ -177,7 +177,7 @@ fn an_open_log_can_be_neither_opened_nor_removed() {
     drop(group);
     assert_eq!(manual.log.ids(), [7]);
     assert_eq!((manual.log.remove(7), manual.log.remove(8), manual.log.ids()), (Ok(()), Ok(()), vec![]));
-    assert_eq!(contents(&manual.log.log(7).unwrap()), Ok(Contents::default()));
+    assert_eq!(stored(&manual.log.log(7).unwrap()), Ok(Contents::default()));
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn quiet_groups_pin_no_segments_and_rewriting_less_than_doubles_the_writes() {
         (0..count).for_each(|_| group.append(150).unwrap());
         manual.sync().unwrap();
     }
-    let before: Vec<_> = quiet.iter().map(|group| contents(&group.log)).collect();
+    let before: Vec<_> = quiet.iter().map(|group| stored(&group.log)).collect();
     let live: u64 = manual.log.sizes().iter().map(|(_, bytes)| bytes + 128).sum();
     let (mut busy, mut written, mut seen) = (Writer::new(&manual.log, 0), 0, disk.names());
     for _ in 0..40 {
@@ -276,7 +276,7 @@ fn quiet_groups_pin_no_segments_and_rewriting_less_than_doubles_the_writes() {
     // The busy group alone fills 100 segments.
     assert!((100..200).contains(&written), "{written}");
     let copy = Manual::open(&disk.copy(), &SMALL).unwrap();
-    assert_eq!((1..=20).map(|id| contents(&copy.log.log(id).unwrap())).collect::<Vec<_>>(), before);
+    assert_eq!((1..=20).map(|id| stored(&copy.log.log(id).unwrap())).collect::<Vec<_>>(), before);
 
     drop((quiet, busy));
     (0..=20).for_each(|id| manual.log.remove(id).unwrap());
@@ -420,7 +420,7 @@ fn readers_follow_entries_that_real_threads_rewrite_and_the_threads_end_with_the
     let [mut quiet, busy @ ..] = groups;
     drop(manual);
     (0..10).for_each(|_| quiet.append(200).unwrap());
-    let before = contents(&quiet.log).unwrap();
+    let before = stored(&quiet.log).unwrap();
     let has_moved = || disk.names()[0].as_path() > Path::new("/wal/0000000000000100.wal");
     std::thread::scope(|scope| {
         for mut group in busy {
@@ -434,7 +434,7 @@ fn readers_follow_entries_that_real_threads_rewrite_and_the_threads_end_with_the
             });
         }
         while !has_moved() {
-            assert_eq!(contents(&quiet.log).as_ref(), Ok(&before));
+            assert_eq!(stored(&quiet.log).as_ref(), Ok(&before));
             std::thread::yield_now();
         }
     });

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use synod_transport::ids::{LogIndex, Position, WriteId};
+use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::rng::Rng;
-use synod_transport::store::{Batch, HardState, LogStore, LogSummary, StoreError};
+use synod_transport::store::{HardState, LogStore, LogSummary, StoreError};
 
 use super::disk::{Disk, Failure};
-use super::support::{Contents, DIR, entry};
+use super::support::{Contents, DIR, entry, stored, submit};
 use crate::files::Files;
 use crate::{Change, GroupLog, Options, SharedLog, SyncWork, WalError};
 
@@ -57,19 +57,6 @@ impl Manual {
             }
         }
     }
-}
-
-pub(crate) fn submit(log: &mut GroupLog, id: u64, change: Change) -> Result<(), StoreError> {
-    let Change { truncate_from, mut append, hard_state, purge_through } = change;
-    log.submit(Batch { id: WriteId::new(id), truncate_from, append: &mut append, hard_state, purge_through })
-}
-
-pub(crate) fn contents(log: &GroupLog) -> Result<Contents, StoreError> {
-    let (summary, mut entries) = (log.summary(), Vec::new());
-    if summary.last().index > summary.base.index {
-        log.read(summary.base.index.next(), summary.last().index, usize::MAX, &mut entries)?;
-    }
-    Ok(Contents { summary, entries })
 }
 
 /// The logs that have contents.
@@ -153,7 +140,7 @@ impl Life<'_> {
             }
             self.poll()?;
             if let Some((log, _)) = self.open.get(&id) {
-                if contents(log)? != *self.current(id) {
+                if stored(log)? != *self.current(id) {
                     return Err(StoreError::Misuse("a running log differs from the model"));
                 }
             }
@@ -215,7 +202,7 @@ impl Life<'_> {
 }
 
 fn read_all(log: &SharedLog) -> Result<Model, StoreError> {
-    log.ids().into_iter().map(|id| Ok((id, Arc::new(contents(&log.log(id)?)?)))).collect()
+    log.ids().into_iter().map(|id| Ok((id, Arc::new(stored(&log.log(id)?)?)))).collect()
 }
 
 /// Runs histories in which the disk dies at a random operation, and the power fails. Each start must find all groups as they were after

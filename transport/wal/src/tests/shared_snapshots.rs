@@ -5,30 +5,25 @@ use std::sync::Arc;
 
 use synod_transport::ids::Position;
 use synod_transport::rng::Rng;
-use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
+use synod_transport::store::{SnapshotStore, StoreError};
 
 use super::disk::{Disk, Failure};
-use crate::files::Files;
+use super::stores::meta;
 use crate::{GroupSnapshots, SharedSnapshots, WalError};
 
 fn open(disk: &Arc<Disk>) -> Result<SharedSnapshots, WalError> {
-    SharedSnapshots::open_on(Arc::clone(disk) as Arc<dyn Files>, Path::new("/snapshots"), 5000)
-}
-
-fn meta(index: u8) -> SnapshotMeta {
-    let (at, checksum) = (Position::new(1, index.into()), crc32c::crc32c(&[index; 1200]));
-    SnapshotMeta { at, len: 1200, checksum, configuration: None }
+    SharedSnapshots::open_on(disk.clone(), Path::new("/snapshots"), 5000)
 }
 
 fn write(store: &mut GroupSnapshots, index: u8) -> Result<(), StoreError> {
-    store.begin(meta(index).at)?;
+    store.begin(Position::new(1, index.into()))?;
     store.write_chunk(0, &[index; 600])?;
     store.write_chunk(600, &[index; 600])
 }
 
 fn install(store: &mut GroupSnapshots, index: u8) -> Result<(), StoreError> {
     write(store, index)?;
-    store.install(meta(index))
+    store.install(meta(index.into(), &[index; 1200]))
 }
 
 /// The index of a group's snapshot, or 0.
@@ -91,7 +86,7 @@ fn a_write_that_was_lost_silently_does_not_replace_the_snapshot() {
     install(&mut store, 1).unwrap();
     write(&mut store, 2).unwrap();
     disk.edit(&disk.names()[1], |bytes| bytes[512..1024].fill(0));
-    assert!(matches!(store.install(meta(2)), Err(StoreError::Fatal(_))));
+    assert!(matches!(store.install(meta(2, &[2; 1200])), Err(StoreError::Fatal(_))));
     drop(store);
     assert_eq!(found(&shared, 1), 1);
 }

@@ -1,122 +1,38 @@
 //! Many threads share one log, but two logs can't share a directory.
 
-use std::io;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_transport::ids::Term;
 use synod_transport::rng::Rng;
-use synod_transport::store::{Batch, LogStore, StoreError};
+use synod_transport::store::{LogStore, StoreError};
 use synod_transport::testing::log_store::{Harness, conformance};
 
 use super::disk::{Disk, Failure};
-use super::support::{DIR, entry, open, options};
-use crate::files::{FileKind, Files, Handle};
+use super::support::{DIR, append, entry, new_log, open, open_store, options, submit};
 use crate::{Options, Wal, WalError, WalStore};
-
-/// A disk whose file syncs block while the gate is closed.
-struct Gated {
-    disk: Arc<Disk>,
-    gate: Arc<Gate>,
-}
-
-#[derive(Default)]
-struct Gate {
-    closed: Mutex<bool>,
-    changed: Condvar,
-}
-
-impl Gate {
-    fn set(&self, closed: bool) {
-        *self.closed.lock().unwrap() = closed;
-        self.changed.notify_all();
-    }
-
-    fn pass(&self) {
-        drop(self.changed.wait_while(self.closed.lock().unwrap(), |closed| *closed).unwrap());
-    }
-}
-
-struct GatedFile(Arc<dyn Handle>, Arc<Gate>);
-
-impl Handle for GatedFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(buffer, offset)
-    }
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_at(bytes, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.1.pass();
-        self.0.sync_data()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-    fn data_end(&self) -> io::Result<u64> {
-        self.0.data_end()
-    }
-    fn drop_cache(&self, offset: u64) {
-        self.0.drop_cache(offset);
-    }
-}
-
-impl Files for Gated {
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.create_dir(dir)
-    }
-    fn kind(&self, path: &Path) -> io::Result<FileKind> {
-        self.disk.kind(path)
-    }
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
-    }
-    fn create(&self, path: &Path, size: u64) -> io::Result<Arc<dyn Handle>> {
-        Ok(Arc::new(GatedFile(self.disk.create(path, size)?, Arc::clone(&self.gate))))
-    }
-    fn open(&self, path: &Path) -> io::Result<Arc<dyn Handle>> {
-        Ok(Arc::new(GatedFile(self.disk.open(path)?, Arc::clone(&self.gate))))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-    fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        self.disk.lock(dir)
-    }
-}
 
 #[test]
 fn threads_that_arrive_during_a_sync_share_the_next_one() {
-    let gate = Arc::new(Gate::default());
-    let files = Gated { disk: Disk::new(Failure::None), gate: Arc::clone(&gate) };
-    let wide = Options { segment_bytes: 1 << 20, ..options() };
-    let (wal, _) = Wal::open_on(Arc::new(files), Path::new(DIR), &wide).unwrap();
-    gate.set(true);
+    let (disk, wal) = new_log(&Options { segment_bytes: 1 << 20, ..options() });
+    let wait = || {
+        let (_, ticket) = wal.append(Term::new(1), Bytes::from_static(&[7; 256])).unwrap();
+        wal.sync(ticket).unwrap();
+    };
     std::thread::scope(|scope| {
-        let wait = |wal: Wal| {
-            move || {
-                let (_, ticket) = wal.append(Term::new(1), Bytes::from_static(&[7; 256])).unwrap();
-                wal.sync(ticket).unwrap();
+        disk.hold_syncs(|| {
+            scope.spawn(wait);
+            while wal.counters().groups == 0 {
+                std::thread::yield_now();
             }
-        };
-        scope.spawn(wait(wal.clone()));
-        while wal.counters().groups == 0 {
-            std::thread::yield_now();
-        }
-        for _ in 0..63 {
-            scope.spawn(wait(wal.clone()));
-        }
-        while wal.counters().batches < 64 {
-            std::thread::yield_now();
-        }
-        gate.set(false);
+            for _ in 0..63 {
+                scope.spawn(wait);
+            }
+            while wal.counters().batches < 64 {
+                std::thread::yield_now();
+            }
+        });
     });
     let counters = wal.counters();
     assert_eq!((counters.batches, counters.groups), (64, 2));
@@ -155,8 +71,7 @@ fn many_threads_on_real_files_lose_and_duplicate_nothing() {
 
 #[test]
 fn a_second_log_in_the_same_directory_is_rejected() {
-    let disk = Disk::new(Failure::None);
-    let (first, _) = open(&disk).unwrap();
+    let (disk, first) = new_log(&options());
     assert_eq!(open(&disk).unwrap_err(), WalError::Locked(DIR.into()));
     drop(first);
     open(&disk).unwrap();
@@ -171,54 +86,41 @@ fn a_second_log_in_the_same_directory_is_rejected() {
 
 #[test]
 fn a_full_window_rejects_batches_until_a_receipt_arrives() {
-    let gate = Arc::new(Gate::default());
-    let files = Gated { disk: Disk::new(Failure::None), gate: Arc::clone(&gate) };
-    let small = Options { window_bytes: 1000, ..options() };
-    let mut thread = None;
-    let spawn = |work| thread = Some(std::thread::spawn(work));
-    let (mut store, _) = WalStore::open_on(Arc::new(files), Path::new(DIR), &small, spawn).unwrap();
-    gate.set(true);
-    let mut next = 1u64;
-    while store.has_room() {
-        submit(&mut store, next).unwrap();
-        next += 1;
-    }
-    assert_eq!(submit(&mut store, next), Err(StoreError::Full));
-    assert!((2..=5).contains(&next), "{next}");
-    gate.set(false);
+    let disk = Disk::new(Failure::None);
+    let (mut store, thread) = open_store(&disk, &Options { window_bytes: 1000, ..options() });
+    disk.hold_syncs(|| {
+        let mut next = 1u64;
+        while store.has_room() {
+            write(&mut store, next).unwrap();
+            next += 1;
+        }
+        assert_eq!(write(&mut store, next), Err(StoreError::Full));
+        assert!((2..=5).contains(&next), "{next}");
+    });
     store.close().unwrap();
-    thread.unwrap().join().unwrap();
+    thread.join().unwrap();
 }
 
-fn submit(store: &mut WalStore, number: u64) -> Result<(), StoreError> {
-    store.submit(Batch {
-        id: number.into(),
-        truncate_from: None,
-        append: &mut vec![entry(1, number, 300)],
-        hard_state: None,
-        purge_through: None,
-    })
+fn write(store: &mut WalStore, number: u64) -> Result<(), StoreError> {
+    submit(store, number, append(vec![entry(1, number, 300)]))
 }
 
 #[test]
 fn dropping_the_store_syncs_and_ends_the_sync_thread() {
     let disk = Disk::new(Failure::None);
-    let mut thread = None;
-    let files = Arc::clone(&disk) as Arc<dyn Files>;
-    let spawn = |work| thread = Some(std::thread::spawn(work));
-    let (mut store, _) = WalStore::open_on(files, Path::new(DIR), &options(), spawn).unwrap();
-    submit(&mut store, 1).unwrap();
+    let (mut store, thread) = open_store(&disk, &options());
+    write(&mut store, 1).unwrap();
     drop(store);
-    thread.unwrap().join().unwrap();
+    thread.join().unwrap();
     let (wal, _) = open(&disk.after_power_cut(&mut Rng::new(1))).unwrap();
     assert_eq!(wal.last().index.get(), 1);
 }
 
 #[test]
 fn the_store_fails_instead_of_hanging_if_its_sync_thread_never_starts() {
-    let files = Disk::new(Failure::None) as Arc<dyn Files>;
-    let (mut store, _) = WalStore::open_on(files, Path::new(DIR), &options(), drop).unwrap();
-    assert!(matches!(submit(&mut store, 1), Err(StoreError::Fatal(_))));
+    let (mut store, _) =
+        WalStore::open_on(Disk::new(Failure::None), Path::new(DIR), &options(), drop).unwrap();
+    assert!(matches!(write(&mut store, 1), Err(StoreError::Fatal(_))));
     assert!(matches!(store.close(), Err(StoreError::Fatal(_))));
 }
 
@@ -231,10 +133,9 @@ struct WithPowerCuts {
 
 impl WithPowerCuts {
     fn open(&mut self) -> WalStore {
-        let files = Arc::clone(&self.disk) as Arc<dyn Files>;
-        let thread = &mut self.thread;
-        let spawn = |work| *thread = Some(std::thread::spawn(work));
-        WalStore::open_on(files, Path::new(DIR), &options(), spawn).unwrap().0
+        let (store, thread) = open_store(&self.disk, &options());
+        self.thread = Some(thread);
+        store
     }
 }
 

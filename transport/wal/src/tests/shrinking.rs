@@ -1,40 +1,28 @@
 //! Logs that give their space back.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use synod_transport::ids::Position;
 use synod_transport::rng::Rng;
+use synod_transport::store::Batch;
 
 use super::disk::{Disk, Failure};
-use super::shared_checks::{Manual, contents, submit};
-use super::support::{DIR, append, entry};
+use super::shared_checks::Manual;
+use super::support::{DIR, append, entry, stored, submit};
 use crate::device::SMALL_SEGMENT;
 use crate::engine::Engine;
-use crate::files::Files;
 use crate::{Change, Options, Segments};
 
 const LARGE: Options =
     Options { segment_bytes: 2 * SMALL_SEGMENT + 4096, window_bytes: 4 << 20, cache_bytes: 0 };
 
-fn lengths(disk: &Disk) -> Vec<usize> {
-    disk.names().iter().map(|name| disk.edit(name, |bytes| bytes.len())).collect()
-}
-
 #[test]
 fn an_oversized_segment_goes_once_the_log_has_left_and_purged_it() {
     let disk = Disk::new(Failure::None);
-    let open =
-        |options| Engine::open(Arc::clone(&disk) as Arc<dyn Files>, Path::new(DIR), options).unwrap().0;
+    let open = |options| Engine::open(disk.clone(), Path::new(DIR), options).unwrap().0;
     let put = |engine: &Engine, mut append: Vec<_>, purge_through| {
         let (id, truncate_from, hard_state) = Default::default();
-        let batch = synod_transport::store::Batch {
-            id,
-            truncate_from,
-            append: &mut append,
-            hard_state,
-            purge_through,
-        };
+        let batch = Batch { id, truncate_from, append: &mut append, hard_state, purge_through };
         engine.queue.sync(engine.submit(batch, false).unwrap()).unwrap();
     };
     let engine = open(&LARGE);
@@ -47,10 +35,10 @@ fn an_oversized_segment_goes_once_the_log_has_left_and_purged_it() {
     let segments = Segments::of(&engine);
     segments.shrink();
     put(&engine, vec![entry(1, 2, 100)], None);
-    assert_eq!((lengths(&disk), segments.is_oversized()), (vec![LARGE.segment_bytes, 4096], true));
+    assert_eq!((disk.lengths(), segments.is_oversized()), (vec![LARGE.segment_bytes, 4096], true));
     segments.shrink();
     put(&engine, Vec::new(), Some(Position::new(1, 1)));
-    assert_eq!((lengths(&disk), segments.is_oversized()), (vec![4096], false));
+    assert_eq!((disk.lengths(), segments.is_oversized()), (vec![4096], false));
     assert!((100..1000).contains(&segments.written_bytes()));
     drop(engine);
     assert_eq!(segments.written_bytes(), 0);
@@ -68,7 +56,7 @@ fn a_shared_log_shrinks_only_if_it_is_mostly_garbage_and_keeps_what_is_live() {
         manual.settle();
         manual.log.shrink();
         manual.settle();
-        lengths(&disk)
+        disk.lengths()
     };
     assert_eq!(shrink(), [LARGE.segment_bytes]);
     submit(&mut busy, 2, Change { purge_through: Some(Position::new(1, 1)), ..Change::default() }).unwrap();
@@ -76,10 +64,10 @@ fn a_shared_log_shrinks_only_if_it_is_mostly_garbage_and_keeps_what_is_live() {
     assert!(manual.log.written_bytes() < 4096);
 
     let again = Manual::open(&disk.after_power_cut(&mut Rng::new(1)), &LARGE).unwrap();
-    assert_eq!(contents(&again.log.log(1).unwrap()).unwrap().entries, [entry(1, 1, 100)]);
-    assert_eq!(contents(&again.log.log(2).unwrap()).unwrap().summary.base, Position::new(1, 1));
+    assert_eq!(stored(&again.log.log(1).unwrap()).unwrap().entries, [entry(1, 1, 100)]);
+    assert_eq!(stored(&again.log.log(2).unwrap()).unwrap().summary.base, Position::new(1, 1));
 
     submit(&mut quiet, 2, append(vec![entry(1, 2, SMALL_SEGMENT)])).unwrap();
     manual.settle();
-    assert_eq!(lengths(&disk), [SMALL_SEGMENT, 2 * SMALL_SEGMENT]);
+    assert_eq!(disk.lengths(), [SMALL_SEGMENT, 2 * SMALL_SEGMENT]);
 }

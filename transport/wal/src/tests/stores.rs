@@ -9,17 +9,16 @@ use synod_transport::store::{SnapshotMeta, SnapshotStore, StateStore, StoreError
 use synod_transport::testing::state_store::{Harness, conformance};
 
 use super::disk::{Disk, Failure};
-use crate::files::Files;
 use crate::{FileSnapshotStore, FileStateStore, WalError};
 
 const DIR: &str = "/state";
 
-fn states(disk: &Arc<Disk>) -> Result<FileStateStore, WalError> {
-    FileStateStore::open_on(Arc::clone(disk) as Arc<dyn Files>, Path::new(DIR))
+pub(super) fn states(disk: &Arc<Disk>) -> Result<FileStateStore, WalError> {
+    FileStateStore::open_on(disk.clone(), Path::new(DIR))
 }
 
-fn snapshots(disk: &Arc<Disk>) -> Result<FileSnapshotStore, WalError> {
-    FileSnapshotStore::open_on(Arc::clone(disk) as Arc<dyn Files>, Path::new(DIR), 5000)
+pub(super) fn snapshots(disk: &Arc<Disk>) -> Result<FileSnapshotStore, WalError> {
+    FileSnapshotStore::open_on(disk.clone(), Path::new(DIR), 5000)
 }
 
 struct WithPowerCuts(Arc<Disk>, Rng);
@@ -114,19 +113,18 @@ fn every_flipped_bit_of_a_value_is_reported() {
     }
 }
 
+pub(super) fn meta(index: u64, content: &[u8]) -> SnapshotMeta {
+    let (at, checksum) = (Position::new(1, index), crc32c::crc32c(content));
+    SnapshotMeta { at, len: content.len() as u64, checksum, configuration: None }
+}
+
 /// Writes and installs a snapshot in chunks of 100 bytes.
 fn install(store: &mut FileSnapshotStore, index: u64, content: &[u8]) -> Result<(), StoreError> {
-    let at = Position::new(1, index);
-    store.begin(at)?;
+    store.begin(Position::new(1, index))?;
     for (number, chunk) in content.chunks(100).enumerate() {
         store.write_chunk(number as u64 * 100, chunk)?;
     }
-    store.install(SnapshotMeta {
-        at,
-        len: content.len() as u64,
-        checksum: crc32c::crc32c(content),
-        configuration: None,
-    })
+    store.install(meta(index, content))
 }
 
 #[test]
@@ -183,12 +181,7 @@ fn transport_4_a_snapshot_is_bounded_checked_and_can_be_given_up() {
     assert!(matches!(store.write_chunk(1, b"x"), Err(StoreError::Misuse(_))));
     store.abandon().unwrap();
     assert!(matches!(store.write_chunk(0, b"x"), Err(StoreError::Misuse(_))));
-    let right = SnapshotMeta {
-        at: Position::new(1, 3),
-        len: 7,
-        checksum: crc32c::crc32c(b"content"),
-        configuration: None,
-    };
+    let right = meta(3, b"content");
     for wrong in [
         SnapshotMeta { checksum: 1, ..right.clone() },
         SnapshotMeta { at: Position::new(1, 4), ..right.clone() },

@@ -2,14 +2,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::Entry;
-use synod_transport::store::{Batch, HardState, LogSummary, StoreError};
+use synod_transport::store::{Batch, HardState, LogStore, LogSummary, MemLogStore, StoreError};
 
-use super::disk::Disk;
-use crate::{Change, Options, Recovery, Wal, WalError};
+use super::disk::{Disk, Failure};
+use crate::{Change, Options, Recovery, Wal, WalError, WalStore};
 
 pub(crate) const DIR: &str = "/wal";
 
@@ -18,7 +19,20 @@ pub(crate) fn options() -> Options {
 }
 
 pub(crate) fn open(disk: &Arc<Disk>) -> Result<(Wal, Recovery), WalError> {
-    Wal::open_on(Arc::clone(disk) as Arc<dyn crate::files::Files>, Path::new(DIR), &options())
+    Wal::open_on(disk.clone(), Path::new(DIR), &options())
+}
+
+/// An empty log on a disk that works.
+pub(crate) fn new_log(options: &Options) -> (Arc<Disk>, Wal) {
+    let disk = Disk::new(Failure::None);
+    (disk.clone(), Wal::open_on(disk, Path::new(DIR), options).unwrap().0)
+}
+
+/// Opens a store and starts its sync thread.
+pub(crate) fn open_store(disk: &Arc<Disk>, options: &Options) -> (WalStore, JoinHandle<()>) {
+    let mut thread = None;
+    let spawn = |work| thread = Some(std::thread::spawn(work));
+    (WalStore::open_on(disk.clone(), Path::new(DIR), options, spawn).unwrap().0, thread.unwrap())
 }
 
 /// An entry whose payload depends on its index and contains no zero byte.
@@ -52,21 +66,26 @@ pub(crate) fn contents(wal: &Wal) -> Result<Contents, StoreError> {
     Ok(Contents { summary, entries })
 }
 
+pub(crate) fn submit(log: &mut impl LogStore, id: u64, change: Change) -> Result<(), StoreError> {
+    let Change { truncate_from, mut append, hard_state, purge_through } = change;
+    log.submit(Batch { id: WriteId::new(id), truncate_from, append: &mut append, hard_state, purge_through })
+}
+
+pub(crate) fn stored(log: &impl LogStore) -> Result<Contents, StoreError> {
+    let (summary, mut entries) = (log.summary(), Vec::new());
+    if summary.last().index > summary.base.index {
+        log.read(summary.base.index.next(), summary.last().index, usize::MAX, &mut entries)?;
+    }
+    Ok(Contents { summary, entries })
+}
+
 /// What the in-memory store contains after the same changes.
 pub(crate) fn expected(changes: &[Change]) -> Contents {
-    use synod_transport::store::{LogStore, MemLogStore};
     let mut store = MemLogStore::new();
     for (change, id) in changes.iter().zip(1..) {
-        let Change { truncate_from, mut append, hard_state, purge_through } = change.clone();
-        let id = WriteId::new(id);
-        store.submit(Batch { id, truncate_from, append: &mut append, hard_state, purge_through }).unwrap();
+        submit(&mut store, id, change.clone()).unwrap();
     }
-    let summary = store.summary();
-    let mut entries = Vec::new();
-    if summary.last().index > summary.base.index {
-        store.read(summary.base.index.next(), summary.last().index, usize::MAX, &mut entries).unwrap();
-    }
-    Contents { summary, entries }
+    stored(&store).unwrap()
 }
 
 /// Changes that span several segments, truncate, purge, and set the hard state.

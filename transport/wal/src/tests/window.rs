@@ -1,19 +1,12 @@
 //! The blocking API waits for its write window.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use bytes::Bytes;
 use synod_transport::ids::{Position, Term};
 use synod_transport::store::StoreError;
 
-use super::disk::{Disk, Failure};
-use super::support::{DIR, append, contents, entry, expected, open, options};
+use super::disk::Failure;
+use super::support::{append, contents, entry, expected, new_log, open, options};
 use crate::{Options, Wal};
-
-fn with_window(disk: &Arc<Disk>, window_bytes: usize) -> Wal {
-    Wal::open_on(disk.clone(), Path::new(DIR), &Options { window_bytes, ..options() }).unwrap().0
-}
 
 #[test]
 fn twenty_mebibytes_with_one_sync_at_the_end_are_written_with_the_default_options() {
@@ -29,8 +22,7 @@ fn twenty_mebibytes_with_one_sync_at_the_end_are_written_with_the_default_option
 
 #[test]
 fn changes_that_are_larger_than_the_window_are_written_one_by_one() {
-    let disk = Disk::new(Failure::None);
-    let wal = with_window(&disk, 100);
+    let (disk, wal) = new_log(&Options { window_bytes: 100, ..options() });
     let changes = [1, 3, 5].map(|index| append(vec![entry(1, index, 500), entry(1, index + 1, 500)]));
     let tickets = changes.clone().map(|change| wal.submit(change).unwrap());
     assert_eq!(wal.counters().groups, 2);
@@ -44,7 +36,7 @@ fn changes_that_are_larger_than_the_window_are_written_one_by_one() {
 
 #[test]
 fn threads_that_wait_for_the_window_get_positions_of_their_own() {
-    let wal = with_window(&Disk::new(Failure::None), 1);
+    let (_, wal) = new_log(&Options { window_bytes: 1, ..options() });
     let write = |byte: u8| -> Vec<_> {
         (0..25).map(|_| (wal.append(Term::new(1), vec![byte].into()).unwrap().0, byte)).collect()
     };
@@ -59,8 +51,7 @@ fn threads_that_wait_for_the_window_get_positions_of_their_own() {
 #[test]
 fn a_failed_disk_ends_the_wait_of_every_thread() {
     for failure in [Failure::From(0), Failure::Full] {
-        let disk = Disk::new(Failure::None);
-        let wal = with_window(&disk, 1);
+        let (disk, wal) = new_log(&Options { window_bytes: 1, ..options() });
         // It needs a new segment.
         let _unsynced = wal.submit(append(vec![entry(1, 1, 5000)])).unwrap();
         disk.set_failure(failure);

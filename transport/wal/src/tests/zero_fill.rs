@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::disk::{Disk, Failure};
 use super::support::{DIR, append, contents, entry, put};
-use crate::files::Files;
 use crate::{Options, Wal};
 
 const KIB: usize = 1 << 10;
@@ -13,7 +12,7 @@ const SEGMENT: usize = 1000 * KIB;
 
 fn open(disk: &Arc<Disk>) -> Wal {
     let options = Options { segment_bytes: SEGMENT, window_bytes: 1 << 20, cache_bytes: 0 };
-    let (wal, recovery) = Wal::open_on(Arc::clone(disk) as Arc<dyn Files>, Path::new(DIR), &options).unwrap();
+    let (wal, recovery) = Wal::open_on(disk.clone(), Path::new(DIR), &options).unwrap();
     assert_eq!(recovery.torn, None);
     wal
 }
@@ -41,6 +40,5 @@ fn zeros_overwrite_no_record_and_never_grow_a_segment() {
         run.iter().for_each(|entry| put(&wal, append(vec![entry.clone()])).unwrap());
     }
     assert!(contents(&open(&disk)).unwrap().entries == entries);
-    let sizes: Vec<_> = disk.names().iter().map(|name| disk.edit(name, |bytes| bytes.len())).collect();
-    assert_eq!(sizes, [SEGMENT; 3]);
+    assert_eq!(disk.lengths(), [SEGMENT; 3]);
 }
