@@ -6,7 +6,7 @@ use synod_transport::testing::log_store::Harness;
 use synod_transport::testing::{cell_store, log_store};
 
 use super::disk::Disk;
-use super::support::{open, put, settle, submit};
+use super::support::{filled, open, put, settle, submit};
 use crate::RedbStore;
 
 /// Cuts the power in each crash, while groups are still being written.
@@ -53,8 +53,7 @@ fn the_store_passes_both_conformance_suites_with_power_cuts() {
 #[test]
 fn a_disk_that_ignores_syncs_loses_data() {
     let mut rng = Rng::new(1);
-    let disk = Disk::default();
-    let mut store = open(&disk).unwrap();
+    let (disk, mut store) = filled(0);
     disk.ignore_syncs();
     put(&mut store, 1);
     store.close().unwrap();
@@ -96,8 +95,7 @@ fn a_disk_that_dies_at_any_operation_loses_nothing_acknowledged() {
 /// The header's new length can survive a power cut although the longer file doesn't.
 #[test]
 fn a_file_that_did_not_grow_as_its_header_says_loses_nothing() {
-    let disk = Disk::default();
-    let mut store = open(&disk).unwrap();
+    let (disk, mut store) = filled(0);
     for index in 1.. {
         let before = disk.bytes();
         put(&mut store, index);

@@ -7,7 +7,7 @@ use synod_transport::rng::Rng;
 use synod_transport::store::{Cell, CellStore, LogStore, LogSummary, StoreError};
 
 use super::disk::Disk;
-use super::support::{open, put};
+use super::support::{filled, open};
 use crate::RedbStore;
 
 type Contents = (LogSummary, Vec<synod_transport::log::Entry>, Vec<Cell>);
@@ -24,9 +24,7 @@ fn contents(store: &RedbStore) -> Result<Contents, StoreError> {
 #[synod_slow::slow]
 #[test]
 fn flipped_bits_are_harmless_or_reported() {
-    let disk = Disk::default();
-    let mut store = open(&disk).unwrap();
-    (1..=40).for_each(|number| put(&mut store, number));
+    let (disk, store) = filled(40);
     let expected = contents(&store).unwrap();
     store.close().unwrap();
     let bytes = disk.bytes();
@@ -57,9 +55,7 @@ fn flipped_bits_are_harmless_or_reported() {
 /// The README describes this weakness. If the test fails, redb has removed it.
 #[test]
 fn redb_does_not_protect_the_bit_that_selects_the_newest_transaction() {
-    let disk = Disk::default();
-    let mut store = open(&disk).unwrap();
-    (1..=3).for_each(|number| put(&mut store, number));
+    let (disk, _store) = filled(3);
     let mut crashed = disk.bytes();
     crashed[9] ^= 1;
     assert_eq!(open(&Disk::with(crashed)).unwrap().summary().last().index, LogIndex::new(2));

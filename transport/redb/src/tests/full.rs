@@ -7,7 +7,7 @@ use synod_transport::rng::Rng;
 use synod_transport::store::{CellStore as _, LogStore as _};
 
 use super::disk::Disk;
-use super::support::{open, put, settle, submit};
+use super::support::{filled, open, put, settle, submit};
 use crate::RedbStore;
 
 fn has(store: &RedbStore, number: u64) -> bool {
@@ -16,9 +16,7 @@ fn has(store: &RedbStore, number: u64) -> bool {
 
 /// Ten batches are durable. The disk has become full after so many writes of the next one.
 fn stalled(writes: u64) -> (Disk, RedbStore) {
-    let disk = Disk::default();
-    let mut store = open(&disk).unwrap();
-    (1..=10).for_each(|number| put(&mut store, number));
+    let (disk, mut store) = filled(10);
     disk.set_free_writes(Some(writes));
     assert!(submit(&mut store, 11));
     while !store.disk_status().is_full() {

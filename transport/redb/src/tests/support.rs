@@ -10,19 +10,13 @@ use synod_transport::log::Entry;
 use synod_transport::store::{Batch, Cell, CellStore, HardState, LogStore};
 
 use super::disk::Disk;
-use crate::{Options, RedbStore, SyncWork, database};
-
-fn options() -> Options {
-    Options { cache_bytes: 50_000, window_bytes: 6000, verify: true }
-}
-
-fn spawn(work: SyncWork) {
-    std::thread::spawn(work);
-}
+use crate::{Options, RedbStore, database};
 
 pub(super) fn open(disk: &Disk) -> Result<RedbStore, redb::Error> {
-    let options = options();
-    RedbStore::start(database::create_on(disk.clone(), &options)?, &options, spawn)
+    let options = Options { cache_bytes: 50_000, window_bytes: 6000, verify: true };
+    RedbStore::start(database::create_on(disk.clone(), &options)?, &options, |work| {
+        drop(std::thread::spawn(work));
+    })
 }
 
 /// Submits an entry with this index and a cell with the same number. Returns false if the store has failed.
@@ -62,4 +56,12 @@ pub(super) fn settle(store: &mut RedbStore) -> bool {
 /// Submits like [`submit`] and waits until it is durable.
 pub(super) fn put(store: &mut RedbStore, number: u64) {
     assert!(submit(store, number) && settle(store));
+}
+
+/// A new store in which so many batches are durable.
+pub(super) fn filled(batches: u64) -> (Disk, RedbStore) {
+    let disk = Disk::default();
+    let mut store = open(&disk).unwrap();
+    (1..=batches).for_each(|number| put(&mut store, number));
+    (disk, store)
 }
