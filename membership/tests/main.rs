@@ -9,6 +9,8 @@ mod preference;
 mod quorum;
 mod redundancy;
 mod rules;
+#[path = "../../xtask/kit/nodes/timeline.rs"]
+mod timeline;
 
 #[test]
 fn every_rule_holds() {

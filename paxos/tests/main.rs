@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 mod log;
+#[path = "../../xtask/kit/nodes/machines.rs"]
+mod machines;
 mod node;
 mod paper;
 mod registers;

@@ -1,10 +1,12 @@
 //! Which quorums should nine nodes in three zones use? Runs Multi-Paxos with each of them, in virtual time, and writes a report.
 
+#[path = "../../../xtask/kit/nodes/machines.rs"]
+mod machines;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,10 +19,12 @@ use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId, Tag};
 use synod_transport::machine::{Event, Role};
 use synod_transport::quorum::{Members, NodeSet, Phase, QuorumSystem as _, Static, Verdict};
-use synod_transport::replication::{Config, ReplicatedLog as _};
+use synod_transport::replication::{Config, News, ReplicatedLog as _};
 use synod_transport::rng::Rng;
 use synod_transport::store::{LogStore as _, MemLogStore};
 use synod_transport::time::Instant;
+
+use crate::machines::{Machines, World};
 
 /// Compares quorums for nine nodes in three zones. Always gives the same figures.
 #[derive(Parser)]
@@ -41,12 +45,12 @@ const RUNS: u64 = 50;
 /// How many writes and reads each leader handles.
 const REQUESTS: u64 = 40;
 
-/// How long a message takes from one node to another.
-fn delay(from: NodeId, to: NodeId, rng: &mut Rng) -> Duration {
-    let micros = match (from.min(to).get() / 10, from.max(to).get() / 10) {
-        (1, 2) => 15_000,
-        (1, 3) => 30_000,
-        (2, 3) => 40_000,
+/// How long a message takes from one slot to another.
+fn delay(from: usize, to: usize, rng: &mut Rng) -> Duration {
+    let micros = match (from.min(to) / 3, from.max(to) / 3) {
+        (0, 1) => 15_000,
+        (0, 2) => 30_000,
+        (1, 2) => 40_000,
         _ => 500,
     };
     let late = if rng.below(100) == 0 { 10_000 } else { 0 };
@@ -96,9 +100,7 @@ impl Choice {
         };
         let zone = if ZONES.into_iter().all(survives) { ", or a zone" } else { "" };
         let may_fail = format!("any {}{zone}", analysis.resilience());
-        let leaders = [[10, 11], [20, 21], [30, 31]].map(|leaders| leaders.map(NodeId::new));
-        let times =
-            leaders.into_iter().map(|leaders| Times::measure(quorums, leaders)).collect::<Result<_>>()?;
+        let times = ZONES.into_iter().map(|zone| Times::measure(quorums, zone)).collect::<Result<_>>()?;
         Ok(Self { name, writes, elections, load: analysis.load(Phase::Two), may_fail, times })
     }
 }
@@ -115,19 +117,19 @@ struct Times {
 }
 
 impl Times {
-    /// The first node leads until it crashes, and then the second one.
-    fn measure(quorums: &Flexible, [first, second]: [NodeId; 2]) -> Result<Self> {
+    /// The first node of a zone leads until it crashes, and then the second one.
+    fn measure(quorums: &Flexible, [first, second, _]: [usize; 3]) -> Result<Self> {
         let mut times = Self::default();
         for seed in 0..RUNS {
             let mut cluster = Cluster::start(quorums, [first, second], seed)?;
-            cluster.wait(first, |node| node.machine().role() == Role::Leader)?;
+            cluster.wait(first, |node, _| node.role() == Role::Leader)?;
             for _ in 0..REQUESTS {
                 times.writes.push(cluster.write(first)?);
                 times.reads.push(cluster.read(first)?);
             }
-            cluster.nodes.remove(&first);
-            cluster.wait(second, |node| node.machine().role() == Role::Candidate)?;
-            times.promises.push(cluster.wait(second, |node| node.machine().role() == Role::Leader)?);
+            cluster.down.insert(first);
+            cluster.wait(second, |node, _| node.role() == Role::Candidate)?;
+            times.promises.push(cluster.wait(second, |node, _| node.role() == Role::Leader)?);
             for _ in 0..REQUESTS {
                 times.later_writes.push(cluster.write(second)?);
             }
@@ -136,29 +138,40 @@ impl Times {
     }
 }
 
-type Node = Host<MultiPaxos<Static<Flexible>>, MemLogStore>;
-
+type Paxos = MultiPaxos<Static<Flexible>>;
 /// Nodes in virtual time. Their disks need no time.
-struct Cluster {
-    nodes: BTreeMap<NodeId, Node>,
-    /// Frames by arrival, sender and receiver.
-    frames: BTreeMap<(Instant, NodeId, NodeId), Bytes>,
+type Cluster = Machines<Paxos, Zones>;
+
+struct Zones {
     /// When the last frame of a connection arrives. Later ones don't overtake it.
-    connections: BTreeMap<(NodeId, NodeId), Instant>,
-    now: Instant,
+    connections: BTreeMap<(usize, usize), Instant>,
     rng: Rng,
+}
+
+impl World<Paxos> for Zones {
+    type Store = MemLogStore;
+
+    fn arrival(&mut self, now: Instant, from: usize, to: usize, _frame: &mut Bytes) -> Option<Instant> {
+        let last = self.connections.entry((from, to)).or_default();
+        *last = now.plus(delay(from, to, &mut self.rng)).max(last.plus(Duration::from_nanos(1)));
+        Some(*last)
+    }
+
+    fn sync(store: &mut MemLogStore) {
+        store.sync();
+    }
 }
 
 impl Cluster {
     /// If the first node fails, the second one campaigns before all others.
-    fn start(quorums: &Flexible, [first, second]: [NodeId; 2], seed: u64) -> Result<Self> {
+    fn start(quorums: &Flexible, [first, second]: [usize; 2], seed: u64) -> Result<Self> {
         let members = Members::new(NODES.map(NodeId::new))?;
         let mut rng = Rng::new(seed);
-        let mut nodes = BTreeMap::new();
-        for id in members.ids().iter().copied() {
-            let seconds = if id == first {
+        let mut nodes = Vec::new();
+        for (at, id) in members.ids().iter().copied().enumerate() {
+            let seconds = if at == first {
                 0
-            } else if id == second {
+            } else if at == second {
                 2
             } else {
                 8
@@ -168,89 +181,46 @@ impl Cluster {
             let (store, history) =
                 (MemLogStore::new(), Static::with_quorums(members.clone(), quorums.clone())?);
             let machine = MultiPaxos::new(config, history, &store.summary())?;
-            nodes.insert(id, Host::new(machine, store, LogIndex::ZERO));
+            nodes.push(Host::new(machine, store, LogIndex::ZERO));
         }
-        let (frames, connections) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { nodes, frames, connections, now: Instant::ZERO, rng })
+        Ok(Self::of(nodes, Zones { connections: BTreeMap::new(), rng }))
     }
 
     /// How long until a write is decided.
-    fn write(&mut self, leader: NodeId) -> Result<f64> {
+    fn write(&mut self, leader: usize) -> Result<f64> {
         self.pause()?;
-        let (now, node) = (self.now, self.node(leader)?);
-        let index = node.machine().log().last().index.next();
-        node.propose(now, Tag::ZERO, &mut vec![Bytes::from_static(b"command")])?;
-        self.send(leader)?;
-        self.wait(leader, |node| node.machine().commit() >= index)
+        let index = self.node(leader)?.log().last().index.next();
+        self.act(leader, |host, now| host.propose(now, Tag::ZERO, &mut vec!["command".into()]))?;
+        self.wait(leader, |node, _| node.commit() >= index)
     }
 
     /// How long until a linearizable read can be answered.
-    fn read(&mut self, leader: NodeId) -> Result<f64> {
+    fn read(&mut self, leader: usize) -> Result<f64> {
         self.pause()?;
-        let (now, node) = (self.now, self.node(leader)?);
-        let mut events = Vec::new();
-        node.take_events(&mut events);
-        node.read(now, Tag::ZERO)?;
-        self.send(leader)?;
-        self.wait(leader, |node| {
-            events.clear();
-            node.take_events(&mut events);
-            events.iter().any(|event| matches!(event, Event::ReadReady { .. }))
-        })
+        self.events.clear();
+        self.act(leader, |host, now| host.read(now, Tag::ZERO))?;
+        self.wait(leader, |_, events| events.iter().any(|event| matches!(event, Event::ReadReady { .. })))
     }
 
     /// Requests don't always come at the same time after a heartbeat.
     fn pause(&mut self) -> Result<()> {
-        (0..self.rng.below(60)).try_for_each(|_| self.step())
-    }
-
-    /// How many milliseconds pass until something is true for a node.
-    fn wait(&mut self, id: NodeId, mut is_done: impl FnMut(&mut Node) -> bool) -> Result<f64> {
-        let start = self.now;
-        while !is_done(self.node(id)?) {
-            self.step()?;
-            ensure!(self.now.since(start) < Duration::from_secs(10), "{id:?} waits in vain");
+        for _ in 0..self.world.rng.below(60) {
+            self.step(Instant::MAX)?;
         }
-        Ok(self.now.since(start).as_secs_f64() * 1000.0)
-    }
-
-    /// Continues with the next frame or timer.
-    fn step(&mut self) -> Result<()> {
-        let timers = self.nodes.iter().map(|(id, node)| (node.wake_at(), *id));
-        let (wake_at, mut id) = timers.min().context("all nodes have crashed")?;
-        match self.frames.first_entry().filter(|frame| frame.key().0 <= wake_at) {
-            Some(frame) => {
-                let ((now, from, to), bytes) = frame.remove_entry();
-                (self.now, id) = (now, to);
-                if let Some(node) = self.nodes.get_mut(&to) {
-                    node.receive(now, from, bytes)?;
-                }
-            }
-            None => {
-                self.now = self.now.max(wake_at);
-                let now = self.now;
-                self.node(id)?.wake(now)?;
-            }
-        }
-        self.send(id)
-    }
-
-    /// Sends what a node has written.
-    fn send(&mut self, from: NodeId) -> Result<()> {
-        let Some(node) = self.nodes.get_mut(&from) else { return Ok(()) };
-        while let Poll::Ready(result) = node.poll_durable(self.now, &mut Context::from_waker(Waker::noop())) {
-            result?;
-        }
-        node.drain_frames(usize::MAX, |to, _, frame| {
-            let last = self.connections.entry((from, to)).or_default();
-            *last = self.now.plus(delay(from, to, &mut self.rng)).max(last.plus(Duration::from_nanos(1)));
-            self.frames.insert((*last, from, to), frame.join());
-        });
         Ok(())
     }
 
-    fn node(&mut self, id: NodeId) -> Result<&mut Node> {
-        self.nodes.get_mut(&id).with_context(|| format!("{id:?} has crashed"))
+    /// How many milliseconds pass until something is true for a node, or for the events.
+    fn wait(&mut self, at: usize, is_done: impl Fn(&Paxos, &[Event<News>]) -> bool) -> Result<f64> {
+        let start = self.time.now;
+        while !is_done(self.node(at)?, &self.events) {
+            ensure!(self.step(start.plus(Duration::from_secs(10)))?, "the node in slot {at} waits in vain");
+        }
+        Ok(self.time.now.since(start).as_secs_f64() * 1000.0)
+    }
+
+    fn node(&self, at: usize) -> Result<&Paxos> {
+        self.hosts.get(at).map(Host::machine).context("there is no such node")
     }
 }
 

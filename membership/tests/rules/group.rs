@@ -11,6 +11,8 @@ use synod_transport::rng::Rng;
 use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, Writer};
 
+use crate::timeline::Timeline;
+
 /// What one node says about another one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Said {
@@ -20,16 +22,15 @@ pub(crate) struct Said {
     pub(crate) state: State,
 }
 
+#[derive(Default)]
 pub(crate) struct Group {
     nodes: BTreeMap<u64, Gossip>,
     wake_at: BTreeMap<u64, Instant>,
-    wires: BTreeMap<(Instant, u64), (u64, u64, Packet)>,
+    time: Timeline<(u64, Input<'static, Packet, Command>)>,
     /// How many messages were sent.
     pub(crate) sent: u64,
-    now: Instant,
     /// Links that lose everything, in one direction.
     cut: BTreeSet<(u64, u64)>,
-    paused: BTreeSet<u64>,
     /// The node that has taken over the address of a crashed one, and how much later the messages for the old id reach it.
     pub(crate) heirs: BTreeMap<u64, (u64, Duration)>,
     /// Longer messages get lost, and are counted in `oversized`.
@@ -48,22 +49,8 @@ pub(crate) struct Group {
 impl Group {
     /// Nodes 1, 2, 3, …, which already know each other.
     pub(crate) fn new(count: u64) -> Self {
-        let mut group = Self {
-            nodes: BTreeMap::new(),
-            wake_at: BTreeMap::new(),
-            wires: BTreeMap::new(),
-            sent: 0,
-            now: Instant::from_millis(1),
-            cut: BTreeSet::new(),
-            paused: BTreeSet::new(),
-            heirs: BTreeMap::new(),
-            datagram_bytes: None,
-            oversized: 0,
-            burst: usize::MAX,
-            trouble: None,
-            lost_pings: 0,
-            news: Vec::new(),
-        };
+        let mut group = Self { burst: usize::MAX, ..Self::default() };
+        group.time.now = Instant::from_millis(1);
         for id in 1..=count {
             group.start(id, 10, |_| {});
         }
@@ -107,10 +94,11 @@ impl Group {
 
     /// Stops the process of a node for a while. The messages for it get lost, because its buffer is full.
     pub(crate) fn pause(&mut self, id: u64, seconds: u64) {
-        self.paused.insert(id);
+        let (node, wake_at) = (self.nodes.remove_entry(&id), self.wake_at.remove_entry(&id));
         self.run(seconds);
-        self.paused.remove(&id);
-        self.wires.retain(|_, (_, to, _)| *to != id);
+        self.nodes.extend(node);
+        self.wake_at.extend(wake_at);
+        self.time.pending.retain(|_, (to, _)| *to != id);
     }
 
     pub(crate) fn run(&mut self, seconds: u64) {
@@ -118,26 +106,13 @@ impl Group {
     }
 
     pub(crate) fn run_for(&mut self, duration: Duration) {
-        let end = self.now.plus(duration);
+        let end = self.time.now.plus(duration);
         loop {
-            let awake = self.wake_at.iter().filter(|(id, _)| !self.paused.contains(id));
-            let wake = awake.map(|(id, at)| ((*at).max(self.now), *id)).min();
-            let arrival = self.wires.iter().find(|(_, (_, to, _))| !self.paused.contains(to));
-            let arrival = arrival.map(|(key, _)| *key);
-            match (wake, arrival) {
-                (wake, Some(key)) if key.0 <= end && wake.is_none_or(|(at, _)| key.0 <= at) => {
-                    self.now = self.now.max(key.0);
-                    let Some((from, to, packet)) = self.wires.remove(&key) else { continue };
-                    self.step(to, Input::message(NodeId::new(from), packet));
-                }
-                (Some((at, id)), _) if at <= end => {
-                    self.now = at;
-                    self.step(id, Input::Wake);
-                }
-                _ => break,
-            }
+            let wake = self.wake_at.iter().map(|(id, at)| ((*at).max(self.time.now), *id)).min();
+            let timer = wake.map(|(at, id)| (at, (id, Input::Wake)));
+            let Some((id, input)) = self.time.advance(end, timer) else { break };
+            self.step(id, input);
         }
-        self.now = end;
     }
 
     /// Gives a node a command, and returns its answer if there is one at once.
@@ -150,7 +125,7 @@ impl Group {
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         let mut effects = Effects::default();
         let input = Input::Command { tag: Tag::new(2), command };
-        node.step(self.now, input, &mut effects).expect("no broken invariant");
+        node.step(self.time.now, input, &mut effects).expect("no broken invariant");
         effects.events.iter().any(|it| matches!(it, Event::Refused { tag, .. } if *tag == Tag::new(2)))
     }
 
@@ -213,7 +188,7 @@ impl Group {
     pub(crate) fn step(&mut self, id: u64, input: Input<'_, Packet, Command>) -> Option<News> {
         let node = self.nodes.get_mut(&id)?;
         let mut effects = Effects::default();
-        node.step(self.now, input, &mut effects).expect("no broken invariant");
+        node.step(self.time.now, input, &mut effects).expect("no broken invariant");
         self.wake_at.insert(id, effects.wake_at);
         for message in effects.send.into_iter().take(self.burst) {
             let to = message.to.get();
@@ -223,8 +198,8 @@ impl Group {
             } else if !self.cut.contains(&(id, to)) {
                 for delay in self.delays() {
                     self.sent += 1;
-                    let arrival = self.now.plus(delay + detour);
-                    self.wires.insert((arrival, self.sent), (id, to, message.message.clone()));
+                    let input = Input::message(NodeId::new(id), message.message.clone());
+                    self.time.schedule(self.time.now.plus(delay + detour), (to, input));
                 }
             } else if message.message.name() == "Ping" {
                 self.lost_pings += 1;
@@ -234,7 +209,7 @@ impl Group {
         for event in effects.events {
             if let Event::News { answers, news } = event {
                 answer = answers.map(|_| news.clone()).or(answer);
-                self.news.push((self.now.as_nanos() as f64 / 1e9, id, news));
+                self.news.push((self.time.now.as_nanos() as f64 / 1e9, id, news));
             }
         }
         answer

@@ -41,29 +41,29 @@ fn fill(cluster: &mut Cluster, keys: Range<u32>, value: &Bytes) {
 
 /// Node 2 has failed, and node 3 takes its place.
 fn begin_replacement(cluster: &mut Cluster) -> Tag {
-    cluster.nodes[2].is_down = true;
+    cluster.down.insert(2);
     cluster.begin(0, Command::Reconfigure { based_on: 1, goal: voters(&[0, 1, 3]) })
 }
 
 /// Whether the new node has these registers in its own store.
 fn has_copied(cluster: &Cluster, mut keys: Range<u32>) -> bool {
     use synod_transport::store::CellStore as _;
-    let cell = |number| cluster.nodes[3].host.store().cell(&format!("\x02{}", key(number)).into()).unwrap().0;
+    let cell = |number| cluster.hosts[3].store().cell(&format!("\x02{}", key(number)).into()).unwrap().0;
     keys.all(|number| !cell(number).body.is_empty())
 }
 
 #[test]
 fn rivals_do_not_wait_for_a_dead_node() {
     let mut cluster = fast();
-    cluster.nodes[2].is_down = true;
+    cluster.down.insert(2);
     let (mut longest, mut unknown) = (Duration::ZERO, 0);
     for offset in 0..100 {
-        let (begun, first) = (cluster.now, cluster.begin_write(0, "key", "a"));
-        cluster.pass(offset * MS / 20);
+        let (begun, first) = (cluster.time.now, cluster.begin_write(0, "key", "a"));
+        cluster.run(offset * MS / 20).unwrap();
         let second = cluster.begin_write(1, "key", "b");
         let failed = [first, second].into_iter().filter(|tag| cluster.finish(*tag) == News::Unknown).count();
         assert!(failed < 2, "one of them succeeds");
-        (longest, unknown) = (longest.max(cluster.now.since(begun)), unknown + failed);
+        (longest, unknown) = (longest.max(cluster.time.now.since(begun)), unknown + failed);
     }
     assert!(unknown > 0, "some writes were overtaken after they had proposed their value");
     // The first conflict shows within 75 ms that the node is silent. A rival pauses for up to 150 ms.
@@ -73,17 +73,17 @@ fn rivals_do_not_wait_for_a_dead_node() {
 #[test]
 fn without_a_quorum_a_command_ends_after_two_seconds() {
     let mut cluster = fast();
-    (cluster.nodes[1].is_down, cluster.nodes[2].is_down) = (true, true);
+    cluster.down.extend([1, 2]);
     let tag = cluster.begin_write(0, "key", "a");
     assert_eq!(cluster.finish(tag), News::Unknown);
-    assert!((2000..2100).contains(&(cluster.now.as_nanos() / 1_000_000)), "{:?}", cluster.now);
+    assert!((2000..2100).contains(&(cluster.time.now.as_nanos() / 1_000_000)), "{:?}", cluster.time.now);
 }
 
 #[test]
 fn slow_disks_make_slow_progress() {
     for slow in [&[0, 1, 2, 3][..], &[0], &[1, 2, 3]] {
         let mut cluster = fast();
-        slow.iter().for_each(|at| cluster.nodes[*at].disk = SLOW_DISK);
+        slow.iter().for_each(|at| cluster.world.disks[*at] = SLOW_DISK);
         for value in ["a", "b"] {
             let tag = cluster.begin_write(0, key(0), value);
             assert_eq!(cluster.finish(tag), done(value), "{slow:?}");
@@ -100,9 +100,9 @@ fn a_slow_link_carries_each_value_once() {
     for (count, len) in [(1, 1_000_000), (20, 100_000), (200, 10_000)] {
         let mut cluster = slow_links();
         fill(&mut cluster, 0..count, &vec![7; len].into());
-        cluster.pass(60_000 * MS);
-        let payload = 2 * count as usize * len;
-        assert!(cluster.sent_bytes < payload * 12 / 10, "{} bytes for {payload}", cluster.sent_bytes);
+        cluster.run(60_000 * MS).unwrap();
+        let (sent, payload) = (cluster.world.sent_bytes, 2 * count as usize * len);
+        assert!(sent < payload * 12 / 10, "{sent} bytes for {payload}");
         assert!(cluster.read(1, key(0)) == done(vec![7; len]), "the read failed");
     }
 }
@@ -112,9 +112,9 @@ fn a_slow_link_carries_each_value_once() {
 fn a_replacement_copies_many_registers_in_each_round_trip() {
     let (mut cluster, keys) = (Cluster::new(200 * MS, GIGABIT, MS), 0..3000);
     fill(&mut cluster, keys.clone(), &"value".into());
-    let (begun, tag) = (cluster.now, begin_replacement(&mut cluster));
+    let (begun, tag) = (cluster.time.now, begin_replacement(&mut cluster));
     assert_eq!(cluster.finish(tag), News::Reconfigured);
-    let round_trips = cluster.now.since(begun).as_millis() / 200;
+    let round_trips = cluster.time.now.since(begun).as_millis() / 200;
     assert!(round_trips < 60, "{round_trips} round trips");
     assert!(has_copied(&cluster, keys));
 }
@@ -131,7 +131,7 @@ fn a_replacement_ends_while_keys_are_created_ahead_of_it() {
             cluster.begin_write(1, key(number), "value");
         }
         next += 600;
-        cluster.pass(50 * MS);
+        cluster.run(50 * MS).unwrap();
         cluster.answer(tag)
     });
     assert_eq!(answer, Some(News::Reconfigured));
@@ -144,9 +144,9 @@ fn a_replacement_leaves_room_on_a_slow_link() {
     fill(&mut cluster, keys.clone(), &vec![7; 50_000].into());
     let (tag, mut longest) = (begin_replacement(&mut cluster), Duration::ZERO);
     let answer = loop {
-        let begun = cluster.now;
+        let begun = cluster.time.now;
         assert_eq!(cluster.read(1, "other"), News::Done { value: None, changed: true });
-        longest = longest.max(cluster.now.since(begun));
+        longest = longest.max(cluster.time.now.since(begun));
         if let Some(answer) = cluster.answer(tag) {
             break answer;
         }
@@ -160,11 +160,11 @@ fn a_replacement_leaves_room_on_a_slow_link() {
 fn nodes_that_list_one_key_at_a_time_still_take_part() {
     let (mut cluster, keys) = (fast(), 0..100);
     fill(&mut cluster, keys.clone(), &"value".into());
-    cluster.rewrite = |message| {
+    cluster.world.rewrite = Some(|message| {
         if message.kind == Kind::List {
             message.accepted_in = 0;
         }
-    };
+    });
     let tag = begin_replacement(&mut cluster);
     assert_eq!(cluster.finish(tag), News::Reconfigured);
     assert!(has_copied(&cluster, keys));

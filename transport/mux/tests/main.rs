@@ -6,6 +6,8 @@ mod conformance;
 mod failures;
 #[path = "../../../xtask/kit/nodes/journal.rs"]
 mod journal;
+#[path = "../../../xtask/kit/nodes/machines.rs"]
+mod machines;
 mod nodes;
 mod ports;
 mod simulation;

@@ -1,28 +1,24 @@
 //! The rules of the sleep protocol, one by one, for Raft and Multi-Paxos. Messages and disks take no time.
 
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::configuration::{Change, Configuration, History, Member, Request, StoreId};
-use synod_mux::{Envelope, Quiescent};
+use synod_mux::Quiescent;
 use synod_sim::disk::SimDisk;
-use synod_transport::host::{Host, decode};
-use synod_transport::ids::{LogIndex, NodeId, Position, Tag};
+use synod_transport::host::{Host, HostError, decode};
+use synod_transport::ids::{LogIndex, Position, Tag};
 use synod_transport::machine::{Event, Machine, Message, Role};
 use synod_transport::replication::{Command, Config, News, ReplicatedLog};
 use synod_transport::store::{LogStore, SnapshotMeta};
 use synod_transport::time::Instant;
 
+use crate::machines::{Machines, World, id};
+
+type Group<L> = Machines<Quiescent<L, History>, Conditions>;
 type Replica<L> = Host<Quiescent<L, History>, SimDisk>;
 
-fn id(at: usize) -> NodeId {
-    NodeId::new(at as u64 + 1)
-}
-
-struct Group<L: ReplicatedLog<History>> {
-    replicas: Vec<Replica<L>>,
-    now: Instant,
+struct Conditions {
     lease: bool,
     /// How far the followers' clocks are ahead.
     drift: Duration,
@@ -32,22 +28,36 @@ struct Group<L: ReplicatedLog<History>> {
     is_lost: fn(usize, usize, &str) -> bool,
     /// When which kind of message was sent to whom.
     sent: Vec<(Instant, usize, &'static str)>,
-    events: Vec<Event<L::News>>,
+}
+
+impl<M: Machine> World<M> for Conditions {
+    type Store = SimDisk;
+    const FRAME_BYTES: usize = 2000;
+
+    fn arrival(&mut self, now: Instant, from: usize, to: usize, frame: &mut Bytes) -> Option<Instant> {
+        assert!(frame.len() <= 2000);
+        let kind = decode::<M::Message>(frame.clone(), &mut Vec::new()).unwrap().name();
+        self.sent.push((now, to, kind));
+        (!(self.is_lost)(from, to, kind)).then_some(now)
+    }
+
+    fn sync(disk: &mut SimDisk) {
+        assert!(disk.sync_one());
+    }
+
+    fn sync_time(&self, at: usize) -> Duration {
+        if self.stalled == Some(at) { Duration::MAX } else { Duration::ZERO }
+    }
+
+    fn clock(&self, at: usize, now: Instant) -> Instant {
+        if at == 0 { now } else { now.plus(self.drift) }
+    }
 }
 
 impl<L: ReplicatedLog<History>> Group<L> {
     fn empty(lease: bool) -> Self {
-        let (sent, events, is_lost) = (Vec::new(), Vec::new(), |_, _, _: &str| false);
-        Self {
-            replicas: Vec::new(),
-            now: Instant::ZERO,
-            lease,
-            drift: Duration::ZERO,
-            stalled: None,
-            is_lost,
-            sent,
-            events,
-        }
+        let (sent, is_lost) = (Vec::new(), |_, _, _: &str| false);
+        Self::of(Vec::new(), Conditions { lease, drift: Duration::ZERO, stalled: None, is_lost, sent })
     }
 
     /// Three replicas that have slept for an hour. The first one leads.
@@ -56,81 +66,33 @@ impl<L: ReplicatedLog<History>> Group<L> {
         (0..3).for_each(|at| group.start(at, at == 0));
         group.pass(3_600_000);
         assert_eq!((group.sleepers(), group.leaders()), (vec![0, 1, 2], vec![0]));
-        group.sent.clear();
+        group.world.sent.clear();
         group
     }
 
     /// Starts or restarts a replica.
     fn start(&mut self, at: usize, is_eager: bool) {
-        let mut store =
-            self.replicas.get_mut(at).map_or(SimDisk::new(64), |it| std::mem::take(it.store_mut()));
+        let mut store = self.hosts.get_mut(at).map_or(SimDisk::new(64), |it| std::mem::take(it.store_mut()));
         store.crash_keeping(0, false);
-        let config =
-            Config { lease_drift_ppm: self.lease.then_some(1000), keep_entries: 0, ..Config::new(id(at)) };
-        let voter = |at| {
-            (
-                id(at),
-                Member::voter(
-                    StoreId(id(at).get()),
-                    ([127, 0, 0, 1], 7000 + u16::try_from(at).unwrap()).into(),
-                ),
-            )
-        };
+        let lease_drift_ppm = self.world.lease.then_some(1000);
+        let config = Config { lease_drift_ppm, keep_entries: 0, ..Config::new(id(at)) };
+        let address = |at| ([127, 0, 0, 1], 7000 + u16::try_from(at).unwrap()).into();
+        let voter = |at| (id(at), Member::voter(StoreId(id(at).get()), address(at)));
         let history = History::new(Position::ZERO, Configuration::new((0..3).map(voter)).unwrap());
         let replica = Quiescent::new(L::restore(config.clone(), history, &store.summary()).unwrap(), &config);
         let host = Host::new(if is_eager { replica.eager() } else { replica }, store, LogIndex::ZERO);
-        self.replicas.splice(at..self.replicas.len().min(at + 1), [host]);
+        self.hosts.splice(at..self.hosts.len().min(at + 1), [host]);
         self.on(at, Host::wake);
     }
 
-    fn clock(&self, at: usize) -> Instant {
-        if at == 0 { self.now } else { self.now.plus(self.drift) }
-    }
-
     /// Gives a replica an input, and delivers all messages that follow.
-    fn on<E: std::fmt::Debug>(
-        &mut self,
-        at: usize,
-        input: impl FnOnce(&mut Replica<L>, Instant) -> Result<(), E>,
-    ) {
-        let now = self.clock(at);
-        input(&mut self.replicas[at], now).unwrap();
-        while (0..self.replicas.len()).filter(|at| self.flush(*at)).count() > 0 {}
-    }
-
-    fn flush(&mut self, at: usize) -> bool {
-        let (now, mut frames) = (self.clock(at), Vec::new());
-        let host = &mut self.replicas[at];
-        while self.stalled != Some(at) && host.store_mut().sync_one() {
-            assert_eq!(host.poll_durable(now, &mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())));
-        }
-        host.take_events(&mut self.events);
-        host.drain_frames(2000, |to, _, frame| frames.push((to, frame.join())));
-        for (to, frame) in &frames {
-            assert!(frame.len() <= 2000);
-            let kind = decode::<Envelope<L::Message>>(frame.clone(), &mut Vec::new()).unwrap().name();
-            let to = usize::try_from(to.get() - 1).unwrap();
-            self.sent.push((self.now, to, kind));
-            let now = self.clock(to);
-            if let Some(host) = self.replicas.get_mut(to).filter(|_| !(self.is_lost)(at, to, kind)) {
-                host.receive(now, id(at), frame.clone()).unwrap();
-            }
-        }
-        !frames.is_empty()
+    fn on(&mut self, at: usize, input: impl FnOnce(&mut Replica<L>, Instant) -> Result<(), HostError>) {
+        self.act(at, input).unwrap();
+        self.deliver(Duration::ZERO).unwrap();
     }
 
     fn pass(&mut self, millis: u64) {
-        let end = self.now.plus(Duration::from_millis(millis));
-        loop {
-            let wait = |at: usize| (self.replicas[at].wake_at().since(self.clock(at)), at);
-            let (wait, at) = (0..self.replicas.len()).map(wait).min().unwrap();
-            if self.now.plus(wait) > end {
-                self.now = end;
-                return;
-            }
-            self.now = self.now.plus(wait);
-            self.on(at, Host::wake);
-        }
+        self.run(Duration::from_millis(millis)).unwrap();
     }
 
     fn propose(&mut self, at: usize) {
@@ -149,15 +111,15 @@ impl<L: ReplicatedLog<History>> Group<L> {
     }
 
     fn protocol(&self, at: usize) -> &L {
-        self.replicas[at].machine().protocol()
+        self.hosts[at].machine().protocol()
     }
 
     fn sleepers(&self) -> Vec<usize> {
-        (0..self.replicas.len()).filter(|at| self.replicas[*at].machine().is_asleep()).collect()
+        (0..self.hosts.len()).filter(|at| self.hosts[*at].machine().is_asleep()).collect()
     }
 
     fn leaders(&self) -> Vec<usize> {
-        (0..self.replicas.len()).filter(|at| self.protocol(*at).role() == Role::Leader).collect()
+        (0..self.hosts.len()).filter(|at| self.protocol(*at).role() == Role::Leader).collect()
     }
 
     /// All sleep without a timer, with this leader and its whole log.
@@ -165,11 +127,11 @@ impl<L: ReplicatedLog<History>> Group<L> {
     fn assert_rests(&self, leader: usize) {
         assert_eq!((self.sleepers(), self.leaders()), (vec![0, 1, 2], vec![leader]));
         let last = self.protocol(leader).log().last().index;
-        assert!(self.replicas.iter().all(|it| (it.wake_at(), it.apply_through()) == (Instant::MAX, last)));
+        assert!(self.hosts.iter().all(|it| (it.wake_at(), it.apply_through()) == (Instant::MAX, last)));
     }
 
     fn has_campaigned(&self) -> bool {
-        self.sent.iter().any(|(.., kind)| matches!(*kind, "PreVote" | "Poll"))
+        self.world.sent.iter().any(|(.., kind)| matches!(*kind, "PreVote" | "Poll"))
     }
 }
 
@@ -200,7 +162,7 @@ for_both! {
         let mut group = Group::empty(true);
         group.start(0, true);
         group.pass(1000);
-        group.sent.clear();
+        group.world.sent.clear();
         group.start(1, false);
         assert!(!group.has_campaigned());
         group.pass(5000);
@@ -219,15 +181,15 @@ for_both! {
 
     fn a_leader_stays_awake_until_its_own_log_is_durable() {
         let mut group = Group::asleep(false);
-        group.stalled = Some(0);
+        group.world.stalled = Some(0);
         group.propose(0);
         group.pass(600);
         assert_eq!((group.protocol(0).commit(), group.sleepers()), (group.protocol(0).log().last().index, vec![]));
-        group.stalled = None;
+        group.world.stalled = None;
         group.pass(3_600_000);
         group.assert_rests(0);
 
-        group.stalled = Some(0);
+        group.world.stalled = Some(0);
         group.propose(0);
         group.pass(5000);
         assert!(matches!(group.leaders()[..], [1 | 2]), "a stalled disk ends the leadership");
@@ -238,7 +200,7 @@ for_both! {
         assert!(group.read(0));
         group.pass(500);
         group.assert_rests(0);
-        group.is_lost = |_, _, _| true;
+        group.world.is_lost = |_, _, _| true;
         group.pass(1000);
         assert!(!group.read(0));
         group.pass(50);
@@ -254,7 +216,7 @@ for_both! {
 
     fn a_follower_with_a_pending_read_stays_awake_until_it_has_an_answer() {
         let mut group = Group::asleep(false);
-        group.is_lost = |_, _, kind| matches!(kind, "Read" | "Ask");
+        group.world.is_lost = |_, _, kind| matches!(kind, "Read" | "Ask");
         assert!(!group.read(2));
         group.pass(1500);
         assert!(group.events.iter().any(|event| matches!(event, Event::Refused { .. })));
@@ -275,21 +237,21 @@ for_both! {
     fn a_snapshot_wakes_nobody() {
         let mut group = Group::asleep(false);
         for at in 0..3 {
-            let (last, machine) = (group.protocol(at).log().last(), group.replicas[at].machine());
+            let (last, machine) = (group.protocol(at).log().last(), group.hosts[at].machine());
             let snapshot = SnapshotMeta { at: last, configuration: machine.configuration_at(last.index), ..Default::default() };
             group.on(at, |host, now| host.snapshot_stored(now, snapshot, 0));
             assert_eq!(group.protocol(at).log().base(), last);
         }
         group.assert_rests(0);
-        assert_eq!((group.sent.len(), group.protocol(0).situation().unwrap().live.len()), (0, 3));
+        assert_eq!((group.world.sent.len(), group.protocol(0).situation().unwrap().live.len()), (0, 3));
     }
 
     fn a_lost_sleep_causes_no_election() {
         let mut group = Group::asleep(false);
-        group.is_lost = |_, _, kind| kind == "Sleep";
+        group.world.is_lost = |_, _, kind| kind == "Sleep";
         group.propose(0);
         group.pass(10_000);
-        group.is_lost = |_, _, _| false;
+        group.world.is_lost = |_, _, _| false;
         group.pass(1000);
         group.assert_rests(0);
         assert!(!group.has_campaigned());
@@ -297,7 +259,7 @@ for_both! {
 
     fn clocks_that_drift_apart_during_sleep_cause_no_election() {
         let mut group = Group::asleep(false);
-        group.drift = Duration::from_secs(10);
+        group.world.drift = Duration::from_secs(10);
         for _ in 0..30 {
             group.propose(0);
             group.pass(100);
@@ -307,15 +269,15 @@ for_both! {
 
     fn a_silent_member_that_lags_is_probed_with_backoff_and_catches_up() {
         let mut group = Group::asleep(false);
-        group.is_lost = |_, to, _| to == 2;
+        group.world.is_lost = |_, to, _| to == 2;
         group.propose(0);
         group.pass(300);
-        let (asleep_at, ..) = *group.sent.last().unwrap();
-        group.sent.clear();
+        let (asleep_at, ..) = *group.world.sent.last().unwrap();
+        group.world.sent.clear();
         group.pass(200_000);
-        let probes: Vec<_> = group.sent.iter().map(|(at, to, _)| (at.since(asleep_at).as_secs(), *to)).collect();
+        let probes: Vec<_> = group.world.sent.iter().map(|(at, to, _)| (at.since(asleep_at).as_secs(), *to)).collect();
         assert_eq!(probes, [1, 3, 7, 15, 31, 63, 127, 191].map(|at| (at, 2)));
-        group.is_lost = |_, _, _| false;
+        group.world.is_lost = |_, _, _| false;
         group.pass(64_000);
         group.assert_rests(0);
     }
@@ -323,14 +285,14 @@ for_both! {
     fn the_failure_of_the_leader_starts_an_election_at_once() {
         for lease in [false, true] {
             let mut group = Group::asleep(lease);
-            group.is_lost = |from, to, _| from == 0 || to == 0;
+            group.world.is_lost = |from, to, _| from == 0 || to == 0;
             group.report(1, 0);
             group.report(2, 0);
             // The first candidate has woken the other follower, which then waits for a lease.
             group.pass(if lease { 1050 } else { 50 });
             let [0, successor] = group.leaders()[..] else { panic!("no successor") };
             group.pass(10_000);
-            group.is_lost = |_, _, _| false;
+            group.world.is_lost = |_, _, _| false;
             group.pass(10_000);
             group.assert_rests(successor);
         }
@@ -341,8 +303,8 @@ for_both! {
         group.report(0, 2);
         group.report(1, 2);
         group.assert_rests(0);
-        assert_eq!(group.sent, []);
-        group.is_lost = |_, _, _| true;
+        assert_eq!(group.world.sent, []);
+        group.world.is_lost = |_, _, _| true;
         group.report(0, 1);
         group.pass(1100);
         assert!(group.leaders().is_empty());
@@ -354,7 +316,7 @@ for_both! {
         group.start(2, true);
         group.pass(1000);
         group.assert_rests(0);
-        group.is_lost = |from, to, _| from + to == 2;
+        group.world.is_lost = |from, to, _| from + to == 2;
         group.report(2, 0);
         group.pass(60_000);
         assert_eq!((group.leaders(), group.protocol(1).term()), (vec![0], term));
@@ -362,7 +324,7 @@ for_both! {
 
     fn a_request_finds_out_that_the_leader_has_stopped() {
         let mut group = Group::asleep(false);
-        group.is_lost = |from, to, _| from == 0 || to == 0;
+        group.world.is_lost = |from, to, _| from == 0 || to == 0;
         group.propose(1);
         group.pass(5000);
         assert_eq!(group.leaders().len(), 2);

@@ -4,6 +4,8 @@
 
 pub mod coverage;
 pub mod lease;
+#[path = "../../kit/nodes/machines.rs"]
+mod machines;
 pub mod membership;
 pub mod paxos;
 pub mod raft;

@@ -10,6 +10,8 @@ mod fault;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
     include!(concat!(env!("OUT_DIR"), "/membership.rs"));
+    // For the rules, whose `crate` is this module.
+    pub(super) use crate::machines::timeline;
 }
 #[allow(warnings, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod rules {

@@ -17,6 +17,7 @@ use synod_transport::rng::Rng;
 use synod_transport::store::{LogSummary, Receipt};
 use synod_transport::time::Instant;
 
+use crate::machines::timeline::Timeline;
 use crate::paxos::log::{Message, MultiPaxos};
 
 /// Which links break. One follower, the hub, keeps most of its links.
@@ -100,7 +101,7 @@ pub fn recovery(
         return Err("the cluster isn't ready for the failure".into());
     }
     cluster.works = Box::new(move |link| link.contains(&hub) && !(is_constrained && link.contains(&leader)));
-    let failed_at = cluster.now;
+    let failed_at = cluster.time.now;
     let (decided, still_decided) = (cluster.serve(80)?, cluster.serve(3)?);
     let since = still_decided.keys().find_map(|ballot| decided.get(ballot));
     Ok(since.ok_or("there is no lasting leader")?.since(failed_at))
@@ -108,12 +109,10 @@ pub fn recovery(
 
 struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
-    /// Messages and receipts by their time of arrival. The number keeps equal times in order.
-    pending: BTreeMap<(Instant, u64), (NodeId, Input<'static, Message, Command>)>,
-    scheduled: u64,
+    /// Messages and receipts that are on their way to a node.
+    time: Timeline<(NodeId, Input<'static, Message, Command>)>,
     /// Whether two nodes reach each other.
     works: Box<dyn Fn([NodeId; 2]) -> bool>,
-    now: Instant,
     rng: Rng,
 }
 
@@ -135,7 +134,7 @@ impl Cluster {
                 MultiPaxos::new(settings(config), Static::new(members.clone()), &LogSummary::default())?;
             nodes.insert(*id, Node { paxos, effects: Effects::default(), synced_at: now });
         }
-        Ok(Self { nodes, pending: BTreeMap::new(), scheduled: 0, works: Box::new(|_| true), now, rng })
+        Ok(Self { nodes, time: Timeline::default(), works: Box::new(|_| true), rng })
     }
 
     /// Gives every leader a command in each of these intervals. Returns when each ballot had decided on the first of them.
@@ -150,7 +149,7 @@ impl Cluster {
             self.run(COMMAND_INTERVAL)?;
             for leader in self.leaders() {
                 if first.get(&leader.promised()).is_some_and(|first| *first <= leader.commit()) {
-                    decided.entry(leader.promised()).or_insert(self.now);
+                    decided.entry(leader.promised()).or_insert(self.time.now);
                 }
             }
         }
@@ -162,20 +161,14 @@ impl Cluster {
     }
 
     fn run(&mut self, length: Duration) -> Result<(), Box<dyn Error>> {
-        let end = self.now.plus(length);
+        let end = self.time.now.plus(length);
         loop {
             let timers = self.nodes.iter().map(|(id, node)| (node.effects.wake_at, *id));
             let (wake_at, sleeper) = timers.min().ok_or("there are no nodes")?;
-            let (at, (id, input)) = match self.pending.first_entry() {
-                Some(next) if next.key().0 <= wake_at.min(end) => (next.key().0, next.remove()),
-                _ if wake_at <= end => (wake_at, (sleeper, Input::Wake)),
-                _ => break,
-            };
-            self.now = self.now.max(at);
+            let timer = (wake_at, (sleeper, Input::Wake));
+            let Some((id, input)) = self.time.advance(end, Some(timer)) else { return Ok(()) };
             self.step(id, input)?;
         }
-        self.now = end;
-        Ok(())
     }
 
     fn step(&mut self, id: NodeId, input: Input<'static, Message, Command>) -> Result<(), Box<dyn Error>> {
@@ -188,19 +181,16 @@ impl Cluster {
                 }
             }
         }
-        paxos.step(self.now, input, effects)?;
+        let now = self.time.now;
+        paxos.step(now, input, effects)?;
         effects.events.clear();
-        let mut later = || self.now.plus(Duration::from_micros(self.rng.below(MAX_DELAY_US)));
-        let mut schedule = |at, to, input| {
-            self.scheduled += 1;
-            self.pending.insert((at, self.scheduled), (to, input));
-        };
+        let mut later = || now.plus(Duration::from_micros(self.rng.below(MAX_DELAY_US)));
         if let Some(write) = effects.write.take() {
             *synced_at = later().max(*synced_at);
-            schedule(*synced_at, id, Input::Persisted(Receipt::attest(write.id)));
+            self.time.schedule(*synced_at, (id, Input::Persisted(Receipt::attest(write.id))));
         }
         for sent in effects.send.drain(..).filter(|sent| sent.to == id || (self.works)([id, sent.to])) {
-            schedule(later(), sent.to, Input::message(id, sent.message));
+            self.time.schedule(later(), (sent.to, Input::message(id, sent.message)));
         }
         Ok(())
     }
