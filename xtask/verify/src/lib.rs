@@ -14,5 +14,4 @@ pub mod registry;
 pub mod script;
 mod under_test;
 
-pub use synod_plant as plant;
 pub use under_test::UnderTest;
