@@ -56,7 +56,8 @@ const ELECTION: Wait = Wait::within(Duration::from_secs(10));
 pub(super) async fn play(cluster: &mut Cluster, stage: &Stage) -> anyhow::Result<Played> {
     let mut played = Played::default();
     for act in 0u32.. {
-        sleep(CALM.min(stage.left())).await;
+        // Clients get time to write after each fault, even if it has lasted beyond the end.
+        sleep(if act == 0 { CALM.min(stage.left()) } else { CALM }).await;
         cluster.nodes.ensure_running()?;
         if act > 0 && stage.left() < 2 * CALM {
             break;
@@ -125,7 +126,8 @@ pub(super) async fn replace_all(cluster: &mut Cluster, stage: &Stage) -> anyhow:
         played.failures.push(Failure { at: stage.nanos(), node: old, how: "replaced" });
         stage.say(format_args!("node {} has taken the place of node {}", new + 1, old + 1));
     }
-    sleep(stage.left()).await;
+    // On a slow host the time is up already, but clients must still write to the final members.
+    sleep(stage.left().max(CALM)).await;
     stage.call_off();
     Ok(played)
 }
