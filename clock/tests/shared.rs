@@ -66,6 +66,8 @@ impl Package {
     pub(crate) fn cargo(&self, arguments: &str) -> Result<String, String> {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(arguments.split(' ')).args(["--quiet", "--offline", "--color=never"]).current_dir(&self.0);
+        // The second tier sets this, but a user does not.
+        cargo.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
         // All packages use one folder, so that dependencies are compiled once.
         let output = cargo.env_remove("RUSTFLAGS").env("CARGO_TARGET_DIR", "../packages").output().unwrap();
         let [printed, said] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
