@@ -81,8 +81,14 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     if !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with all tests of the package");
-        let tests = if args.name == "idgen" { WITH_CAMPAIGNS } else { ["--", "--tests"] };
-        mutate(&root, &folder, args, &[&["--iterate"][..], &WITH_SLOW_TESTS, &tests].concat())?;
+        let has_other_targets = ["idgen", "kv", "service", "sim"].contains(&args.name.as_str());
+        let tests = if has_other_targets { WITH_CAMPAIGNS } else { ["--", "--tests"] };
+        mutate(
+            &root,
+            &folder,
+            args,
+            &[&["--iterate", "--cargo-arg=--examples"][..], &WITH_SLOW_TESTS, &tests].concat(),
+        )?;
     }
     if args.name == "raft" && !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with the tests of synod-verify");
@@ -114,6 +120,8 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     Ok(Verdict::Broken)
 }
 
+/// Includes the targets with `test = false`.
+///
 /// A pattern, because the baseline tests the mutated packages, which may have no campaigns. `--tests` would override it.
 const WITH_CAMPAIGNS: [&str; 2] = ["--cargo-arg=--lib", "--cargo-arg=--test=*"];
 

@@ -42,6 +42,7 @@ fn replay(name: &str) {
     {
         printed += &format!("$ ids {line}\n{}", run(line.split(" # ").next().unwrap()).unwrap());
     }
+    assert!(!printed.is_empty(), "{path} has no command");
     expect_file![path].assert_eq(&printed);
 }
 

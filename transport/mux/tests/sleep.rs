@@ -7,7 +7,7 @@ use synod_membership::configuration::{Change, Configuration, History, Member, Re
 use synod_mux::Quiescent;
 use synod_sim::disk::SimDisk;
 use synod_transport::host::{Host, HostError, decode};
-use synod_transport::ids::{LogIndex, Position, Tag};
+use synod_transport::ids::{LogIndex, NodeId, Position, Tag};
 use synod_transport::machine::{Event, Machine, Message, Role};
 use synod_transport::replication::{Command, Config, News, ReplicatedLog};
 use synod_transport::store::{LogStore, SnapshotMeta};
@@ -34,10 +34,14 @@ impl<M: Machine> World<M> for Conditions {
     type Store = SimDisk;
     const FRAME_BYTES: usize = 2000;
 
-    fn arrival(&mut self, now: Instant, from: usize, to: usize, frame: &mut Bytes) -> Option<Instant> {
+    fn observe(&mut self, now: Instant, to: NodeId, frame: &Bytes) {
         assert!(frame.len() <= 2000);
         let kind = decode::<M::Message>(frame.clone(), &mut Vec::new()).unwrap().name();
-        self.sent.push((now, to, kind));
+        self.sent.push((now, usize::try_from(to.get() - 1).unwrap(), kind));
+    }
+
+    fn arrival(&mut self, now: Instant, from: usize, to: usize, _frame: &mut Bytes) -> Option<Instant> {
+        let (.., kind) = self.sent.last().unwrap();
         (!(self.is_lost)(from, to, kind)).then_some(now)
     }
 

@@ -26,6 +26,9 @@ pub(crate) trait World<M> {
     type Store: LogStore;
     const FRAME_BYTES: usize = usize::MAX;
 
+    /// Sees every frame, even if its receiver doesn't exist.
+    fn observe(&mut self, _now: Instant, _to: NodeId, _frame: &Bytes) {}
+
     /// When a frame arrives, unless it gets lost.
     fn arrival(&mut self, now: Instant, from: usize, to: usize, frame: &mut Bytes) -> Option<Instant>;
 
@@ -133,6 +136,7 @@ impl<M: Machine, W: World<M>> Machines<M, W> {
         host.take_events(&mut self.events);
         host.drain_frames(W::FRAME_BYTES, |to, _, frame| frames.push((to, frame.join())));
         for (to, mut frame) in frames {
+            self.world.observe(now, to, &frame);
             let Some(to) = self.hosts.iter().position(|host| host.machine().id() == to) else { continue };
             if let Some(arrival) = self.world.arrival(now, at, to, &mut frame) {
                 self.time.schedule(arrival, Due::Frame { from: at, to, frame });

@@ -150,7 +150,8 @@ fn sampled(args: &Args) -> Result<Vec<&'static Entry>> {
 
 /// Whether the protocol or its checkers have changed since this commit. Also true if git doesn't know the commit.
 fn has_changed(commit: &str) -> Result<bool> {
-    let diff = ["diff", "--quiet", commit, "--", "raft", "membership", "transport", "xtask/verify"];
+    let diff =
+        ["diff", "--quiet", commit, "--", "raft", "membership", "transport", "xtask/verify", "xtask/kit"];
     let status = Command::new("git").args(diff).current_dir(xtask::workspace_root()?).status();
     Ok(!status.context("cannot start git")?.success())
 }

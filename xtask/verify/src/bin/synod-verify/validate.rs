@@ -53,6 +53,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return recorded(&Module::read()?, &args.traces);
     }
     ensure!(args.seeds > 0, "--seeds must not be zero");
+    ensure!(args.from.checked_add(args.seeds).is_some(), "--from is too large for so many seeds");
     if args.protocol == "paxos" { simulate_paxos(args) } else { simulate_raft(args) }
 }
 
