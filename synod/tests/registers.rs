@@ -89,6 +89,7 @@ async fn registers_survive_when_every_node_is_replaced() {
     assert!(matches!(other, Err(RegistersError::OtherNode(1))), "{other:?}");
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_failed_first_start_does_not_spoil_the_folder() {
     let (data, taken) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());

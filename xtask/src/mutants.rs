@@ -81,7 +81,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     if !changes(&folder, "missed")?.is_empty() {
         println!("Testing the missed changes again, with all tests of the package");
-        let has_other_targets = ["idgen", "kv", "service", "sim"].contains(&args.name.as_str());
+        let has_other_targets = ["idgen", "kv", "service", "sim", "tcp", "udp"].contains(&args.name.as_str());
         let tests = if has_other_targets { WITH_CAMPAIGNS } else { ["--", "--tests"] };
         mutate(
             &root,

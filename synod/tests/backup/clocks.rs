@@ -113,6 +113,7 @@ async fn no_index_repeats_after_a_recovery_with_a_wrong_clock() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn groups_continue_with_the_offset_of_their_cluster() {
     for protocol in [Protocol::Raft, Protocol::Paxos] {

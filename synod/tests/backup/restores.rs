@@ -227,6 +227,7 @@ async fn an_interrupted_restore_starts_no_node_and_can_be_repeated() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_lock_service_is_restored_and_listed_in_pages() {
     let data = tempfile::tempdir().unwrap();

@@ -111,6 +111,7 @@ async fn begun(admin: &Admin, file: &Path) -> impl Future<Output = Result<u64, B
     backup
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_is_streamed_with_an_exact_total_and_restored() {
     let (data, database) = (tempfile::tempdir().unwrap(), Database::default());
@@ -173,6 +174,7 @@ async fn a_backup_begins_again_on_the_next_leader() {
     assert_eq!(soon(backup).await.unwrap(), 101);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_failure_in_the_middle_is_an_error_and_leaves_no_file() {
     let data = tempfile::tempdir().unwrap();

@@ -61,6 +61,7 @@ async fn thousands_of_callers_share_one_session_and_one_connection_to_each_node(
     assert_eq!(follower.status().committed - before, 12_002, "one entry for each command and each session");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_silent_node_does_not_cost_a_client_its_working_connection_to_another() {
     let cluster = Cluster::start(3, List::default).await.unwrap();
@@ -147,6 +148,7 @@ async fn a_burst_of_long_replies_does_not_break_the_connection() {
     assert_eq!((lengths, connections.load(Ordering::Relaxed)), (Ok(vec![1 << 20; 300]), 1));
 }
 
+#[synod_slow::slow]
 #[test]
 fn clones_work_on_runtimes_that_nobody_drives_between_calls() {
     let server = tokio::runtime::Runtime::new().unwrap();
@@ -159,6 +161,7 @@ fn clones_work_on_runtimes_that_nobody_drives_between_calls() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_reader_leaves_a_node_that_is_alive_but_stuck() {
     let first = single(local::<List>(MemoryStorage::new())).await;

@@ -97,6 +97,7 @@ async fn a_follower_gives_up_an_idle_connection_before_a_call_needs_it() {
     timeout(ELECTION_TIMEOUT / 10, follower.call(&0)).await.unwrap().unwrap();
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_shorter_election_timeout_shortens_the_outage() {
     let election_timeout = Duration::from_millis(500);

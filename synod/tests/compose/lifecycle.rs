@@ -44,6 +44,7 @@ async fn a_joiner_that_crashes_at_any_time_finishes_however_it_is_restarted() {
 }
 
 /// Without it, the cluster has no leader that could confirm its id.
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_joiner_that_was_promoted_before_it_had_caught_up_restarts() {
     let cluster = Cluster::start(1, List::default).await.unwrap();

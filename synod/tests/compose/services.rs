@@ -214,6 +214,7 @@ async fn gossip_shares_the_port_and_the_ids() {
     until_states(&mut members, &[State::Alive, State::Left, State::Alive]).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn recovery_keeps_registers_and_a_bare_replica_refuses_to_lose_them() {
     let data = tempfile::tempdir().unwrap();
@@ -229,6 +230,7 @@ async fn recovery_keeps_registers_and_a_bare_replica_refuses_to_lose_them() {
     assert_eq!(node.registers().get("key").await, Ok(Some("value".into())));
 }
 
+#[synod_slow::slow]
 #[test]
 fn gates_and_timestamps_can_be_part_of_a_state() {
     let state = (Gate::new(7), <synod::clock::Timestamp>::default());

@@ -155,6 +155,7 @@ async fn the_log_stays_if_the_state_does_not_read_back() {
     assert_eq!(state(&open::<OneWay>(data.path()).start(Start::Existing).await.unwrap()).await.sum, 5);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn such_a_state_works_with_postcard_and_is_not_migrated() {
     let data = tempfile::tempdir().unwrap();
@@ -167,6 +168,7 @@ async fn such_a_state_works_with_postcard_and_is_not_migrated() {
     assert_eq!(format(&node).await, Format::Postcard);
 }
 
+#[synod_slow::slow]
 #[test]
 #[should_panic = "missing field `sum`"]
 fn even_a_short_simulation_finds_such_a_state() {
@@ -177,6 +179,7 @@ fn even_a_short_simulation_finds_such_a_state() {
     );
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_simulation_takes_json_values_and_hash_maps() {
     let command = |me: usize| (json!({"me": me}), (0..20).map(|key| (key, me)).collect::<HashMap<u8, _>>());
@@ -227,6 +230,7 @@ async fn a_postcard_cluster_migrates_once_all_members_run() {
     assert_eq!(state(&second).await.0, HashMap::from([(0, None), (1, Some(json!(1)))]));
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_cluster_that_crashed_while_it_was_bootstrapped_still_gets_cbor() {
     let data = tempfile::tempdir().unwrap();

@@ -54,6 +54,7 @@ async fn a_database_that_outlives_its_data_directory_is_refused_before_a_bootstr
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_that_outlives_all_data_directories_keeps_a_list_from_creating_a_cluster() {
     let site = outside(Protocol::Raft);
@@ -214,6 +215,7 @@ async fn a_database_that_is_ahead_of_its_log_is_good_only_for_a_recovery() {
     }
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_database_from_an_interrupted_recovery_is_served_only_after_the_next_one() {
     let site = Site::new(Protocol::Raft);
@@ -261,6 +263,7 @@ async fn a_group_cannot_keep_its_database_outside_its_directory() {
     assert_eq!(Content::of(&site.path("shared.db")), Content::default());
 }
 
+#[synod_slow::slow]
 #[test]
 fn an_upgraded_state_opens_the_same_database_and_takes_no_owner_from_a_snapshot() {
     let site = Site::new(Protocol::Raft);

@@ -80,6 +80,7 @@ async fn a_node_cannot_join_itself() {
     assert_says(soon(node.start(Start::join(["localhost:7000"]))).await.unwrap_err(), "is this one");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nodes_and_clients_put_up_with_slow_lookups() {
     let (network, peers) = (MemoryNetwork::seeded(0), ["db:7001,db:7002"]);

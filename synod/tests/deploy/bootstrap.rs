@@ -179,6 +179,7 @@ async fn a_wiped_node_does_not_take_the_name_of_a_live_one_from_a_stale_record()
     assert_eq!(members(&nodes[0]).await, voters(3));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_joins_although_the_leader_started_with_a_stale_record_of_itself() {
     let hosts = hosts(2);

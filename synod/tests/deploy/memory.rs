@@ -20,6 +20,7 @@ const CAP: u64 = 448 << 20;
 /// `Padding(1 << 20)` on the wire.
 const PADDING: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffsynod\x03\xff\x07padding\x1a\0\x10\0\0";
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_under_a_memory_cap_survives_ten_times_each_limit() {
     if role().is_some() {

@@ -101,6 +101,7 @@ async fn wrong_credentials_are_refused_at_once_with_the_cause_and_change_nothing
     assert_eq!((node.status().committed, node.members().iter().count()), (before, 1));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_refused_renewal_has_a_metric_until_it_is_repaired() {
     let recorder = PrometheusBuilder::new().build_recorder();

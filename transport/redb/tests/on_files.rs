@@ -210,6 +210,7 @@ impl log_store::Harness for OnDisk {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn the_store_passes_both_conformance_suites() {
     let make = || OnDisk(tempfile::tempdir().unwrap(), 0);

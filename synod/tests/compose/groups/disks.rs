@@ -230,6 +230,7 @@ async fn a_leader_replaces_its_missing_snapshot_for_a_new_node() {
     a_new_node_gets_intact_snapshots(|path| fs::remove_file(path).unwrap()).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_regular_snapshot_that_meets_a_damaged_header_does_not_end_the_store() {
     let data = tempfile::tempdir().unwrap();

@@ -81,6 +81,7 @@ async fn a_retry_gets_its_reply_although_the_lock_is_lost_by_then() {
     assert_eq!(client.call_fenced(fence, &1).await, Err(CallError::Fenced));
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_lock_from_before_a_restore_is_lost_although_the_backup_shows_it_as_held() {
     let (cluster, directory) = (cluster(1).await, tempfile::tempdir().unwrap());

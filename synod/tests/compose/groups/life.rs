@@ -191,6 +191,7 @@ async fn a_new_kind_waits_until_all_nodes_have_it() {
     assert_says(soon(cluster.node(2).stopped()).await.unwrap(), "groups of the kind \"new\"");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_node_says_once_which_of_its_parts_the_groups_do_not_use() {
     let (logged, _guard) = Log::capture();

@@ -181,6 +181,7 @@ async fn a_node_with_a_full_disk_gives_up_its_leaderships() {
     evenly_led(&groups, 6, &[1, 2, 3]).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_stopped_node_is_not_removed_while_a_group_needs_it() {
     let mut cluster = cluster(3).await;

@@ -157,6 +157,7 @@ impl App for Unreadable {
     fn apply(&mut self, (): (), _index: u64) {}
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn an_application_that_panics_on_the_backup_stops_no_node() {
     let source = cluster(1).await;
@@ -190,6 +191,7 @@ async fn a_restore_keeps_the_replica_that_a_recovery_has_given_up() {
     assert_says(groups.restore("wide", &file, |_, _| ()).await.unwrap_err(), "has a replica of it");
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn restoring_a_group_again_and_again_leaves_its_log_behind_the_clock() {
     let cluster = cluster(1).await;
