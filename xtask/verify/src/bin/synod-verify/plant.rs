@@ -1,10 +1,9 @@
 //! `cargo xtask plant`: plants faults, and checks that their checkers find them.
 
 use std::ops::Range;
-use std::process::Command;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use synod_verify::membership::{Fault, find};
 use synod_verify::raft::leases::stale_read;
 use synod_verify::raft::refine::Module;
@@ -21,17 +20,11 @@ use crate::report::verdict;
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
     /// The name of a fault.
-    #[arg(required_unless_present_any = ["all", "sample"], conflicts_with_all = ["all", "sample"])]
+    #[arg(required_unless_present = "all", conflicts_with = "all")]
     name: Option<String>,
     /// Test all faults.
     #[arg(long)]
     all: bool,
-    /// Only test a quarter of the faults of Raft, if nothing has changed (--changed-since). This number decides which.
-    #[arg(long, value_name = "NUMBER", conflicts_with = "all")]
-    sample: Option<usize>,
-    /// With --sample: test all faults if the protocol or its checkers have changed since this commit, or if it is empty, unknown or not given.
-    #[arg(long, value_name = "COMMIT", requires = "sample")]
-    changed_since: Option<String>,
     /// Only use this kind of checker.
     #[arg(long, value_parser = ["simulation", "leases", "exploration", "traces", "rule"], value_name = "KIND")]
     only: Option<String>,
@@ -125,9 +118,9 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     Ok(verdict(bad == 0))
 }
 
-/// The faults to test: those of Raft, and those of `synod-membership`. The latter are quick to find, so a sample has all of them.
+/// The faults to test: those of Raft, and those of `synod-membership`.
 fn chosen(args: &Args) -> Result<(Vec<&'static Entry>, Vec<Fault>)> {
-    let Some(name) = &args.name else { return Ok((sampled(args)?, Fault::ALL.to_vec())) };
+    let Some(name) = &args.name else { return Ok((ENTRIES.iter().collect(), Fault::ALL.to_vec())) };
     let entry = Plant::from_name(name).and_then(entry);
     let fault = Fault::from_name(name);
     let names = ENTRIES.iter().map(|entry| entry.plant.name()).chain(Fault::ALL.iter().map(|it| it.name()));
@@ -135,25 +128,6 @@ fn chosen(args: &Args) -> Result<(Vec<&'static Entry>, Vec<Fault>)> {
         bail!("no fault is called {name}; there are: {}", names.collect::<Vec<_>>().join(", "));
     }
     Ok((entry.into_iter().collect(), fault.into_iter().collect()))
-}
-
-/// All faults of Raft, or a sample of them.
-fn sampled(args: &Args) -> Result<Vec<&'static Entry>> {
-    const SHARES: usize = 4;
-    let Some(number) = args.sample else { return Ok(ENTRIES.iter().collect()) };
-    if args.changed_since.as_deref().filter(|base| !base.is_empty()).map_or(Ok(true), has_changed)? {
-        println!("the protocol or its checkers may have changed, so all faults are tested");
-        return Ok(ENTRIES.iter().collect());
-    }
-    Ok(ENTRIES.iter().skip(number % SHARES).step_by(SHARES).collect())
-}
-
-/// Whether the protocol or its checkers have changed since this commit. Also true if git doesn't know the commit.
-fn has_changed(commit: &str) -> Result<bool> {
-    let diff =
-        ["diff", "--quiet", commit, "--", "raft", "membership", "transport", "xtask/verify", "xtask/kit"];
-    let status = Command::new("git").args(diff).current_dir(xtask::workspace_root()?).status();
-    Ok(!status.context("cannot start git")?.success())
 }
 
 fn check(entry: &'static Entry, checker: Checker, most: Option<u64>) -> Result<Row> {
@@ -287,22 +261,10 @@ mod tests {
     }
 
     #[test]
-    fn without_a_known_base_no_fault_is_skipped() {
-        for base in [None, Some(""), Some("no-such-commit")] {
-            let changed_since = base.map(str::to_owned);
-            let args =
-                Args { name: None, all: false, sample: Some(1), changed_since, only: None, seeds: None };
-            assert_eq!(sampled(&args).expect("it runs").len(), ENTRIES.len(), "{base:?}");
-        }
-    }
-
-    #[test]
     fn a_fault_that_is_not_found_is_a_failure() {
         let args = |name: Option<&str>, only: &str| Args {
             name: name.map(str::to_owned),
             all: name.is_none(),
-            sample: None,
-            changed_since: None,
             only: Some(only.to_owned()),
             seeds: Some(3),
         };
