@@ -9,7 +9,7 @@ mod paxos;
 #[path = "src/raft/fault.rs"]
 mod raft;
 
-use synod_plant::{Included, SourceCopy};
+use synod_plant::SourceCopy;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The copy of `synod-lease` mentions this feature, but does not need it.
@@ -24,8 +24,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let copy = SourceCopy { source: &source, module: &module, edits: &edits };
         let (file, product) = (format!("{name}.rs"), format!("synod_{name}"));
         match name {
-            "raft" => copy.write_including(&file, &product, &["ballot", "message"], Included::REPLICA)?,
-            "paxos" => copy.write_including(&file, &product, &[], Included::REPLICA)?,
+            "raft" => copy.write_with_replica(&file, &product, &["ballot", "message"])?,
+            "paxos" => copy.write_with_replica(&file, &product, &[])?,
             _ => {
                 copy.write(&file)?;
                 let rules = format!("../../{name}/tests/rules");

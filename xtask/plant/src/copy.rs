@@ -9,6 +9,10 @@ use crate::edit::{Edit, apply};
 /// Set this variable to skip edits that no longer match, as mutation testing needs: it changes the product's text.
 const LENIENT: &str = "SYNOD_PLANT_LENIENT";
 
+/// The rules that Raft and Multi-Paxos share: their module, and the folder of its submodules as seen from a package in `xtask`.
+const REPLICA: &str = "synod_transport::replication::replica";
+const REPLICA_FOLDER: &str = "../../transport/src/replication/replica";
+
 /// An edited copy of a crate's source, for a build script:
 ///
 /// ```no_run
@@ -35,23 +39,6 @@ pub struct SourceCopy<'a> {
     pub edits: &'a [Edit],
 }
 
-/// A module of another crate, for [`SourceCopy::write_including`].
-#[derive(Clone, Copy, Debug)]
-pub struct Included<'a> {
-    /// How the product names it.
-    pub path: &'a str,
-    /// The folder of its submodules. The module itself is the file next to it.
-    pub folder: &'a str,
-}
-
-impl Included<'static> {
-    /// The rules that Raft and Multi-Paxos share, as seen from a package in `xtask`.
-    pub const REPLICA: Self = Self {
-        path: "synod_transport::replication::replica",
-        folder: "../../transport/src/replication/replica",
-    };
-}
-
 /// Changes the text of the module with this path.
 type Change<'a> = &'a dyn Fn(&str, String) -> String;
 
@@ -61,24 +48,23 @@ impl SourceCopy<'_> {
     /// # Errors
     /// When a file cannot be read or written, when an edit does not match, or when it names a module that is not there.
     pub fn write(&self, name: &str) -> Result<(), Box<dyn Error>> {
-        self.write_all(name, "", &[], None)
+        self.write_all(name, "", &[], false)
     }
 
-    /// Like [`write`](Self::write), but the copy also gets its own version of a module of another crate, so that faults can be planted there. Edits name
+    /// Like [`write`](Self::write), but the copy also gets its own version of the module `replica` of `synod-transport`, so that faults can be planted there. Edits name
     /// it as if it were in the product's root. It must use only public items of its crate.
     ///
     /// The `modules` of the crate `product` are not copied. The copy uses the product's public items instead, so both have the same messages, for example.
     ///
     /// # Errors
     /// As [`write`](Self::write), or when an edit names one of `modules`.
-    pub fn write_including(
+    pub fn write_with_replica(
         &self,
         name: &str,
         product: &str,
         modules: &[&str],
-        included: Included<'_>,
     ) -> Result<(), Box<dyn Error>> {
-        self.write_all(name, product, modules, Some(included))
+        self.write_all(name, product, modules, true)
     }
 
     /// Copies a folder of the product's tests, whose root is `mod.rs`. Where they name the crate `product`, they get the edited copy.
@@ -99,7 +85,7 @@ impl SourceCopy<'_> {
         name: &str,
         product: &str,
         modules: &[&str],
-        included: Option<Included<'_>>,
+        has_replica: bool,
     ) -> Result<(), Box<dyn Error>> {
         let out = out_dir()?;
         println!("cargo::rerun-if-changed={}", self.source);
@@ -108,9 +94,10 @@ impl SourceCopy<'_> {
         if folder.exists() {
             fs::remove_dir_all(&folder)?;
         }
-        let applied = match included {
-            None => self.copy(Path::new(self.source), &folder, "", &|_, text| text)?,
-            Some(included) => self.copy_including(&folder, included)?,
+        let applied = if has_replica {
+            self.copy_with_replica(&folder)?
+        } else {
+            self.copy(Path::new(self.source), &folder, "", &|_, text| text)?
         };
         if applied < self.edits.len() {
             let modules: Vec<_> = self.edits.iter().map(|edit| edit.function).collect();
@@ -128,24 +115,18 @@ impl SourceCopy<'_> {
         Ok(())
     }
 
-    fn copy_including(
-        &self,
-        to: &Path,
-        Included { path, folder }: Included<'_>,
-    ) -> Result<usize, Box<dyn Error>> {
-        let (owner, _) = path.split_once("::").ok_or("the path of a module begins with its crate")?;
-        let name = path.rsplit("::").next().unwrap_or_default();
-        let (folder, file) = (Path::new(folder), Path::new(folder).with_extension("rs"));
+    fn copy_with_replica(&self, to: &Path) -> Result<usize, Box<dyn Error>> {
+        let (folder, file) = (Path::new(REPLICA_FOLDER), Path::new(REPLICA_FOLDER).with_extension("rs"));
         println!("cargo::rerun-if-changed={}", folder.display());
         println!("cargo::rerun-if-changed={}", file.display());
         let use_copy = |module: &str, text: String| {
-            let declaration = if module.is_empty() { format!("mod {name};\n") } else { String::new() };
-            text.replace(path, &format!("crate::{name}")) + &declaration
+            let declaration = if module.is_empty() { "mod replica;\n" } else { "" };
+            text.replace(REPLICA, "crate::replica") + declaration
         };
-        let use_owner = |_: &str, text: String| text.replace("crate::", &format!("{owner}::"));
+        let use_owner = |_: &str, text: String| text.replace("crate::", "synod_transport::");
         Ok(self.copy(Path::new(self.source), to, "", &use_copy)?
             + self.copy_file(&file, to, "", &use_owner)?
-            + self.copy(folder, &to.join(name), &format!("{name}::"), &use_owner)?)
+            + self.copy(folder, &to.join("replica"), "replica::", &use_owner)?)
     }
 
     /// Copies a folder. `path` is the module path of its files, ending in `::` unless it is the root. Returns the number of edits in them.

@@ -21,7 +21,7 @@ mod list;
 mod program;
 
 pub use active::{is_active, with};
-pub use copy::{Included, SourceCopy};
+pub use copy::SourceCopy;
 pub use edit::{Edit, EditError};
 pub use list::PlantedFault;
 pub use program::{FAULT_VARIABLE, copy_program};
