@@ -35,20 +35,19 @@ use std::io;
 
 mod clients;
 mod cluster;
-mod command;
 mod disk;
 mod journal;
 mod problem;
 mod protocol;
 mod show;
 mod snapshots;
+mod syntax;
 
 pub use problem::{Problem, ScriptError};
 pub use protocol::Scripted;
 pub(crate) use protocol::{ADDRESS, first_members};
 
 use cluster::Cluster;
-use command::Command;
 
 /// Runs a script and writes a trace of everything that happened (see `docs/trace.md`). The same script always gives the
 /// same bytes.
@@ -94,8 +93,8 @@ fn run<P: Scripted>(
             each(line, None);
             continue;
         }
-        let output = Command::parse(line).and_then(|command| cluster.run(command));
-        each(line, Some(output.map_err(|problem| ScriptError::Command { line: number, problem })?));
+        let output = cluster.run(line).map_err(|problem| ScriptError::Command { line: number, problem })?;
+        each(line, Some(output));
         // Skip the recorded output, and the empty line after it.
         if lines.peek().is_some_and(|(_, next)| *next == "----") {
             lines.by_ref().find(|(_, recorded)| recorded.is_empty());

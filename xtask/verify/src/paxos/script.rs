@@ -1,14 +1,12 @@
 //! Scenarios with Multi-Paxos as text. [`crate::script`] lists the commands.
 
-use crate::script::Scripted;
+use crate::script::{ScriptError, Scripted};
 use synod_membership::configuration::History;
 use synod_transport::ids::{Ballot, Term};
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::store::HardState;
 
 use crate::paxos::log::MultiPaxos;
-
-pub use crate::script::ScriptError;
 
 /// Runs a script and returns it with the output of each command.
 ///

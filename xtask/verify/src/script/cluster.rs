@@ -11,18 +11,18 @@ use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::machine::Event;
 use synod_transport::quorum::Members;
-use synod_transport::replication::{self, Config};
+use synod_transport::replication::{Command, Config};
 use synod_transport::store::LogStore;
 use synod_transport::time::Instant;
 use synod_transport::trace::{Fields, Value, named};
 
 use super::clients::Clients;
-use super::command::{Command, Link};
 use super::disk::{Disk, Snapshot};
 use super::journal::Journal;
 use super::problem::Problem;
-use super::protocol::{Features, Scripted, command, describe_news, first_members};
+use super::protocol::{Scripted, command, describe_news, first_members};
 use super::show;
+use super::syntax::{LONGEST_MS, Link, MOST_NODES, number, numbers, parse_link, up_to};
 
 /// A script that delivers more messages than this counts as endless.
 const MOST_DELIVERED: u64 = 100_000;
@@ -32,9 +32,9 @@ pub(super) struct Cluster<P: Scripted> {
     pub(super) nodes: BTreeMap<u64, Node<P>>,
     links: BTreeMap<Link, VecDeque<Bytes>>,
     cut: BTreeSet<Link>,
-    features: Features,
+    /// The settings of the nodes that start from now on, apart from their ids and seeds.
+    config: Config,
     voters: Vec<u64>,
-    max_batch: Option<u32>,
     starts: u64,
     starting: bool,
     delivered: u64,
@@ -71,9 +71,8 @@ impl<P: Scripted> Cluster<P> {
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
-            features: Features::Usual,
+            config: Config { keep_entries: 0, ..Config::new(NodeId::ZERO) },
             voters: Vec::new(),
-            max_batch: None,
             starts: 0,
             starting: false,
             delivered: 0,
@@ -84,41 +83,52 @@ impl<P: Scripted> Cluster<P> {
     }
 
     /// Runs a command and returns its output.
-    pub(super) fn run(&mut self, command: Command) -> Result<Vec<String>, Problem> {
-        match command {
-            Command::Nodes { count, features, voters } => {
-                self.features = features;
-                self.voters = voters.unwrap_or_else(|| (1..=count).collect());
-                self.start_all(count)?;
+    pub(super) fn run(&mut self, line: &str) -> Result<Vec<String>, Problem> {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["nodes", count, ref options @ ..] => {
+                let voters = match self.take_features(options) {
+                    [] => (1..=up_to(MOST_NODES, count)?).collect(),
+                    ["voters", ids] => numbers(ids)?,
+                    _ => return Err(Problem::Unknown(line.to_owned())),
+                };
+                self.start_all(up_to(MOST_NODES, count)?, voters)?;
             }
-            Command::Ask { node, words } => self.ask(node, &words)?,
-            Command::Snapshot { node } => self.take_snapshot(node)?,
-            Command::Batch { entries } => self.max_batch = Some(entries),
-            Command::Disk { node, terms, term } => self.replace_disk(node, &terms, term)?,
-            Command::Campaign { node } => self.campaign(node)?,
-            Command::Propose { node, payloads } => self.propose(node, payloads)?,
-            Command::Read { node } => self.read(node)?,
-            Command::Persist { node } => while self.persist_one(node)? {},
-            Command::PersistOne { node } => {
+            ["batch", entries] => self.config.max_batch = number(entries)?,
+            ["disk", node, terms, "term", term] => {
+                self.replace_disk(number(node)?, &numbers(terms)?, number(term)?)?;
+            }
+            ["campaign", node] => self.campaign(number(node)?)?,
+            ["lead", node] => self.lead(number(node)?)?,
+            ["propose", node, ref payloads @ ..] => self.propose(number(node)?, payloads)?,
+            ["read", node] => self.read(number(node)?)?,
+            ["ask", node, ref words @ ..] => self.ask(number(node)?, words)?,
+            ["snapshot", node] => self.take_snapshot(number(node)?)?,
+            ["persist", node] => while self.persist_one(number(node)?)? {},
+            ["persist-one", node] => {
+                let node = number(node)?;
                 if !self.persist_one(node)? {
                     return Err(Problem::Unsynced { node, unsynced: 0 });
                 }
             }
-            Command::Deliver { link, count } => self.deliver(link, count)?,
-            Command::DeliverAll => self.deliver_all()?,
-            Command::Settle => self.settle()?,
-            Command::Drop { link } => self.drop_frames(link)?,
-            Command::Cut { links } => self.cut(links)?,
-            Command::Heal => self.heal(),
-            Command::Tick { millis } => self.tick(millis)?,
-            Command::Run { millis } => self.run_for(millis)?,
-            Command::Lead { node } => self.lead(node)?,
-            Command::Crash { node, keep, torn } => self.crash(node, keep, torn)?,
-            Command::Restart { node } => self.start(node)?,
-            Command::Pause { node } => self.pause(node)?,
-            Command::Resume { node } => self.resume(node)?,
-            Command::Queue => self.print_queue(),
-            Command::Status => self.print_status(),
+            ["deliver", link] => self.deliver(parse_link(link)?, usize::MAX)?,
+            ["deliver", link, count] => self.deliver(parse_link(link)?, number(count)?)?,
+            ["deliver-all"] => self.deliver_all()?,
+            ["settle"] => self.settle()?,
+            ["drop", link] => self.drop_frames(parse_link(link)?)?,
+            ["cut", ref links @ ..] => self.cut(links)?,
+            ["heal"] => self.heal(),
+            ["tick", millis] => self.tick(up_to(LONGEST_MS, millis)?)?,
+            ["run", millis] => self.run_for(up_to(LONGEST_MS, millis)?)?,
+            ["crash", node] => self.crash(number(node)?, 0, false)?,
+            ["crash", node, "torn"] => self.crash(number(node)?, 0, true)?,
+            ["crash", node, "keep", keep] => self.crash(number(node)?, number(keep)?, false)?,
+            ["crash", node, "keep", keep, "torn"] => self.crash(number(node)?, number(keep)?, true)?,
+            ["restart", node] => self.start(number(node)?)?,
+            ["pause", node] => self.pause(number(node)?)?,
+            ["resume", node] => self.resume(number(node)?)?,
+            ["queue"] => self.print_queue(),
+            ["status"] => self.print_status(),
+            _ => return Err(Problem::Unknown(line.to_owned())),
         }
         Ok(self.journal.take_text())
     }
@@ -131,10 +141,19 @@ impl<P: Scripted> Cluster<P> {
         self.nodes.get(&id).ok_or(Problem::Nobody(id))
     }
 
-    fn start_all(&mut self, count: u64) -> Result<(), Problem> {
+    /// Applies `plain` or `lease` if the options begin with one of them, and returns the other options.
+    fn take_features<'a>(&mut self, options: &'a [&'a str]) -> &'a [&'a str] {
+        let is_plain = options.first() == Some(&"plain");
+        (self.config.pre_vote, self.config.check_quorum) = (!is_plain, !is_plain);
+        self.config.lease_drift_ppm = (options.first() == Some(&"lease")).then_some(100);
+        if let ["plain" | "lease", rest @ ..] = options { rest } else { options }
+    }
+
+    fn start_all(&mut self, count: u64, voters: Vec<u64>) -> Result<(), Problem> {
         if !self.nodes.is_empty() {
             return Err(Problem::Again);
         }
+        self.voters = voters;
         // Every node must know all members, even those that start later.
         self.nodes = (1..=count).map(|id| (id, Node::down(Disk::default()))).collect();
         (1..=count).try_for_each(|id| self.start(id))
@@ -170,11 +189,7 @@ impl<P: Scripted> Cluster<P> {
             return Err(Problem::Up(id));
         }
         self.starts += 1;
-        let mut config = Config { seed: self.starts, keep_entries: 0, ..Config::new(NodeId::new(id)) };
-        config.pre_vote = self.features != Features::Plain;
-        config.check_quorum = config.pre_vote;
-        config.lease_drift_ppm = (self.features == Features::Lease).then_some(100);
-        config.max_batch = self.max_batch.unwrap_or(config.max_batch);
+        let config = Config { id: NodeId::new(id), seed: self.starts, ..self.config.clone() };
         let snapshot = node.snapshot.clone();
         let stored = node.disk.summary().with_snapshot(snapshot.as_ref().map(|snapshot| &snapshot.meta));
         let machine = first_members(voters.ids(), NodeId::new(id))
@@ -244,10 +259,9 @@ impl<P: Scripted> Cluster<P> {
         host.take_events(&mut events);
         for event in &events {
             self.clients.on_event(event, journal);
-            if let Event::News { news, .. } = event {
-                // What a node reports when it starts is known.
-                let news = (!self.starting).then(|| describe_news(news));
-                news.into_iter().for_each(|news| journal.print(format!("  {id} reports {news}")));
+            // What a node reports when it starts is known.
+            if let (Event::News { news, .. }, false) = (event, self.starting) {
+                journal.print(format!("  {id} reports {}", describe_news(news)));
             }
         }
         let mut entries = Vec::new();
@@ -277,19 +291,18 @@ impl<P: Scripted> Cluster<P> {
     }
 
     fn campaign(&mut self, id: u64) -> Result<(), Problem> {
-        self.step(id, |host, now| host.command(now, Tag::ZERO, replication::Command::Campaign))
+        self.step(id, |host, now| host.command(now, Tag::ZERO, Command::Campaign))
     }
 
-    fn ask(&mut self, id: u64, words: &[String]) -> Result<(), Problem> {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let command = command(self.running(id)?.host.machine(), &words)
+    fn ask(&mut self, id: u64, words: &[&str]) -> Result<(), Problem> {
+        let command = command(self.running(id)?.host.machine(), words)
             .ok_or_else(|| Problem::Unknown(words.join(" ")))?;
         self.step(id, |host, now| host.command(now, Tag::ZERO, command))
     }
 
-    fn propose(&mut self, id: u64, payloads: Vec<String>) -> Result<(), Problem> {
+    fn propose(&mut self, id: u64, payloads: &[&str]) -> Result<(), Problem> {
         self.running(id)?;
-        let mut payloads: Vec<Bytes> = payloads.into_iter().map(Bytes::from).collect();
+        let mut payloads: Vec<Bytes> = payloads.iter().map(|it| it.to_string().into()).collect();
         let count = u32::try_from(payloads.len()).unwrap_or(u32::MAX);
         self.journal.advance(self.now);
         let tag = self.clients.invoke(id, Request::Propose { count }, &self.journal);
@@ -385,8 +398,9 @@ impl<P: Scripted> Cluster<P> {
         Ok(())
     }
 
-    fn cut(&mut self, links: Vec<Link>) -> Result<(), Problem> {
-        for (from, to) in links {
+    fn cut(&mut self, links: &[&str]) -> Result<(), Problem> {
+        for link in links {
+            let (from, to) = parse_link(link)?;
             self.node(from)?;
             self.node(to)?;
             self.cut.insert((from, to));

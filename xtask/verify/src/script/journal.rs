@@ -10,8 +10,8 @@ use synod_transport::machine::{Message, observe_message};
 use synod_transport::time::Instant;
 use synod_transport::trace::{Fields, Line, Ndjson, Recorder, TraceEvent, Value, named};
 
-use super::command::Link;
 use super::show;
+use super::syntax::Link;
 
 /// The duration of an event in the trace. The nodes' own clocks don't advance.
 const STEP: Duration = Duration::from_micros(1);

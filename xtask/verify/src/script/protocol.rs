@@ -62,15 +62,3 @@ pub(super) fn describe_news(news: &News<Configuration, ChangeError>) -> String {
         News::Refused(reason) => format!("a refusal: {reason}"),
     }
 }
-
-/// Which optional features of a protocol are on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Features {
-    /// Those that are on by default.
-    #[default]
-    Usual,
-    /// None.
-    Plain,
-    /// Those that are on by default, and leases.
-    Lease,
-}

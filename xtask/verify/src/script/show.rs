@@ -7,9 +7,9 @@ use synod_transport::machine::Message;
 use synod_transport::store::Batch;
 use synod_transport::trace::TraceEvent;
 
-use super::command::Link;
 use super::disk::Disk;
 use super::protocol::Scripted;
+use super::syntax::Link;
 
 /// The line for a trace event; `None` for events without news.
 pub(super) fn describe(event: &TraceEvent<'_>) -> Option<String> {
