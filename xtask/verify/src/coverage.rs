@@ -58,8 +58,8 @@ impl Coverage {
         self.0.borrow().contains(event)
     }
 
-    /// The names of all events that occurred.
-    pub fn all(&self) -> Vec<&'static str> {
-        self.0.borrow().iter().copied().collect()
+    /// All events that occurred, each counted once.
+    pub fn counts(&self) -> Counts {
+        self.0.borrow().iter().map(|event| (*event, 1)).collect()
     }
 }

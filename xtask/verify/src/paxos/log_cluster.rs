@@ -189,7 +189,7 @@ pub fn simulate_all_with_churn(seeds: Range<u64>, fault: Option<&Fault>) -> Resu
 fn events_of(simulate: fn(u64, &Coverage) -> Outcome, seed: u64) -> Result<Counts, String> {
     let coverage = Coverage::default();
     let Outcome { mut counts, violation, .. } = simulate(seed, &coverage);
-    add_counts(&mut counts, coverage.all().into_iter().map(|event| (event, 1)));
+    add_counts(&mut counts, coverage.counts());
     violation.map_or(Ok(counts), |violation| Err(violation.to_string()))
 }
 

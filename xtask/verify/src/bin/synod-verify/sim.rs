@@ -73,23 +73,10 @@ impl Args {
 }
 
 /// Runs a simulation, and perhaps saves its trace.
-type Runner = fn(&Simulation<'_>, Option<&Path>) -> Result<Report>;
-
-/// The result of a simulation.
-#[derive(Clone, Debug, Default)]
-struct Report {
-    /// Number of protocol steps.
-    steps: u64,
-    /// Faults injected, by kind.
-    faults: Counts,
-    /// The violated invariant, with details.
-    violation: Option<String>,
-    /// Important events that happened.
-    seen: Vec<&'static str>,
-}
+type Runner = fn(&Simulation<'_>, Option<&Path>) -> Result<Sum>;
 
 /// Simulates Raft.
-fn raft(simulation: &Simulation<'_>, trace: Option<&Path>) -> Result<Report> {
+fn raft(simulation: &Simulation<'_>, trace: Option<&Path>) -> Result<Sum> {
     let plant = simulation.plant()?;
     let (outcome, coverage) = match trace {
         None => synod_verify::raft::simulate(simulation.seed, simulation.nodes, plant),
@@ -100,15 +87,16 @@ fn raft(simulation: &Simulation<'_>, trace: Option<&Path>) -> Result<Report> {
             synod_verify::raft::simulate_traced(simulation.seed, simulation.nodes, plant, out)?
         }
     };
-    Ok(Report {
+    Ok(Sum {
+        simulations: 1,
         steps: outcome.steps,
         faults: outcome.counts,
-        violation: outcome.violation.map(|violation| violation.to_string()),
-        seen: coverage.all(),
+        seen: coverage.counts(),
+        found: outcome.violation.map(|violation| (simulation.seed, simulation.nodes, violation.to_string())),
     })
 }
 
-/// The sum over many simulations.
+/// The result of one simulation or of many.
 #[derive(Debug, Default)]
 struct Sum {
     simulations: u64,
@@ -116,22 +104,17 @@ struct Sum {
     faults: Counts,
     /// The number of simulations in which each important event happened.
     seen: Counts,
-    /// The violation with the lowest seed, regardless of the order in which threads finish.
+    /// The violation with the lowest seed and number of nodes, regardless of the order in which threads finish.
     found: Option<(u64, u64, String)>,
 }
 
 impl Sum {
-    fn add(&mut self, seed: u64, nodes: u64, report: Report) {
-        self.simulations += 1;
-        self.steps += report.steps;
-        add_counts(&mut self.faults, report.faults);
-        add_counts(&mut self.seen, report.seen.into_iter().map(|event| (event, 1)));
-        if let Some(violation) = report.violation {
-            let found = (seed, nodes, violation);
-            if self.found.as_ref().is_none_or(|earlier| found < *earlier) {
-                self.found = Some(found);
-            }
-        }
+    fn add(&mut self, other: Self) {
+        self.simulations += other.simulations;
+        self.steps += other.steps;
+        add_counts(&mut self.faults, other.faults);
+        add_counts(&mut self.seen, other.seen);
+        self.found = self.found.take().into_iter().chain(other.found).min();
     }
 }
 
@@ -226,7 +209,6 @@ fn coverage(sum: &Sum, important: &[&'static str]) -> Vec<&'static str> {
 
 /// Plants each fault, which must be found.
 fn all_plants(args: &Args, names: &[&str], runner: Runner) -> Result<Verdict> {
-    ensure!(!names.is_empty(), "there is no fault to plant");
     let mut missed = 0usize;
     for name in names {
         missed += usize::from(!plant(args, name, runner)?);
@@ -270,8 +252,8 @@ fn simulate(args: &Args, plant: Option<&str>, runner: Runner) -> Result<Sum> {
     };
     let run_sizes = |seed| args.sizes().iter().map(|nodes| run(seed, *nodes)).collect();
     let mut sum = Sum::default();
-    cores::run_seeds(range, run_sizes, |seed, reports: Vec<Report>| {
-        args.sizes().iter().zip(reports).for_each(|(nodes, report)| sum.add(seed, *nodes, report));
+    cores::run_seeds(range, run_sizes, |_, results: Vec<Sum>| {
+        results.into_iter().for_each(|result| sum.add(result));
         bar.inc(1);
         plant.is_none() || sum.found.is_none()
     })?;
@@ -288,11 +270,11 @@ mod tests {
         Args::try_parse_from(std::iter::once("sim").chain(line.split(' ')))
     }
 
-    fn toy(simulation: &Simulation<'_>, _: Option<&Path>) -> Result<Report> {
-        let broken = simulation.plant.is_some() && simulation.seed >= 7;
-        let violation = broken.then(|| format!("broken at {}", simulation.seed));
-        let seen = if simulation.seed == 3 { vec!["rare"] } else { Vec::new() };
-        Ok(Report { steps: 10, faults: Counts::from([("lost", 2)]), violation, seen })
+    fn toy(simulation: &Simulation<'_>, _: Option<&Path>) -> Result<Sum> {
+        let Simulation { seed, nodes, plant } = *simulation;
+        let found = (plant.is_some() && seed >= 7).then(|| (seed, nodes, format!("broken at {seed}")));
+        let seen = (seed == 3).then_some(("rare", 1)).into_iter().collect();
+        Ok(Sum { simulations: 1, steps: 10, faults: Counts::from([("lost", 2)]), seen, found })
     }
 
     #[test]
@@ -313,18 +295,14 @@ mod tests {
 
     #[test]
     fn the_lowest_seed_is_reported_and_can_be_repeated() {
-        let args = args("raft --nodes 3,5 --seeds 1000 --from 3").expect("good");
-        let sum = simulate(&args, Some("toy"), toy).expect("it runs");
+        let many = args("raft --nodes 3,5 --seeds 1000 --from 3").expect("good");
+        let sum = simulate(&many, Some("toy"), toy).expect("it runs");
         assert_eq!(sum.found, Some((7, 3, "broken at 7".to_owned())));
         assert!(sum.simulations < 2000);
         let simulation = Simulation { seed: 7, nodes: 3, plant: Some("toy") };
         let again = simulation.command(TRACE);
-        let again = args_of(again.strip_prefix("cargo xtask sim ").expect("a command"));
+        let again = args(again.strip_prefix("cargo xtask sim ").expect("a command")).expect("it is valid");
         assert_eq!((again.seed, again.nodes, again.plant.as_deref()), (Some(7), vec![3], Some("toy")));
-    }
-
-    fn args_of(line: &str) -> Args {
-        args(line).expect("the printed command is valid")
     }
 
     #[test]
