@@ -6,7 +6,7 @@ mod uploader;
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use synod_picture::{Kind, Look, Run, page, read_lines, svg};
@@ -25,8 +25,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
-    let folder = folder()?;
-    let (mut stale, mut count) = (Vec::new(), 0usize);
+    let folder = workspace_root()?.join("docs/gallery");
     let mut files = vec![("README.md".to_owned(), index())];
     for entry in ENTRIES {
         let run = draw(entry).with_context(|| entry.name)?;
@@ -36,8 +35,8 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
             write_file(&page_path(&format!("gallery/{}", entry.name))?, &page(&run, &look))?;
         }
     }
+    let (count, mut stale) = (files.len(), Vec::new());
     for (name, text) in files {
-        count += 1;
         let path = folder.join(&name);
         if fs::read_to_string(&path).is_ok_and(|there| there == text) {
             continue;
@@ -60,10 +59,6 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return Ok(Verdict::Broken);
     }
     Ok(Verdict::Holds)
-}
-
-fn folder() -> Result<PathBuf> {
-    Ok(workspace_root()?.join("docs/gallery"))
 }
 
 /// Files in the folder that are not generated.

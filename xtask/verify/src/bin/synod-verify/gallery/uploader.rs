@@ -84,13 +84,8 @@ impl Trace {
             }
             Action::Crash(worker) => {
                 let incarnation = named([("incarnation", Value::Number(1))]);
-                self.line(Line {
-                    node: lane(worker),
-                    event: "Crash".to_owned(),
-                    fields: incarnation,
-                    ..Line::default()
-                });
-                self.line(Line { node: lane(worker), event: "Start".to_owned(), ..Line::default() });
+                self.lines.push(Line { fields: incarnation, ..self.line(lane(worker), "Crash") });
+                self.lines.push(self.line(lane(worker), "Start"));
                 self.says(QUEUE, "Take back", &[], after);
             }
             Action::Clean(_) => self.says(STORAGE, "Clean", &[], after),
@@ -100,33 +95,21 @@ impl Trace {
     /// A participant does something and sends messages, which arrive at once.
     fn says(&mut self, node: u64, event: &str, said: &[(u64, &'static str, u8)], after: &State) {
         let command = named([("command", Value::from(event.to_owned()))]);
-        self.line(Line { node, event: "Command".to_owned(), fields: command, ..Line::default() });
+        self.lines.push(Line { fields: command, ..self.line(node, "Command") });
         for (to, kind, version) in said {
             let message = Some(message(kind, *version));
-            self.line(Line { node, event: "Send".to_owned(), peer: Some(*to), message, ..Line::default() });
+            self.lines.push(Line { peer: Some(*to), message, ..self.line(node, "Send") });
         }
-        self.line(Line {
-            node,
-            event: "Ready".to_owned(),
-            state: Some(state(node, after)),
-            ..Line::default()
-        });
+        self.lines.push(Line { state: Some(state(node, after)), ..self.line(node, "Ready") });
         for (to, kind, version) in said {
             let message = Some(message(kind, *version));
-            self.line(Line {
-                node: *to,
-                event: "Receive".to_owned(),
-                peer: Some(node),
-                message,
-                ..Line::default()
-            });
-            let state = Some(state(*to, after));
-            self.line(Line { node: *to, event: "Ready".to_owned(), state, ..Line::default() });
+            self.lines.push(Line { peer: Some(node), message, ..self.line(*to, "Receive") });
+            self.lines.push(Line { state: Some(state(*to, after)), ..self.line(*to, "Ready") });
         }
     }
 
-    fn line(&mut self, line: Line) {
-        self.lines.push(Line { at: self.at, ..line });
+    fn line(&self, node: u64, event: &str) -> Line {
+        Line { at: self.at, node, event: event.to_owned(), ..Line::default() }
     }
 }
 
