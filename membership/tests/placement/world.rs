@@ -10,13 +10,12 @@ pub(super) struct World {
     pub(super) nodes: Vec<Node>,
     pub(super) groups: Vec<Group>,
     pub(super) moves: usize,
-    pub(super) leads: usize,
 }
 
 impl World {
     /// One node per letter, which names its zone. Ids start at 0.
     pub(super) fn new(zones: &str) -> Self {
-        let mut world = Self { nodes: Vec::new(), groups: Vec::new(), moves: 0, leads: 0 };
+        let mut world = Self { nodes: Vec::new(), groups: Vec::new(), moves: 0 };
         world.grow(zones);
         world
     }
@@ -70,7 +69,6 @@ impl World {
                     assert_ne!(old, node);
                     *gained.entry(node).or_insert(0) += 1;
                     *given.entry(old).or_insert(0) += usize::from(self.node(old).state == State::Up);
-                    self.leads += 1;
                 }
                 _ => panic!("unknown step {step:?}"),
             }

@@ -147,6 +147,14 @@ impl<H: ConfigurationHistory + Clone> Setup<H> {
         node
     }
 
+    /// Starts the node, lets it campaign, and syncs its vote.
+    pub fn candidate(self) -> Node<H> {
+        let mut node = self.start();
+        node.campaign();
+        node.persist();
+        node
+    }
+
     /// Starts the node, lets it win an election, and syncs its first entry.
     pub fn lead(self) -> Node<H> {
         let mut node = self.start();
@@ -262,6 +270,14 @@ impl<C: Clone, R> Out<C, R> {
     /// The id of the write.
     pub fn write_id(&self) -> WriteId {
         self.write.as_ref().expect("the step writes").id
+    }
+
+    /// The answer to a command.
+    pub fn answer(&self) -> Option<&News<C, R>> {
+        self.events.iter().find_map(|event| match event {
+            Event::News { answers: Some(_), news } => Some(news),
+            _ => None,
+        })
     }
 
     pub fn and(&mut self, later: Self) {

@@ -1,19 +1,11 @@
 //! Changes of the members, as callers see them.
 
-use synod_membership::configuration::{Change, ChangeError, Configuration};
+use synod_membership::configuration::{Change, Configuration};
 use synod_raft::News;
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag};
 use synod_transport::machine::{Event, Machine as _, Refusal};
 
 use crate::common::*;
-
-/// The answer to a change.
-fn answer(out: &Managed) -> Option<&News<Configuration, ChangeError>> {
-    out.events.iter().find_map(|event| match event {
-        Event::News { answers: Some(_), news } => Some(news),
-        _ => None,
-    })
-}
 
 /// The members that a node reports.
 fn reported(out: &Managed) -> Vec<(Position, Configuration)> {
@@ -37,7 +29,7 @@ fn leader(change: impl FnOnce(&mut synod_raft::Config)) -> Node<synod_membership
 fn a_leader_is_busy_during_a_change_and_during_a_transfer() {
     let busy = [Event::Refused { tag: Tag::new(60), reason: Refusal::Busy }];
     let mut changing = leader(|_| ());
-    assert_eq!(answer(&changing.change(add(5))), None);
+    assert_eq!(changing.change(add(5)).answer(), None);
     assert_eq!(changing.change(add(6)).events, busy);
     let mut leaving = leader(|_| ());
     leaving.transfer(2);
@@ -54,10 +46,10 @@ fn a_change_needs_members_that_answer() {
         quiet.ack(2, 1);
     }
     let refused = quiet.change(set_voters(&[1, 3]));
-    assert!(matches!(answer(&refused), Some(News::Refused(_))), "{:?}", refused.events);
+    assert!(matches!(refused.answer(), Some(News::Refused(_))), "{:?}", refused.events);
     // Without check-quorum, nobody knows who answers.
     let mut unaware = leader(|config| config.check_quorum = false);
-    assert_eq!(answer(&unaware.change(set_voters(&[1, 3]))), None);
+    assert_eq!(unaware.change(set_voters(&[1, 3])).answer(), None);
 }
 
 #[test]

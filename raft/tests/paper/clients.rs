@@ -59,8 +59,7 @@ fn a_read_waits_for_the_first_commit_of_the_term() {
 #[test]
 fn a_read_waits_for_a_majority_of_heartbeats() {
     let mut leader = node(1).of(5).lead();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     let out = leader.read(7);
     assert!(out.events.is_empty());
     assert_eq!(out.send.len(), 4);
@@ -108,8 +107,7 @@ fn waiting_reads_share_a_round() {
 #[test]
 fn answers_may_arrive_in_any_order() {
     let mut leader = node(1).of(5).lead();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     leader.read(7);
     leader.read(8);
     leader.deliver(2, heartbeat_reply(1, 1));
@@ -125,8 +123,7 @@ fn answers_may_arrive_in_any_order() {
 fn a_read_names_the_index_that_must_be_applied_first() {
     let mut leader = node(1).start();
     leader.elect();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     leader.read(7);
     assert_eq!(leader.deliver(2, heartbeat_reply(1, 1)).events, [ready(7, 1)]);
     assert_eq!(leader.apply_through(), 0, "committed, but not yet durable on this node");

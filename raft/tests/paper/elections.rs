@@ -19,9 +19,7 @@ fn followers_are_passive() {
 #[test]
 fn requests_with_a_stale_term_are_rejected_in_every_role() {
     let mut follower = node(1).plain().ballot(3, None).start();
-    let mut candidate = node(1).plain().ballot(2, None).start();
-    candidate.campaign();
-    candidate.persist();
+    let mut candidate = node(1).plain().ballot(2, None).candidate();
     let mut leader = node(1).plain().ballot(2, None).lead();
     for node in [&mut follower, &mut candidate, &mut leader] {
         let role = node.role();
@@ -89,9 +87,7 @@ fn the_first_candidate_gets_the_vote() {
 #[test]
 fn a_majority_of_the_full_cluster_is_needed() {
     for (members, others) in [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2), (7, 3)] {
-        let mut node = node(1).of(members).plain().start();
-        node.campaign();
-        node.persist();
+        let mut node = node(1).of(members).plain().candidate();
         for peer in 2..2 + others {
             assert_eq!(node.role(), Role::Candidate, "{members} servers, {peer}");
             node.deliver(peer, granted(1));
@@ -103,9 +99,7 @@ fn a_majority_of_the_full_cluster_is_needed() {
 /// 5.2: each server has one vote, however often it sends it.
 #[test]
 fn a_repeated_vote_counts_once() {
-    let mut node = node(1).of(5).plain().start();
-    node.campaign();
-    node.persist();
+    let mut node = node(1).of(5).plain().candidate();
     for voter in [2, 2, 2, 9, 1] {
         node.deliver(voter, granted(1));
     }
@@ -128,9 +122,7 @@ fn a_new_leader_tells_everyone_and_they_follow() {
 /// and continues in candidate state".
 #[test]
 fn a_candidate_rejects_an_old_leader() {
-    let mut node = node(1).plain().ballot(4, None).start();
-    node.campaign();
-    node.persist();
+    let mut node = node(1).plain().ballot(4, None).candidate();
     let out = node.deliver(2, append(4, (0, 0), &[4], 0));
     assert_eq!(out.send, [(2, outdated(5))]);
     assert_eq!((node.role(), node.last()), (Role::Candidate, (0, 0)));
@@ -140,12 +132,7 @@ fn a_candidate_rejects_an_old_leader() {
 /// again in a later term.
 #[test]
 fn after_a_split_vote_the_candidates_try_again() {
-    let mut nodes = [node(1).of(4).plain().start(), node(2).of(4).plain().start()];
-    for candidate in &mut nodes {
-        candidate.campaign();
-        candidate.persist();
-    }
-    let [one, two] = &mut nodes;
+    let [one, two] = &mut [1, 2].map(|id| node(id).of(4).plain().candidate());
     one.deliver(3, granted(1));
     two.deliver(4, granted(1));
     for (candidate, other, third) in [(one, 2, 4), (two, 1, 3)] {

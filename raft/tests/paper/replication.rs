@@ -11,9 +11,7 @@ use synod_transport::machine::Role;
 #[test]
 fn a_command_is_sent_to_all_followers_at_once() {
     let mut leader = node(1).of(5).lead();
-    (2..=5).for_each(|peer| {
-        leader.ack(peer, 1);
-    });
+    leader.acks(&[2, 3, 4, 5], 1);
     let out = leader.propose(1, 1);
     let want: Vec<_> = [2, 3, 4, 5].map(|peer| (peer, append(1, (1, 1), &[1], 1))).into();
     assert_eq!(out.send, want);
@@ -25,8 +23,7 @@ fn a_command_is_sent_to_all_followers_at_once() {
 #[test]
 fn lost_entries_are_sent_again() {
     let mut leader = node(1).lead();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     leader.advance(100);
     leader.propose(1, 2);
     leader.advance(100);
@@ -79,8 +76,7 @@ fn a_commit_includes_entries_of_earlier_terms() {
 #[test]
 fn followers_learn_the_commit_index_from_the_next_message() {
     let mut leader = node(1).lead();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     assert_eq!(leader.propose(1, 1).to(2), [append(1, (1, 1), &[1], 1)]);
     leader.persist();
     leader.ack(2, 2);

@@ -13,9 +13,7 @@ fn rule_1_a_request_from_an_earlier_term_is_denied() {
     assert!(out.write.is_none());
     assert_eq!(voter.vote(), None);
 
-    let mut candidate = node(2).plain().start();
-    candidate.campaign();
-    candidate.persist();
+    let mut candidate = node(2).plain().candidate();
     candidate.deliver(1, denied(5));
     assert_eq!((candidate.role(), candidate.term()), (Role::Follower, 5));
 }
@@ -80,9 +78,7 @@ fn rule_2_a_node_votes_once_per_term() {
 /// Rule 2: candidates and leaders have already voted for themselves.
 #[test]
 fn rule_2_candidates_and_leaders_keep_their_own_vote() {
-    let mut candidate = node(1).plain().start();
-    candidate.campaign();
-    candidate.persist();
+    let mut candidate = node(1).plain().candidate();
     assert_eq!(candidate.deliver(2, vote(1, (9, 9))).send, [(2, denied(1))]);
     let mut leader = node(1).lead();
     assert_eq!(leader.deliver(2, vote(1, (9, 9))).send, [(2, denied(1))]);
@@ -122,9 +118,7 @@ fn rule_2_a_restarted_voter_keeps_its_vote() {
 /// Results: "voteGranted: true means candidate received vote"; a denial doesn't count.
 #[test]
 fn only_granted_votes_count() {
-    let mut candidate = node(1).of(5).plain().start();
-    candidate.campaign();
-    candidate.persist();
+    let mut candidate = node(1).of(5).plain().candidate();
     candidate.deliver(2, denied(1));
     candidate.deliver(3, granted(1));
     assert_eq!(candidate.role(), Role::Candidate);

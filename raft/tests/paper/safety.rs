@@ -71,8 +71,7 @@ fn a_candidate_without_a_committed_entry_cannot_win() {
 fn figure_8_c_an_old_entry_on_a_majority_is_not_committed() {
     let mut s1 = node(1).of(5).log(&[1, 2]).ballot(3, None).lead();
     assert_eq!(s1.term(), 4);
-    s1.ack(2, 2);
-    s1.ack(3, 2);
+    s1.acks(&[2, 3], 2);
     assert_eq!(s1.matched(), [3, 2, 2, 0, 0]);
     assert_eq!(s1.commit(), 0, "entry 2 is from term 2, although three of five nodes have it");
 }
@@ -95,8 +94,7 @@ fn figure_8_d_an_old_entry_on_a_majority_can_be_overwritten() {
 #[test]
 fn figure_8_e_an_entry_of_the_current_term_commits_both() {
     let mut s1 = node(1).of(5).log(&[1, 2]).ballot(3, None).lead();
-    s1.ack(2, 3);
-    s1.ack(3, 3);
+    s1.acks(&[2, 3], 3);
     assert_eq!(s1.commit(), 3);
     let mut s2 = node(2).of(5).log(&[1, 2, 4]).start();
     s2.deliver(5, vote(5, (3, 2)));
@@ -108,13 +106,10 @@ fn figure_8_e_an_entry_of_the_current_term_commits_both() {
 fn only_entries_of_the_current_term_are_counted() {
     let mut leader = node(1).of(5).log(&[1, 1, 2, 3]).ballot(6, None).lead();
     for matched in 1..=4 {
-        (2..=5).for_each(|peer| {
-            leader.ack(peer, matched);
-        });
+        leader.acks(&[2, 3, 4, 5], matched);
         assert_eq!(leader.commit(), 0);
     }
-    leader.ack(2, 5);
-    leader.ack(3, 5);
+    leader.acks(&[2, 3], 5);
     assert_eq!(leader.commit(), 5);
 }
 

@@ -51,9 +51,7 @@ fn all_servers_adopt_a_later_term_as_followers() {
 #[test]
 fn all_servers_adopt_a_later_term_as_candidates() {
     for message in later_term_messages() {
-        let mut node = node(1).plain().start();
-        node.campaign();
-        node.persist();
+        let mut node = node(1).plain().candidate();
         assert_eq!(node.role(), Role::Candidate);
         node.deliver(2, message.clone());
         assert_eq!((node.role(), node.term()), (Role::Follower, 9), "{message:?}");
@@ -182,9 +180,7 @@ fn candidates_that_crash_before_the_sync_have_sent_nothing() {
 /// Candidates: "if votes received from majority of servers: become leader".
 #[test]
 fn candidates_with_a_majority_become_leaders() {
-    let mut node = node(1).of(5).plain().start();
-    node.campaign();
-    node.persist();
+    let mut node = node(1).of(5).plain().candidate();
     node.deliver(2, granted(1));
     assert_eq!(node.role(), Role::Candidate);
     let out = node.deliver(3, granted(1));
@@ -226,9 +222,7 @@ fn candidates_count_only_their_vote_of_this_term() {
 #[test]
 fn candidates_follow_a_leader_of_their_term() {
     for message in [append(1, (0, 0), &[1], 0), heartbeat(1, 0, 0)] {
-        let mut node = node(1).plain().start();
-        node.campaign();
-        node.persist();
+        let mut node = node(1).plain().candidate();
         node.deliver(2, message);
         assert_eq!((node.role(), node.term(), node.vote()), (Role::Follower, 1, Some(1)));
         assert_eq!(node.raft.leader().map(NodeId::get), Some(2));
@@ -263,8 +257,7 @@ fn leaders_announce_themselves() {
 #[test]
 fn leaders_repeat_heartbeats() {
     let mut leader = node(1).lead();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     for _ in 0..3 {
         let wait = leader.wait();
         assert!(wait.as_millis() <= 100);
@@ -372,8 +365,7 @@ fn the_only_node_commits_after_the_sync() {
 fn leaders_may_commit_before_their_own_disk() {
     let mut leader = node(1).start();
     leader.elect();
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     assert_eq!((leader.commit(), leader.apply_through()), (1, 0));
     leader.persist();
     assert_eq!(leader.apply_through(), 1);

@@ -193,12 +193,9 @@ fn a_node_in_an_election_has_no_live_leader() {
 #[test]
 fn entries_can_be_committed_before_they_are_durable_on_the_leader() {
     let mut leader = node(1).of(5).lead();
-    (2..=5).for_each(|peer| {
-        leader.ack(peer, 1);
-    });
+    leader.acks(&[2, 3, 4, 5], 1);
     leader.propose(1, 1);
-    leader.ack(2, 2);
-    leader.ack(3, 2);
+    leader.acks(&[2, 3], 2);
     assert_eq!(leader.commit(), 1, "two of five");
     leader.ack(4, 2);
     assert_eq!(leader.commit(), 2, "three of five, none of them the leader");

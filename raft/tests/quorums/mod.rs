@@ -2,51 +2,19 @@
 
 use std::convert::Infallible;
 
+use synod_membership::quorum::Flexible;
 use synod_raft::{Command, Config, ConfigError, Message, Raft, RestoreError};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::machine::{Effects, Input, Machine, Role};
-use synod_transport::quorum::{
-    ConfigurationHistory, Members, NodeSet, Phase, QuorumError, QuorumSystem, Situation, Static, Verdict,
-};
+use synod_transport::quorum::{ConfigurationHistory, Members, Situation, Static};
 use synod_transport::store::{LogSummary, Receipt};
 use synod_transport::time::Instant;
 
-/// Four members. Elections need three of them, so entries need only two: every election then meets a node that has the entry.
-struct Flexible(Members);
+/// Fixed members, as a user would implement them.
+struct Custom(Members, Flexible);
 
-impl QuorumSystem for Flexible {
-    fn voters(&self) -> NodeSet {
-        NodeSet::first(self.0.len())
-    }
-
-    fn verdict(&self, phase: Phase, yes: NodeSet, no: NodeSet) -> Verdict {
-        let needed = if phase == Phase::One { 3 } else { 2 };
-        if yes.len() >= needed {
-            Verdict::Won
-        } else if self.0.len() - no.len() < needed {
-            Verdict::Lost
-        } else {
-            Verdict::Pending
-        }
-    }
-
-    fn committed(&self, reached: &[LogIndex]) -> LogIndex {
-        let mut ranked = reached.to_vec();
-        ranked.sort_unstable();
-        ranked.iter().rev().nth(1).copied().unwrap_or_default()
-    }
-
-    fn election_safe(&self) -> bool {
-        true
-    }
-
-    fn check(&self) -> Result<(), QuorumError> {
-        Ok(())
-    }
-}
-
-impl ConfigurationHistory for Flexible {
-    type Quorum = Self;
+impl ConfigurationHistory for Custom {
+    type Quorum = Flexible;
     type Configuration = Infallible;
     type Request = Infallible;
     type Refusal = Infallible;
@@ -55,8 +23,8 @@ impl ConfigurationHistory for Flexible {
         &self.0
     }
 
-    fn quorum(&self) -> &Self {
-        self
+    fn quorum(&self) -> &Flexible {
+        &self.1
     }
 
     fn may_campaign(&self, id: NodeId) -> bool {
@@ -91,18 +59,20 @@ impl ConfigurationHistory for Flexible {
 /// S10: two of four nodes elect, and three accept. That is fine for Paxos, where each ballot belongs to a node. But two nodes could lead the same term.
 #[test]
 fn quorums_that_could_elect_two_leaders_are_rejected() {
-    let quorums = synod_membership::quorum::Flexible::threshold(0..4, 2, 3).unwrap();
+    let quorums = Flexible::threshold(0..4, 2, 3).unwrap();
     let members = Members::new((1..=4).map(NodeId::new)).unwrap();
     let history = Static::with_quorums(members, quorums).unwrap();
     let raft = Raft::new(Config::new(NodeId::new(1)), history, &LogSummary::default());
     assert_eq!(raft.unwrap_err(), RestoreError::Config(ConfigError::UnsafeElections));
 }
 
+/// Elections need three of four members, so entries need only two: every election then meets a node that has the entry.
 #[test]
 fn elections_and_entries_can_need_different_quorums() {
     let members = Members::new([1, 2, 3, 4].map(NodeId::new)).unwrap();
-    let mut node = Raft::new(Config::new(NodeId::new(1)), Flexible(members), &LogSummary::default()).unwrap();
-    let step = |node: &mut Raft<Flexible>, input| {
+    let history = Custom(members, Flexible::threshold(0..4, 3, 2).unwrap());
+    let mut node = Raft::new(Config::new(NodeId::new(1)), history, &LogSummary::default()).unwrap();
+    let step = |node: &mut Raft<Custom>, input| {
         node.step(Instant::ZERO, input, &mut Effects::default()).unwrap();
         (node.role(), node.commit())
     };

@@ -92,8 +92,7 @@ fn raft_l02_the_window_never_leaks() {
     let mut leader = node(1).config(|config| config.max_messages_in_flight = 2).lead();
     let send = |leader: &mut Node| {
         let last = leader.last().1;
-        leader.ack(2, last);
-        leader.ack(3, last);
+        leader.acks(&[2, 3], last);
         let sent = (0..3).map(|tag| leader.propose(tag, 1).to(2).len()).sum::<usize>();
         (last, sent)
     };
@@ -195,8 +194,7 @@ fn raft_l04_a_leader_whose_disk_stalls_steps_down() {
     leader.persist();
     pass(&mut leader, 100);
     leader.propose(2, 1);
-    leader.ack(2, last + 1);
-    leader.ack(3, last + 1);
+    leader.acks(&[2, 3], last + 1);
     pass(&mut leader, 1000);
     assert_eq!(leader.role(), Role::Leader, "a slow disk has not stalled");
     pass(&mut leader, 1000);

@@ -240,9 +240,7 @@ pub(crate) fn raft_s18_an_old_receipt_does_not_count_for_a_replaced_entry() -> V
 /// S19: a heartbeat never leads to a conflict, however far the follower is behind.
 #[test]
 fn raft_s19_a_heartbeat_is_never_a_conflict() -> Verdict {
-    let mut leader = node(1).log(&[1, 1, 1]).start();
-    leader.elect();
-    leader.persist();
+    let mut leader = node(1).log(&[1, 1, 1]).lead();
     leader.ack(2, 4);
     let mut behind = node(3).start();
     let messages: Vec<Message> = leader.advance(100).to(3);

@@ -8,15 +8,6 @@ use synod_transport::machine::{self, Role};
 use super::cluster::{Cluster, settled_leader};
 use crate::common::*;
 
-type Answer = News<Configuration, ChangeError>;
-
-fn answer(out: &Managed) -> Option<&Answer> {
-    out.events.iter().find_map(|event| match event {
-        machine::Event::News { answers: Some(_), news } => Some(news),
-        _ => None,
-    })
-}
-
 /// `AppendEntries` with a configuration.
 fn append_configuration(
     term: u64,
@@ -38,14 +29,14 @@ fn append_configuration(
 fn raft_s21_a_new_leader_commits_an_entry_before_it_changes_members() -> Verdict {
     let mut leader = managed(1, &[1, 2, 3], &[]).lead();
     let early = leader.change(add(4));
-    require(answer(&early) == Some(&News::Refused(ChangeError::NewLeader)), "the change comes too early")?;
+    require(early.answer() == Some(&News::Refused(ChangeError::NewLeader)), "the change comes too early")?;
     leader.ack(2, 1);
     let accepted = leader.change(add(4));
     require(accepted.appended() == [(1, 2)], "the change is appended")?;
     let second = leader.change(add(5));
     require(second.appended().is_empty(), "one change at a time")?;
     leader.persist();
-    require(answer(&leader.ack(2, 2)) == Some(&News::Changed), "a majority of the voters commits it")
+    require(leader.ack(2, 2).answer() == Some(&News::Changed), "a majority of the voters commits it")
 }
 
 /// S22: a configuration applies as soon as it is in the log, committed or not. Also when another leader asks this node to take over.
@@ -90,7 +81,7 @@ pub(crate) fn raft_s23_a_truncated_configuration_is_undone() -> Verdict {
 fn raft_s24_a_joint_configuration_survives_a_restart() -> Verdict {
     let mut leader = managed(1, &[1, 2, 3], &[4, 5]).lead();
     leader.acks(&[2, 4, 5], 1);
-    require(answer(&leader.change(set_voters(&[1, 4, 5]))).is_none(), "the change begins")?;
+    require(leader.change(set_voters(&[1, 4, 5])).answer().is_none(), "the change begins")?;
     leader.persist();
     let mut leader = leader.crash();
     leader.campaign();
@@ -115,7 +106,7 @@ fn raft_s24_a_joint_configuration_is_left_once() -> Verdict {
     leader.acks(&[2, 4], 3);
     require(leader.last() == (1, 4), "it left the joint configuration twice")?;
     leader.persist();
-    require(answer(&leader.ack(4, 4)) == Some(&News::Changed), "the caller hears about it at the end")?;
+    require(leader.ack(4, 4).answer() == Some(&News::Changed), "the caller hears about it at the end")?;
     require(leader.voters() == [1, 4, 5], "the new voters are alone")
 }
 
@@ -137,7 +128,7 @@ pub(crate) fn raft_s25_only_nodes_that_know_the_members_get_a_vote() -> Verdict 
     leader.ack(2, 1);
     let early = leader.change(Change::Promote(NodeId::new(2)));
     let refused = News::Refused(ChangeError::NotCaughtUp(NodeId::new(2)));
-    require(answer(&early) == Some(&refused), "the learner doesn't know the members")?;
+    require(early.answer() == Some(&refused), "the learner doesn't know the members")?;
     leader.ack(2, 2);
     leader.change(Change::Promote(NodeId::new(2)));
     require(leader.voters() == [1, 2], "now it does")

@@ -46,8 +46,7 @@ pub(crate) fn raft_s30_a_read_needs_a_quorum() -> Verdict {
     let mut leader = node(1).of(5).start();
     leader.elect();
     leader.try_persist()?;
-    leader.ack(2, 1);
-    leader.ack(3, 1);
+    leader.acks(&[2, 3], 1);
     require(answers(&leader.read(7)) == 0, "confirmed by nobody")?;
     let one = leader.try_deliver(2, heartbeat_reply(1, 1))?;
     require(answers(&one) == 0, "confirmed by two of five nodes")?;

@@ -145,9 +145,7 @@ pub(crate) fn raft_s08_a_duplicated_pre_vote_counts_once() -> Verdict {
 /// S8: a vote from a node that is not a member has no effect.
 #[test]
 fn raft_s08_only_members_can_vote() -> Verdict {
-    let mut candidate = node(1).plain().start();
-    candidate.campaign();
-    candidate.persist();
+    let mut candidate = node(1).plain().candidate();
     for outsider in [0, 4, 64, u64::MAX] {
         require(candidate.deliver(outsider, granted(1)).is_silent(), "an outsider's vote had an effect")?;
     }
