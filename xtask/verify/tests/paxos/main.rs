@@ -11,6 +11,8 @@ mod explore_log;
 mod log_alone;
 #[path = "../../../../paxos/tests/paper.rs"]
 mod paper;
+#[path = "../recorded/mod.rs"]
+mod recorded;
 mod refine;
 #[path = "../../../../paxos/tests/registers.rs"]
 mod registers_alone;
@@ -85,27 +87,15 @@ fn test(fault: Fault) {
     fault.during(test);
 }
 
-/// Each command in a script is followed by its output, so that people can review what happens. `UPDATE_EXPECT=1` records it again.
 #[test]
 fn the_scripts_produce_their_recorded_output() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../paxos/tests/scripts");
-    let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
-    for path in files {
-        let recorded = std::fs::read_to_string(&path).unwrap();
-        let now = script::record(&recorded).unwrap();
-        if std::env::var_os("UPDATE_EXPECT").is_some() {
-            std::fs::write(&path, &now).unwrap();
-            continue;
-        }
-        assert!(recorded == now, "{} has changed:\n{now}", path.display());
-    }
+    recorded::check("paxos", script::record);
 }
 
 /// `docs/raft-or-paxos.md` says so.
 #[test]
 fn raft_needs_a_node_that_has_everything_and_reaches_a_majority() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../paxos/tests/scripts/constrained_election.txt");
-    let script = std::fs::read_to_string(path).unwrap().replace("run 4000", "run 60000");
+    let script = recorded::scripts("paxos")["constrained_election"].replace("run 4000", "run 60000");
     let leader = |recorded: String| {
         recorded.lines().rev().find(|line| line.starts_with("  1 ")).map(str::to_lowercase)
     };

@@ -6,9 +6,10 @@ mod campaigns;
 mod common;
 mod copy;
 mod planted;
+#[path = "../recorded/mod.rs"]
+mod recorded;
 mod scenarios;
 mod script_traces;
-mod scripts;
 mod traces;
 
 /// The node that `common` creates.

@@ -1,22 +1,13 @@
-//! The traces of scripts are complete, ordered, repeatable, and allowed by the specification.
+//! Scripts produce their recorded output. Their traces are complete, ordered, repeatable, and allowed by the specification.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use synod_transport::trace::{Line, LineGroup, Value, groups, read};
 use synod_verify::raft::refine::{Module, validate_simulation};
 use synod_verify::raft::script::{Problem, ScriptError, record, trace};
 
-/// The scripts in `raft/tests/scripts`, by name.
-fn scripts() -> BTreeMap<String, String> {
-    let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "../../raft", "tests", "scripts"].iter().collect();
-    let files = std::fs::read_dir(folder).expect("the scripts").map(|file| file.unwrap().path());
-    let named = files.map(|path| {
-        (path.file_stem().unwrap().to_str().unwrap().to_owned(), std::fs::read_to_string(path).unwrap())
-    });
-    named.collect()
-}
+use crate::recorded::{self, scripts};
 
 fn traced(script: &str) -> Vec<u8> {
     let mut out = Vec::new();
@@ -53,8 +44,13 @@ fn never_sent(lines: &[Line]) -> Option<&Line> {
 }
 
 #[test]
+fn the_scripts_produce_their_recorded_output() {
+    recorded::check("raft", record);
+}
+
+#[test]
 fn every_script_has_a_complete_and_repeatable_trace() {
-    let (scripts, mut events) = (scripts(), BTreeSet::new());
+    let (scripts, mut events) = (scripts("raft"), BTreeSet::new());
     assert!(scripts.len() >= 10);
     for (name, script) in &scripts {
         let bytes = traced(script);
@@ -96,7 +92,7 @@ fn the_specification_allows_every_step_of_the_scripts() {
     let module = Module::read().unwrap();
     let mut steps = 0;
     // In the specification, servers start with an empty disk.
-    for (name, script) in scripts().iter().filter(|(_, script)| !script.contains("\ndisk ")) {
+    for (name, script) in scripts("raft").iter().filter(|(_, script)| !script.contains("\ndisk ")) {
         let allowed = validate_simulation(&module, &*traced(script));
         steps += allowed.unwrap_or_else(|error| panic!("{name}: {error}"));
     }
@@ -111,7 +107,7 @@ fn answers(lines: &[Line]) -> Vec<(u64, u64, &str)> {
 
 #[test]
 fn a_paused_leader_is_replaced_and_refuses_its_clients() {
-    let lines = lines(&scripts()["paused_leader"]);
+    let lines = lines(&scripts("raft")["paused_leader"]);
     let place = |event: &str| {
         lines
             .iter()
@@ -129,7 +125,7 @@ fn a_paused_leader_is_replaced_and_refuses_its_clients() {
 
 #[test]
 fn a_torn_write_is_dropped_and_its_entry_sent_again() {
-    let lines = lines(&scripts()["torn_write"]);
+    let lines = lines(&scripts("raft")["torn_write"]);
     let crash = lines.iter().find(|line| line.event == "Crash").expect("a crash");
     assert_eq!((number(crash, "unsynced"), number(crash, "survived")), (2, 1));
     assert_eq!(crash.get("torn").and_then(Value::as_bool), Some(true));
@@ -181,21 +177,10 @@ fn an_invalid_script_gives_an_error_with_its_line() {
     assert!(matches!(record("nodes 0").map(drop), Ok(())));
 }
 
-/// A writer that always fails.
-struct Full;
-
-impl std::io::Write for Full {
-    fn write(&mut self, _: &[u8]) -> std::io::Result<usize> {
-        Err(std::io::ErrorKind::StorageFull.into())
-    }
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
 #[test]
 fn an_error_of_the_writer_is_returned() {
-    assert!(matches!(trace("nodes 3", Full), Err(ScriptError::Write(_))));
+    let full: &mut [u8] = &mut [];
+    assert!(matches!(trace("nodes 3", full), Err(ScriptError::Write(_))));
 }
 
 /// A random command. Most of them make sense for three nodes.
